@@ -24,7 +24,10 @@ log = structlog.get_logger(__name__)
 
 
 class AccessRole:
-    """Event loop only. Call `open` before `ingress` runs, so that the proxy's first configuration has the devices."""
+    """Runs the private access gateway while this node has that role. Event loop only.
+
+    Call `open` before `ingress` runs, so that the proxy's first configuration has the devices.
+    """
 
     def __init__(self, config: AgentConfig, ingress: IngressRole) -> None:
         self._config, self._ingress = config, ingress
@@ -40,6 +43,7 @@ class AccessRole:
         return bool(self._table.network) or self._file.exists()
 
     def open(self, *, fabric: str) -> None:
+        """Loads the saved access table, if there is one, and admits its devices at the ingress."""
         if self._file.exists():
             from cloudless.agent.access import devices
 
@@ -48,6 +52,7 @@ class AccessRole:
             self.learn(saved or AccessTable())
 
     def learn(self, table: AccessTable) -> None:
+        """Takes a new access table from the coordinator, and wakes the role to apply it."""
         self._table = table
         self._learned.set()
         self.wake()
@@ -59,7 +64,7 @@ class AccessRole:
         return self._report
 
     async def run(self, services: ServiceNetwork | None, *, node_id: str, fabric: str) -> None:
-        """Runs until cancelled, which leaves the devices connected."""
+        """Serves or removes the gateway as the table says, until cancelled, which leaves the devices connected."""
         while True:
             await self._learned.wait()
             self._learned.clear()
@@ -86,7 +91,8 @@ class AccessRole:
         await self._gateway.run(lambda: self._table)
 
     async def _remove(self) -> None:
-        """Keeps the key, so that the devices' configurations work again if the label returns."""
+        """Removes the gateway. It keeps the key, so that the devices' configurations work again if the label
+        returns."""
         from cloudless.agent.access import tunnel
 
         self._gateway = self._report = None
@@ -100,7 +106,7 @@ class AccessRole:
             log.info("access.gateway_removed")
 
     def wake(self) -> None:
-        """Call when the ports of the ingress may have changed."""
+        """Makes the gateway apply its configuration again. Call it when the ingress's ports may have changed."""
         if self._gateway is not None:
             self._gateway.due.set()
 

@@ -47,6 +47,7 @@ class Agent:
         self._restarting = False
 
     def reload(self) -> None:
+        """Reloads the owner's terms."""
         if self._node is not None:
             self._node.owner.reload()
 
@@ -55,7 +56,7 @@ class Agent:
         self._stopping.set()
 
     def stop_for_restart(self) -> None:
-        """Like `stop`, and leaves a stand-in that serves the replicas until the next agent does."""
+        """Ends `run` like `stop`, and leaves a stand-in that serves the replicas until the next agent does."""
         self._restarting = self._config.stand_in_ms > 0
         self.stop()
 
@@ -87,6 +88,7 @@ class Agent:
             await self._serve(node)
 
     async def _enrolled(self) -> Node:
+        """Enrols the device or loads its credentials, and builds the Node."""
         config, clock = self._config, SystemClock()
         credentials, enrolled_with = await self._until_stopped(
             enrollment.obtain(config, clock, jitter=random.SystemRandom().random)
@@ -110,7 +112,7 @@ class Agent:
             await self._node.ingress.refresh_metrics()
 
     async def _until_stopped(self, work: Coroutine[object, object, T]) -> T:
-        """The result of `work`. Raises CancelledError if the agent is stopped first."""
+        """Returns the result of `work`. Raises CancelledError if the agent is stopped first."""
         working = asyncio.ensure_future(work)
         stopping = asyncio.ensure_future(self._stopping.wait())
         try:
@@ -140,6 +142,7 @@ class Agent:
         paths.empty_spool(self._config.data_dir / paths.SPOOL_DIRECTORY)
 
     def _announce(self, node: Node, *, metrics: str) -> None:
+        """Writes the metrics address to the listen file, and logs the agent's start."""
         listen_file = self._config.data_dir / LISTEN_FILE
         try:
             write_private(listen_file, json.dumps({"metrics": metrics}).encode())
@@ -149,6 +152,7 @@ class Agent:
         log.info("agent.started", version=version(), runtimes=runtimes, metrics=metrics)
 
     async def _serve(self, node: Node) -> None:
+        """Runs all jobs until the agent is stopped or a core job ends, then shuts them down in order."""
         network = node.network
         if self._stand_in.present:
             await network.preload()
@@ -156,6 +160,7 @@ class Agent:
         node.access.open(fabric=node.fabric)
 
         def handed_over() -> State:
+            """Returns the state that the stand-in takes over."""
             residents = network.services.isolation.residents if network.services is not None else {}
             return State(dict(self._descriptors.kept), residents, network.paths(), tuple(node.coordinators()))
 

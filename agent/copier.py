@@ -1,4 +1,4 @@
-"""The process that reads or writes the files of one container: `python -I -m cloudless.agent.copier PLAN`.
+"""Reads or writes the files of one container, as the process `python -I -m cloudless.agent.copier PLAN`.
 
 It opens the container's root, then drops every privilege that the container lacks: it joins the container's cgroups and
 user namespace (if any), switches to its user, and keeps only its file-related capabilities. Only then does it resolve a
@@ -43,8 +43,9 @@ _READ_BYTES: Final = 256 * 1024
 
 @dataclass(frozen=True)
 class Plan:
-    """`root` is the directory that the container sees at `mounted_at`; relative paths start at `working_dir`. With
-    `pid`, the copier joins that process's cgroups and user namespace. `uid` None: it keeps its own user."""
+    """Describes one copy. `root` is the directory that the container sees at `mounted_at`; relative paths start at
+    `working_dir`. With `pid`, the copier joins that process's cgroups and user namespace. `uid` None: it keeps its own
+    user."""
 
     root: str
     mounted_at: str
@@ -111,6 +112,7 @@ def _stop(_number: int, _frame: object) -> None:
 
 
 def upload(plan: Plan, root: int) -> Report:
+    """Unpacks the archive on standard input below the root, and returns the report."""
     base, rename = _destination(plan, root)
     unpacker = Unpacker(
         base,
@@ -134,6 +136,7 @@ def upload(plan: Plan, root: int) -> Report:
 
 
 def download(plan: Plan, root: int) -> Report:
+    """Writes an archive of the plan's path to standard output, and returns the report."""
     descriptor = resolve(
         root, inside(plan), os.O_RDONLY | os.O_NONBLOCK | os.O_NOCTTY | (os.O_NOATIME if plan.exact else 0)
     )
@@ -148,7 +151,7 @@ def download(plan: Plan, root: int) -> Report:
 
 
 def _destination(plan: Plan, root: int) -> tuple[int, str | None]:
-    """The open destination directory, and the new name of the entries' first path component, if any."""
+    """Returns the open destination directory, and the new name of the entries' first path component, if any."""
     path = inside(plan)
     try:
         return resolve(root, path, _FOLDER), None
@@ -171,7 +174,7 @@ def _destination(plan: Plan, root: int) -> tuple[int, str | None]:
 
 
 def inside(plan: Plan) -> str:
-    """The path within the root. Raises FailedPrecondition (`OutsideFolder`) for a path outside it."""
+    """Returns the plan's path within the root. Raises FailedPrecondition (`OutsideFolder`) for one outside it."""
     path = plan.path if plan.path.startswith("/") else f"{plan.working_dir.rstrip('/')}/{plan.path}"
     if plan.mounted_at == "/":
         return path
@@ -207,6 +210,7 @@ def resolve_by_steps(root: int, path: str, flags: int, *, follow: bool) -> int:
     names, parents, links = path.split("/")[::-1], [os.dup(root)], 0
 
     def go_up(depth: int) -> None:
+        """Closes the open directories beyond this depth, but never the root."""
         while len(parents) > max(depth, 1):
             os.close(parents.pop())
 
@@ -214,7 +218,7 @@ def resolve_by_steps(root: int, path: str, flags: int, *, follow: bool) -> int:
         while names:
             name = names.pop()
             if name in ("", ".", ".."):
-                go_up(len(parents) - (name == ".."))
+                go_up(len(parents) - 1 if name == ".." else len(parents))
             elif stat.S_ISLNK(os.lstat(name, dir_fd=parents[-1]).st_mode):
                 if (links := links + 1) > _LINKS_MAX or not follow:
                     raise OSError(errno.ELOOP, os.strerror(errno.ELOOP), path)
@@ -259,7 +263,8 @@ def confine(plan: Plan) -> None:
 
 
 def _join_cgroups(pid: int) -> None:
-    """Called after all imports, so that the container is charged only for the memory of the copy itself."""
+    """Moves this process into the cgroups of `pid`. Call it after all imports, so that only the copy is charged
+    there."""
     own = _cgroups_of("self")
     mounts = _hierarchies(own)
     for controllers, path in _cgroups_of(str(pid)).items():
@@ -269,13 +274,13 @@ def _join_cgroups(pid: int) -> None:
 
 
 def _cgroups_of(process: str) -> dict[str, str]:
-    """The process's cgroup in each hierarchy, by that hierarchy's controllers; "" is version 2."""
+    """Returns the process's cgroup in each hierarchy, by that hierarchy's controllers; "" is version 2."""
     with open(f"/proc/{process}/cgroup") as file:
         return {controllers: path for _, controllers, path in (line.rstrip("\n").split(":", 2) for line in file)}
 
 
 def _hierarchies(names: Collection[str]) -> dict[str, str]:
-    """The mount point of each of these cgroup hierarchies, which are named as in `_cgroups_of`."""
+    """Returns the mount point of each of these cgroup hierarchies, which are named as in `_cgroups_of`."""
     found: dict[str, str] = {}
     with open("/proc/self/mountinfo") as file:
         for line in file:

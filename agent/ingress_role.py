@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 
 
 class IngressRole:
-    """Event loop only."""
+    """Runs the ingress proxy while this node has that role. Event loop only."""
 
     def __init__(
         self,
@@ -37,7 +37,7 @@ class IngressRole:
         keeper: Keeper,
         on_change: Callable[[], None],
     ) -> None:
-        """`on_change` is called when `device_ports` may have changed."""
+        """Creates the role. `on_change` is called when `device_ports` may have changed."""
         self._coordinator = coordinator
         self._s3_gateway = s3_gateway
         self._config = config
@@ -56,6 +56,7 @@ class IngressRole:
         return self._directory.exists() or self._node is not None or self._wanted.is_set()
 
     def learn(self, parts: Sequence[IngressTable]) -> None:
+        """Merges the parts of a new ingress table, and applies it or starts the ingress."""
         table = IngressTable()
         for part in parts:
             table.MergeFrom(part)
@@ -74,8 +75,11 @@ class IngressRole:
             self._node.admit(devices)
 
     def device_ports(self) -> dict[int, tuple[str, int]] | None:
-        """As `access.rules.Fabric.proxy`; None while the proxy starts. Another program may have the ports of a proxy
-        that does not run, and a proxy that does not know the devices would not confine them."""
+        """Returns the proxy's address for each port that private devices use, as `access.rules.Fabric.proxy` has it.
+
+        Returns None while the proxy starts, and no ports if it does not run (another program may have them) or does not
+        know the devices (it would not confine them).
+        """
         if self._node is None or self._report is None:
             return None if self.running else {}
         proxy = self._node.proxy
@@ -95,12 +99,12 @@ class IngressRole:
         return self._report
 
     def findings(self, node_id: str) -> list[Finding]:
-        """For `network doctor`."""
+        """Returns a finding for each closed port of the ingress, for `network doctor`."""
         from cloudless.resources.ingress.closed_ports import IngressClosedPort
 
         closed = [] if self._report is None else self._report.closed
-        ports = (IngressClosedPort(each.scheme, each.port, each.reason, each.cause, each.remedy) for each in closed)
-        return [Finding(PROBLEM, "ingress", each.on(node_id), each.remedy) for each in ports]
+        ports = (IngressClosedPort(port.scheme, port.port, port.reason, port.cause, port.remedy) for port in closed)
+        return [Finding(PROBLEM, "ingress", port.on(node_id), port.remedy) for port in ports]
 
     async def refresh_metrics(self) -> None:
         if self._node is not None:
@@ -113,13 +117,13 @@ class IngressRole:
         return {} if self._node is None else await self._node.proxy.take_request_counts()
 
     async def last_clients(self, asked: TrafficOpen) -> list[RecentClient]:
-        """Raises OSError."""
+        """Returns the most recent clients of the asked services, from the proxy. Raises OSError."""
         if self._node is None:
             return []
         from cloudless.agent.ingress.configuration import sleep
 
         _, shown = await self._node.proxy.stats([f"show map {sleep.CLIENTS_MAP}"])
-        wanted = {f"{asked.namespace}/{each}" for each in asked.services}
+        wanted = {f"{asked.namespace}/{name}" for name in asked.services}
         return [client for service, client in sleep.last_clients(shown, now_s=time.time()) if service in wanted]
 
     def access_log(self, asked: AccessLogOpen) -> AsyncGenerator[bytes, None]:
@@ -128,7 +132,7 @@ class IngressRole:
         return log_reader.read(self._directory, asked)
 
     async def run(self, network: NodeNetwork, *, node_id: str, fabric: str, relay: Relay) -> None:
-        """Runs until cancelled, which leaves the proxy running."""
+        """Runs the ingress whenever it is enabled, until cancelled, which leaves the proxy running."""
         if self._directory.exists():
             self._wanted.set()
         while True:

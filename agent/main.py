@@ -1,4 +1,4 @@
-"""`cloudless-agent`: builds the agent and runs it until it is stopped.
+"""Implements `cloudless-agent`, which builds the agent and runs it until it is stopped.
 
 SIGTERM and SIGINT stop it gracefully: it notifies the coordinator, and workloads keep running. SIGTERM also leaves a
 `stand_in`. SIGHUP reloads the owner's terms. `cloudless-agent owner` and `doctor` are separate programs.
@@ -87,7 +87,7 @@ EXIT_NOT_ADMITTED: Final = 6
 
 
 def _check(config: AgentConfig) -> None:
-    """For --check-config: the rules that span settings, and the owner's file. Raises InvalidArgument."""
+    """Checks the rules that span settings, and the owner's file, for --check-config. Raises InvalidArgument."""
     terms_file.check(config.owner)
     terms_file.read_terms(config.owner, terms_file.terms_file(config))
     enrollment.node_name(config)
@@ -117,7 +117,8 @@ def lock_data_directory(config: AgentConfig) -> TextIO:
 
 
 def _require_threads() -> None:
-    """Raises FailedPrecondition. The C library falls back to `clone` only if `clone3` is denied as unknown."""
+    """Raises FailedPrecondition if no thread can start. The C library tries `clone` only if `clone3` is denied as
+    unknown."""
     try:
         threading.Thread(target=int).start()
     except RuntimeError:
@@ -160,7 +161,7 @@ def exit_code(error: CloudlessError) -> int:
 
 
 def main(argv: Sequence[str] | None = None) -> int:
-    """`argv` defaults to the command line. Returns the exit code."""
+    """Runs the agent or one of its subcommands, and returns the exit code. `argv` defaults to the command line."""
     arguments = sys.argv[1:] if argv is None else list(argv)
     if arguments[:1] == ["owner"]:
         from cloudless.agent.cli import owner

@@ -1,4 +1,5 @@
-"""Metrics that several agent modules update. Label cardinality is bounded: no label names a replica or node."""
+"""Defines the metrics that several agent modules update. Label cardinality is bounded: no label names a replica or
+node."""
 
 from __future__ import annotations
 

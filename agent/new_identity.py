@@ -1,4 +1,5 @@
-"""`cloudless-agent new-identity`: makes this device forget its node, so that it can join as a new one."""
+"""Implements `cloudless-agent new-identity`, which makes this device forget its node, so that it can join as a new
+one."""
 
 from __future__ import annotations
 
@@ -33,7 +34,7 @@ _GONE: Final = ("NodeRemoved", "CertificateSuperseded")
 
 
 async def was_removed(config: AgentConfig) -> bool:
-    """Whether the fabric says that the device's node is gone. Otherwise its original may still exist."""
+    """Returns whether the fabric says that the device's node is gone. Otherwise its original may still exist."""
     try:
         known = stored.load(identity_directory(config))
     except NotFound:
@@ -43,7 +44,8 @@ async def was_removed(config: AgentConfig) -> bool:
 
 
 def refuse_cloned_coordinator(config: AgentConfig) -> None:
-    """Raises FailedPrecondition. Two coordinators with one identity would both accept writes."""
+    """Raises FailedPrecondition if the device also has a coordinator: two with one identity would both accept
+    writes."""
     directory = config.data_dir.with_name("coordinator")
     if (directory / "ca").exists():
         raise FailedPrecondition(
@@ -55,8 +57,10 @@ def refuse_cloned_coordinator(config: AgentConfig) -> None:
 
 
 def forget(config: AgentConfig, *, is_copy: bool, arguments: Sequence[str]) -> list[str]:
-    """Returns the volumes that are kept. Safe to repeat after an interruption, because the identity goes last. Raises
-    FailedPrecondition, OSError."""
+    """Removes the device's replicas, journal and identity, and returns the volumes that are kept.
+
+    It is safe to repeat after an interruption, because the identity goes last. Raises FailedPrecondition, OSError.
+    """
     directory, store = identity_directory(config), VolumeStore(config.data_dir)
     if purge.main(["--yes", "--keep-chunks", *arguments]):
         raise FailedPrecondition("the replicas of the former node could not be removed", reason="PurgeFailed")
@@ -75,6 +79,7 @@ def forget(config: AgentConfig, *, is_copy: bool, arguments: Sequence[str]) -> l
 
 @contextlib.contextmanager
 def _agent_stopped(config: AgentConfig) -> Iterator[None]:
+    """Holds the data directory's lock during the block, and raises if an agent has it."""
     with (config.data_dir / "lock").open("a+") as lock:
         try:
             fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
@@ -85,7 +90,7 @@ def _agent_stopped(config: AgentConfig) -> Iterator[None]:
 
 
 def main(argv: Sequence[str]) -> int:
-    arguments = [each for each in argv if each not in _SWITCHES]
+    arguments = [arg for arg in argv if arg not in _SWITCHES]
     try:
         config = load(AgentConfig, _PROGRAM, arguments, os.environ, about=_ABOUT)
         if not set(argv) & set(_SWITCHES):

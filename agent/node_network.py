@@ -45,7 +45,7 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True, kw_only=True)
 class NetworkCallbacks:
-    """What the network needs of the rest of the agent. The defaults serve a stand-in, which has no session."""
+    """Holds what the network needs of the rest of the agent. The defaults serve a stand-in, which has no session."""
 
     credentials: Callable[[], Credentials]
     addresses: Callable[[], Sequence[str]]  # of this device
@@ -59,7 +59,8 @@ class NetworkCallbacks:
 
 
 class NodeNetwork:
-    """Event loop only. Call `open` before any replica starts, and then `join`, which creates the `overlay`.
+    """Owns the node's networking. Event loop only. Call `open` before any replica starts, and then `join`, which
+    creates the `overlay`.
 
     The answer to a DNS query depends on the replica that asks, so queries wait for `serve`, or for `dns_wait_s`.
     """
@@ -131,11 +132,11 @@ class NodeNetwork:
             self.proxy.open(self._descriptors)
 
     def stand_in(self, residents: Mapping[str, AttachedReplica]) -> None:
-        """Replaces `open` in a process that serves the replicas of an agent that is away."""
+        """Loads the saved state with these residents, in place of `open`, in a process that stands in for the agent."""
         self._load()
         if self.services is not None:
             self.services.isolation.stand_in(residents)
-            self.subnets.use(frozenset(self.subnets.of(each.address) for each in residents.values()))
+            self.subnets.use(frozenset(self.subnets.of(replica.address) for replica in residents.values()))
 
     def _load(self) -> None:
         self.membership.load()
@@ -146,7 +147,7 @@ class NodeNetwork:
             self._answer_devices(self.services)
 
     def _answer_devices(self, services: ServiceNetwork) -> None:
-        """A gateway's devices have no other DNS server, so the stand-in answers them too."""
+        """Makes the resolver answer a gateway's devices, which have no other DNS server, so a stand-in does it too."""
         path = self._config.data_dir / ACCESS_TABLE_FILE
         if path.exists():
             from cloudless.agent.access import devices, names
@@ -161,7 +162,10 @@ class NodeNetwork:
             await self.overlay.preload()
 
     def serve(self, paths: Paths) -> None:
-        """Call when the node's replicas are known, before the overlay runs. `paths` are the previous process's."""
+        """Starts answering DNS queries, and resumes the overlay `paths` of the previous process.
+
+        Call it when the node's replicas are known, before the overlay runs.
+        """
         self._serving.set()
         if self.services is not None:
             self.services.isolation.doubt()
@@ -169,10 +173,11 @@ class NodeNetwork:
             self.overlay.resume(paths)
 
     def paths(self) -> Paths:
+        """Returns the overlay's current paths to other nodes, for the next process."""
         return self.overlay.paths() if self.overlay is not None else {}
 
     async def close(self) -> None:
-        """Leaves the kernel's state in place, so that connections survive."""
+        """Closes the proxy and the services. It leaves the kernel's state in place, so that connections survive."""
         if self.proxy is not None:
             self.proxy.close()
         if self.services is not None:
@@ -231,11 +236,11 @@ class NodeNetwork:
 
     def _addresses(self) -> dict[str, IPv4Address]:
         residents = self.services.isolation.residents if self.services is not None else {}
-        return {replica_id: each.address for replica_id, each in residents.items()}
+        return {replica_id: replica.address for replica_id, replica in residents.items()}
 
     @property
     def catalogue(self) -> CatalogueCache | None:
-        """The node's copy of the service catalog; None if nothing on this node needs it."""
+        """Returns the node's copy of the service catalog, or None if nothing on this node needs it."""
         if self.services is not None:
             return self.services.catalogue
         return self.proxy.catalogue if self.proxy is not None else None
@@ -248,7 +253,7 @@ class NodeNetwork:
 
 
 def has_replica_networks(config: AgentConfig) -> bool:
-    """Whether replicas here may have networks of their own."""
+    """Returns whether replicas here may have networks of their own."""
     return "containerd" in config.runtime.names and os.geteuid() == 0
 
 
@@ -257,7 +262,7 @@ async def ipv6_of_replicas(config: AgentConfig, credentials: Credentials) -> Emb
 
 
 def _ipv6(config: AgentConfig, trust_domain: str) -> Embedding | None:
-    """The replicas' IPv6 addressing; None if IPv6 is unavailable (`containerd.ipv6` says why)."""
+    """Returns the replicas' IPv6 addressing, or None if IPv6 is unavailable (`containerd.ipv6` says why)."""
     if not has_replica_networks(config) or (config.mesh.listen and config.mesh.mtu < IPV6_MTU_MIN):
         return None
     from cloudless.agent.network.kernel.families import why_no_ipv6
@@ -266,7 +271,7 @@ def _ipv6(config: AgentConfig, trust_domain: str) -> Embedding | None:
 
 
 def _proxy(config: AgentConfig, *, node_id: str, fabric: str, services: ServiceNetwork | None) -> NodeProxy | None:
-    """The proxy for replicas without their own network; None if the process runtime is not configured."""
+    """Creates the proxy for replicas without their own network, or returns None without the process runtime."""
     if "process" not in config.runtime.names:
         return None
     from cloudless.agent.proxy.node import NodeProxy

@@ -43,7 +43,7 @@ _reader: Final[ContextVar[Read | None]] = ContextVar("release_reader", default=N
 
 @contextlib.contextmanager
 def fetching_with(read: Read) -> Iterator[None]:
-    """Within the block and the tasks that it starts, parts are fetched with this call."""
+    """Makes the block, and the tasks that it starts, fetch parts with `read`."""
     token = _reader.set(read)
     try:
         yield
@@ -58,7 +58,7 @@ async def _read_from_coordinator(request: pb.ReadReleaseRequest) -> pb.ReadRelea
 
 
 class Parts:
-    """The parts of the release in `directory`. Several tasks and processes may fetch at once."""
+    """Manages the parts of the release in `directory`. Several tasks and processes may fetch at once."""
 
     def __init__(self, directory: Path, read: Read = _read_from_coordinator) -> None:
         self.directory = directory
@@ -69,8 +69,10 @@ class Parts:
         return [] if present is None else [name for name in names if name not in present]
 
     async def ensure(self, *names: str, tell: Tell = lambda *_: None, read: Read | None = None) -> None:
-        """Returns once the parts are installed. `tell` receives a reason and the progress. Raises Unavailable
-        (PartMissing) with the cause; the next call resumes the download."""
+        """Fetches and installs those of the parts that are missing. `tell` receives a reason and the progress.
+
+        Raises Unavailable (PartMissing) with the cause; the next call resumes the download.
+        """
         if not (missing := self.missing(names)):
             return
         try:

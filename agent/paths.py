@@ -1,4 +1,4 @@
-"""Paths that several packages share, and paths that may not exist yet."""
+"""Defines the paths that several packages share, and handles paths that may not exist yet."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ SUBSYSTEMS_FILE: Final = "subsystems.json"  # the reason for each subsystem that
 
 
 def nearest_existing(path: Path) -> Path:
-    """`path` or its nearest existing parent: the file system that will hold `path`."""
+    """Returns `path` or its nearest existing parent, which is on the file system that will hold `path`."""
     path = path.absolute()
     while not path.exists():
         path = path.parent

@@ -60,8 +60,11 @@ _SWITCHES = ("--yes", "--delete-volumes", "--keep-chunks")
 
 
 async def remove_all(config: AgentConfig, *, delete_volumes: bool = False, keep_chunks: bool = False) -> list[str]:
-    """Idempotent. Returns messages about the resources that were kept: persistent volumes, and the containers of an
-    unresponsive containerd. Raises CloudlessError if a removal fails."""
+    """Removes everything that the agent created on the device. Idempotent. Raises CloudlessError if a removal fails.
+
+    Returns messages about the resources that were kept: persistent volumes, and the containers of an unresponsive
+    containerd.
+    """
     skipped: list[str] = []
     runtime = config.runtime
     folders = Directories(config.data_dir)
@@ -125,7 +128,7 @@ def main(argv: Sequence[str] | None = None) -> int:
     arguments = list(sys.argv[1:] if argv is None else argv)
     confirmed = "--yes" in arguments
     try:
-        config = load(AgentConfig, _PROGRAM, [a for a in arguments if a not in _SWITCHES], os.environ)
+        config = load(AgentConfig, _PROGRAM, [arg for arg in arguments if arg not in _SWITCHES], os.environ)
         if not confirmed:
             print(  # noqa: T201 - this is a program
                 f"This removes every container, image, network and chunk of the agent in {config.data_dir}: add --yes",

@@ -1,4 +1,4 @@
-"""The Runtime protocol: the interface through which an agent runs replicas on any runtime.
+"""Defines the Runtime protocol: the interface through which an agent runs replicas on any runtime.
 
 A *sandbox* holds one replica's resources on the node: its network, containers and logs. Its id is the replica id. Every
 implementation (containerd, process, fake) passes `test/conformance/test_runtime.py`.
@@ -45,7 +45,7 @@ class ContainerState(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Sandbox:
-    """The desired state of one replica. `spec` has its defaults filled in."""
+    """Holds the desired state of one replica. `spec` has its defaults filled in."""
 
     replica_id: str
     namespace: str
@@ -77,7 +77,7 @@ class ReplicaVolume:
 
 @dataclass(frozen=True, slots=True)
 class ContainerView:
-    """One container as the runtime sees it now. Times are wall clock ms, 0: not (yet)."""
+    """Describes one container as the runtime sees it now. Times are wall clock ms, 0: not (yet)."""
 
     replica_id: str
     name: str
@@ -171,7 +171,7 @@ class ExecRequest:
 
 @dataclass(frozen=True, slots=True)
 class FileAccess:
-    """How to access a running container's files from outside, with only the container's privileges.
+    """Describes how to access a running container's files from outside, with only the container's privileges.
 
     `root` is the directory that the container sees at `mounted_at`; relative paths start at `working_dir`. `pid` is a
     process in the container's cgroups and user namespace that lives as long as the container. `uid`, `gid`, `groups`
@@ -212,7 +212,7 @@ class ExecSession(Protocol):
     async def resize(self, *, columns: int, rows: int) -> None: ...
     async def signal(self, number: int) -> None: ...
     async def wait(self) -> int:
-        """The exit code, 128 + n for signal n."""
+        """Waits for the process to exit and returns its exit code, which is 128 + n for signal n."""
         ...
 
     async def close(self) -> None: ...
@@ -228,7 +228,7 @@ BLOB_NOT_FOUND: Final = "BlobNotFound"
 
 
 class VolumesRequested(FailedPrecondition):
-    """The container starts once the coordinator has added volumes at these `VOLUME`s of its image."""
+    """Signals that the container starts only once the coordinator has added volumes at these `VOLUME`s of its image."""
 
     def __init__(self, paths: tuple[str, ...]) -> None:
         super().__init__(f"waiting for a volume at {', '.join(paths)[:200]}", reason=REQUESTED)
@@ -245,7 +245,8 @@ class PartialListing(Unavailable):
     hidden: frozenset[str] | None = None
 
     def covers(self, replica_id: str) -> bool:
-        """Whether the listing covers this replica, so that its absence from `views` means that it has no sandbox."""
+        """Returns whether the listing covers this replica, so that its absence from `views` means that it has no
+        sandbox."""
         return replica_id in self.answered or (self.hidden is not None and replica_id not in self.hidden)
 
 
@@ -261,11 +262,11 @@ class Runtime(Protocol):
         ...
 
     async def describe(self) -> tuple[RuntimeInfo, tuple[Feature, ...]]:
-        """The runtime's identity and its features on this device, with a reason for each missing one. Never raises."""
+        """Returns the runtime's identity and its features here, with a reason for each missing one. Never raises."""
         ...
 
     async def list(self) -> Sequence[SandboxView]:
-        """Every sandbox of this agent, with the current state of its containers. A router of several runtimes may raise
+        """Returns every sandbox of this agent, with its containers' state. A router of runtimes may raise
         PartialListing."""
         ...
 
@@ -288,8 +289,10 @@ class Runtime(Protocol):
         ...
 
     async def stop_container(self, replica_id: str, container: str, *, grace_ms: int) -> None:
-        """SIGTERM, then SIGKILL after `grace_ms`; returns once it has exited. The exited container and its
-        exit code stay visible until the sandbox is removed or it is started again."""
+        """Stops a container with SIGTERM, then SIGKILL after `grace_ms`, and returns once it has exited.
+
+        The exited container and its exit code stay visible until the sandbox is removed or it is started again.
+        """
         ...
 
     async def remove_sandbox(self, replica_id: str) -> None:
@@ -297,7 +300,7 @@ class Runtime(Protocol):
         ...
 
     async def processes(self, replica_id: str) -> Sequence[int]:
-        """The host's ids of the processes from which all others of the replica descend, execs included."""
+        """Returns the host's ids of the processes from which all others of the replica descend, execs included."""
         ...
 
     async def set_frozen(self, replica_id: str, frozen: bool) -> None:
@@ -312,7 +315,7 @@ class Runtime(Protocol):
         ...
 
     def log_path(self, replica_id: str, container: str) -> Path:
-        """The file that holds stdout and stderr of all attempts, appended as they come."""
+        """Returns the path of the file that holds stdout and stderr of all attempts, appended as they come."""
         ...
 
     async def exec(self, request: ExecRequest) -> ExecSession: ...
@@ -320,8 +323,10 @@ class Runtime(Protocol):
     async def stats(self, replica_id: str, container: str) -> ContainerStats: ...
 
     async def disk_use(self, replica_id: str) -> Sequence[DiskUse]:
-        """What the removal of the replica's sandbox would free at once, so without its logs and persistent volumes. It
-        may take long. Raises NotFound."""
+        """Returns the disk space that removing the replica's sandbox would free at once. Raises NotFound.
+
+        That excludes its logs and persistent volumes. It may take long.
+        """
         ...
 
     async def update_files(self, sandbox: Sandbox) -> None:
@@ -335,13 +340,16 @@ class Runtime(Protocol):
         ...
 
     async def files(self, replica_id: str, container: str) -> FileAccess:
-        """Access to a running container's files. Raises FailedPrecondition (`ContainerNotRunning`; `FeatureMissing` if
-        the host cannot reach them, as in a virtual machine)."""
+        """Returns how to access a running container's files.
+
+        Raises FailedPrecondition (`ContainerNotRunning`; `FeatureMissing` if the host cannot reach them, as in a
+        virtual machine).
+        """
         ...
 
     async def step_directory(self, sandbox: Sandbox) -> StepDirectory:
-        """The step directory of a replica with `spec.step`. It lasts as long as the sandbox; raises NotFound if there
-        is no sandbox."""
+        """Returns the step directory of a replica with `spec.step`, which lasts as long as the sandbox. Raises NotFound
+        if there is no sandbox."""
         ...
 
     def events(self) -> AsyncIterator[RuntimeEvent]:
@@ -370,6 +378,9 @@ class Runtime(Protocol):
     async def images(self) -> Sequence[Image]: ...
 
     async def image_blob(self, repository: str, digest: str) -> ImageBlob:
-        """A blob to serve to another node. Raises NotFound (`BlobNotFound`) unless the blob is here and part of an
-        image of that repository, which is named with its registry: docker.io/library/nginx."""
+        """Returns a blob to serve to another node.
+
+        Raises NotFound (`BlobNotFound`) unless the blob is here and part of an image of that repository, which is named
+        with its registry: docker.io/library/nginx.
+        """
         ...

@@ -67,7 +67,7 @@ def protected_paths(config: AgentConfig) -> tuple[list[Path], list[Path]]:
 
 @dataclass(eq=False)
 class Runtimes:
-    """The configured runtimes; `router` holds those that are ready. Event loop only.
+    """Starts the configured runtimes; `router` holds those that are ready. Event loop only.
 
     `resolver` returns the DNS server for a replica with its own address; None or empty: the host's server.
     """
@@ -120,7 +120,7 @@ class Runtimes:
             log.warning("runtime.missing", runtime=name, cause=cause)
 
     def _names(self) -> tuple[str, ...]:
-        """proot comes with the process runtime of an agent without root."""
+        """Returns the configured runtimes' names, plus proot for the process runtime of an agent without root."""
         names = self.config.runtime.names
         return (*names, unsandboxed.RUNTIME) if "process" in names and not users.is_root() else names
 
@@ -137,12 +137,13 @@ class Runtimes:
         return False
 
     async def describe(self) -> Sequence[tuple[RuntimeInfo, tuple[Feature, ...]]]:
-        """The input of `device.detect`: every configured runtime, with the reason if it is missing."""
+        """Returns every configured runtime, with the reason if it is missing, as the input of `device.detect`."""
         infos, features = await self.router.describe_all()
         missing = [(RuntimeInfo(name, "", False, cause), ()) for name, cause in self._missing.items()]
         return [*((info, features if at == 0 else ()) for at, info in enumerate(infos)), *missing]
 
     async def _try(self, name: str) -> bool:
+        """Starts a runtime and adds it to the router, or records why it is missing. Returns whether it started."""
         try:
             runtime = self._make(name)
             await runtime.start()
@@ -231,6 +232,7 @@ class Runtimes:
         return NodeFacts(self.node_name, next(iter(device.addresses), "127.0.0.1"), device.capacity)
 
     def _read_used(self) -> set[str]:
+        """Returns the names of the runtimes that this agent has used before."""
         try:
             return set(self._used.read_text().split())
         except FileNotFoundError:

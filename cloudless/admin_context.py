@@ -81,8 +81,8 @@ def open_authority(data_dir: Path, clock: Clock) -> CertificateAuthority:
 
 
 def known_coordinators(data_dir: Path) -> tuple[str, ...]:
-    """The last known mTLS addresses (host:port) of the fabric's coordinators, from the files in this data directory,
-    starting with the directory's owner. Unreadable files are ignored."""
+    """Returns the coordinators' last known mTLS addresses (host:port), from the files in this data directory, starting
+    with the directory's owner. Unreadable files are ignored."""
     own = str(_read_json(data_dir / LISTEN_FILE, dict).get("api", ""))
     host, _, port = own.rpartition(":")
     everywhere = _is_wildcard(host)
@@ -97,8 +97,8 @@ def known_coordinators(data_dir: Path) -> tuple[str, ...]:
 
 
 def known_administrators(data_dir: Path) -> tuple[str, ...]:
-    """The users who may be administrators, the most likely first. A coordinator of an earlier release lists none, but
-    after a restore it writes a context for one."""
+    """Returns the users who may be administrators, the most likely first. A coordinator of an earlier release lists
+    none, but after a restore it writes a context for one."""
     found = [str(name) for name in _read_json(data_dir / ADMINISTRATORS_FILE, list)]
     with contextlib.suppress(InvalidArgument):
         found += [context.user for context in contexts.load(data_dir / CONTEXT_FILE).contexts]
@@ -106,6 +106,7 @@ def known_administrators(data_dir: Path) -> tuple[str, ...]:
 
 
 def _read_json(path: Path, kind: type[Any]) -> Any:
+    """Returns the file's JSON value, or an empty `kind` if it is unreadable or of another type."""
     try:
         value = json.loads(path.read_bytes())
     except (OSError, ValueError):

@@ -21,8 +21,8 @@ _DIGITS: Final = 8
 
 @cache
 def version() -> str:
-    """The version, such as `0.2.0+3f2a9c1d`; the same for every installation of the same sources. The first call takes
-    a few milliseconds, or 30 ms in a checkout. Never raises."""
+    """Returns the version, such as `0.2.0+3f2a9c1d`, which is the same for every installation of the same sources. The
+    first call takes a few milliseconds, or 30 ms in a checkout. Never raises."""
     try:
         lines = _recorded() or sorted(_lines())
     except OSError:
@@ -32,7 +32,7 @@ def version() -> str:
 
 
 def _recorded() -> list[str]:
-    """The digests of this package's Python files from the installer's RECORD; empty in a checkout."""
+    """Returns the digests of this package's Python files from the installer's RECORD; empty in a checkout."""
     for record in _PACKAGE.parent.glob("cloudless-*.dist-info/RECORD"):
         lines = [line.rpartition(",")[0] for line in record.read_text().splitlines()]
         return sorted(line for line in lines if line.startswith("cloudless/") and ".py,sha256=" in line)
@@ -40,7 +40,7 @@ def _recorded() -> list[str]:
 
 
 def _lines() -> Iterator[str]:
-    """The same lines as `_recorded`, computed from the files."""
+    """Hashes this package's Python files, and yields a line in RECORD's format for each."""
     above = len(f"{_PACKAGE.parent}/")
     for directory, directories, names in os.walk(str(_PACKAGE), followlinks=True):
         if directory == str(_PACKAGE) and "testing" in directories:  # wheels do not include `testing`

@@ -49,9 +49,9 @@ _TIME_MAX_MS = 253_402_300_799_999  # the end of the year 9999
 
 @dataclass(frozen=True, slots=True)
 class Context:
-    """One user's access to one fabric. `coordinators` are the host:port addresses of mTLS listeners, tried in order.
-    `certificate`, `key` and `bundle` are PEM. `not_before_ms` and `expires_at_ms` are the certificate's validity in
-    wall-clock ms; both are 0 until it has been parsed. `token_file` takes precedence over `token`, and both over the
+    """Describes one user's access to one fabric. `coordinators` are the host:port addresses of mTLS listeners, tried in
+    order. `certificate`, `key` and `bundle` are PEM. `not_before_ms` and `expires_at_ms` are the certificate's validity
+    in wall-clock ms; both are 0 until it has been parsed. `token_file` takes precedence over `token`, and both over the
     certificate."""
 
     name: str
@@ -73,23 +73,23 @@ class Context:
 
     @property
     def is_from_login(self) -> bool:
-        """Whether `cloudlessctl login` wrote this context. The name of a certificate's user has no slash."""
+        """Returns whether `cloudlessctl login` wrote this context. The name of a certificate's user has no slash."""
         return self.user.startswith(("oidc/", "ci/", "user/"))
 
     def bearer_token(self) -> str:
-        """The token, read from its file on each call. Raises InvalidArgument with reason `BadToken`."""
+        """Returns the token, read from its file on each call. Raises InvalidArgument with reason `BadToken`."""
         if self.token_file:
             return bearer.read_token(self.token_file)
         return bearer.checked(self.token, f"context {self.name!r}")
 
     def with_token(self, token: str) -> Context:
-        """The same fabric, with this token as the only credential."""
+        """Returns a copy with this token as the only credential."""
         return dataclasses.replace(
             self, certificate="", key="", not_before_ms=0, expires_at_ms=0, token=token, token_file=""
         )
 
     def anonymous_credentials(self) -> Credentials:
-        """Credentials that only verify the coordinator, as a login needs. Raises as `credentials`."""
+        """Returns credentials that only verify the coordinator, as a login needs. Raises as `credentials`."""
         if not self.bundle.startswith("-----BEGIN ") or not self.bundle.isascii():
             raise _bad(f"context {self.name!r}: its bundle is not in PEM format")
         return Credentials(
@@ -97,7 +97,7 @@ class Context:
         )
 
     def credentials(self) -> Credentials:
-        """The credentials for a channel, without parsing the certificate. Raises InvalidArgument with reason
+        """Returns the credentials for a channel, without parsing the certificate. Raises InvalidArgument with reason
         `BadContext` or `BadToken`."""
         if self.has_token:
             self.bearer_token()
@@ -120,28 +120,26 @@ class Context:
         )
 
     def is_replaced_by(self, other: Context) -> bool:
-        """Whether `other` may replace this context: it has the same user, and its bundle shares a root. During a CA
-        rotation, a fabric has two roots."""
+        """Returns whether `other` may replace this context: it has the same user, and its bundle shares a root. During
+        a CA rotation, a fabric has two roots."""
         return self.user == other.user and not _roots(self.bundle).isdisjoint(_roots(other.bundle))
 
     def renew_at_ms(self) -> int:
-        """The wall-clock time in ms at which two thirds of the certificate's lifetime have passed; 0 if it is
-        unknown."""
+        """Returns the wall-clock ms at which two thirds of the certificate's lifetime have passed; 0 if unknown."""
         return renew_at_ms(not_before_ms=self.not_before_ms, expires_at_ms=self.expires_at_ms)
 
 
 @dataclass(frozen=True, slots=True)
 class Contexts:
-    """The contents of the contexts file. `current` is "" or the name of one of `contexts`, whose names are unique.
-    `warning` is a message for the user if others can read the file, else empty."""
+    """Holds the contents of the contexts file. `current` is "" or the name of one of `contexts`, whose names are
+    unique. `warning` is a message for the user if others can read the file, else empty."""
 
     current: str = ""
     contexts: tuple[Context, ...] = ()
     warning: str = ""
 
     def get(self, name: str = "") -> Context:
-        """The context of this name, or the current one. Raises NotFound with reason `NoContext` or
-        `ContextNotFound`."""
+        """Returns the context of this name, or the current one. Raises NotFound (`NoContext`, `ContextNotFound`)."""
         wanted = name or self.current
         if not self.contexts:
             raise NotFound(
@@ -172,8 +170,8 @@ class Contexts:
         return dataclasses.replace(self, current=current, contexts=every)
 
     def add(self, context: Context, *, make_current: bool = False) -> Contexts:
-        """As `merge`, for an imported context. It replaces a context of the same name only if user and fabric match,
-        because the old key may have no other copy. Raises AlreadyExists with reason `ContextExists`."""
+        """Returns a copy with an imported context merged in. It replaces a context of the same name only if user and
+        fabric match, because the old key may have no other copy. Raises AlreadyExists with reason `ContextExists`."""
         for known in self.contexts:
             if known.name == context.name and not known.is_replaced_by(context):
                 whose = f"user ({known.user})" if known.user != context.user else "fabric"
@@ -185,7 +183,7 @@ class Contexts:
         return self.merge(context, make_current=make_current)
 
     def name_for(self, context: Context) -> str:
-        """A name that `add` accepts: the context's own name, with the lowest free numeric suffix if needed."""
+        """Returns a name that `add` accepts: the context's own, with the lowest free numeric suffix if needed."""
         others = {known.name for known in self.contexts if not known.is_replaced_by(context)}
         numbered = (f"{context.name}-{number}" for number in range(2, len(others) + 3))
         return next(name for name in (context.name, *numbered) if name not in others)
@@ -218,7 +216,7 @@ class Contexts:
 
 
 def _roots(bundle: str) -> frozenset[str]:
-    """The certificates of a bundle, each as its text."""
+    """Returns the certificates of a bundle, each as its text without whitespace."""
     return frozenset("".join(part.split()) for part in bundle.split("-----BEGIN") if part.strip())
 
 
@@ -234,7 +232,7 @@ def first_steps(environment: Mapping[str, str]) -> str:
 
 
 def default_path(environment: Mapping[str, str]) -> Path:
-    """`$CLOUDLESS_CONFIG`, else `$XDG_CONFIG_HOME/cloudless/config.yaml`, else `~/.config/cloudless/config.yaml`."""
+    """Returns `$CLOUDLESS_CONFIG`, else `cloudless/config.yaml` in `$XDG_CONFIG_HOME` or `~/.config`."""
     if named := environment.get("CLOUDLESS_CONFIG", ""):
         return Path(named).expanduser()
     base = environment.get("XDG_CONFIG_HOME", "")
@@ -244,12 +242,13 @@ def default_path(environment: Mapping[str, str]) -> Path:
 def select(
     stored: Callable[[], Contexts], environment: Mapping[str, str], *, name: str = "", token_file: str = ""
 ) -> Context:
-    """The context that a program uses: the stored one of this name, or the current one.
+    """Returns the context that a program uses: the stored one of this name, or the current one.
 
     `token_file`, else `CLOUDLESS_TOKEN`, else `CLOUDLESS_TOKEN_FILE` replaces its credential. With such a token,
     `CLOUDLESS_API` and no `name`, no stored context is needed: `CLOUDLESS_API` has the addresses, separated by commas,
     `CLOUDLESS_CA_FILE` the trust bundle, and `CLOUDLESS_TRUST_DOMAIN` the trust domain. A replica with a service
-    account has these variables. Raises NotFound, InvalidArgument."""
+    account has these variables. Raises NotFound, InvalidArgument.
+    """
     token = "" if token_file else environment.get("CLOUDLESS_TOKEN", "")
     if token:
         token = bearer.checked(token, "CLOUDLESS_TOKEN")
@@ -343,7 +342,7 @@ def encode(contexts: Contexts) -> bytes:
 
 
 def decode(data: bytes, *, source: str) -> Contexts:
-    """The contexts in a file's bytes. Raises InvalidArgument with reason `BadContextsFile`."""
+    """Parses the bytes of a contexts file. Raises InvalidArgument with reason `BadContextsFile`."""
     if len(data) > MAX_BYTES:
         raise _bad(f"{source} is longer than {MAX_BYTES} bytes")
     try:
@@ -369,15 +368,16 @@ class _Dumper(getattr(yaml, "CSafeDumper", yaml.SafeDumper)):  # type: ignore[mi
     """Writes certificates as readable block scalars."""
 
 
-def _write_text(dumper: _Dumper, value: str) -> object:
+def _represent_str(dumper: _Dumper, value: str) -> object:
     style = "|" if value.startswith("-----BEGIN ") else None
     return dumper.represent_scalar("tag:yaml.org,2002:str", value, style=style)
 
 
-_Dumper.add_representer(str, _write_text)
+_Dumper.add_representer(str, _represent_str)
 
 
 def _context(entry: loader.Node, place: str) -> Context:
+    """Parses one entry of the contexts file. `place` names it in errors."""
     fields = _fields(entry, (*_TEXTS, *_TIMES, "coordinators"), place)
     texts = {field: _text(fields.get(field), f"{place}.{field} must be a string") for field in _TEXTS}
     if not texts["name"]:
@@ -407,7 +407,7 @@ def _context(entry: loader.Node, place: str) -> Context:
 
 
 def _fields(node: loader.Node, known: tuple[str, ...], place: str) -> dict[str, loader.Node]:
-    """The fields that have a value."""
+    """Returns the non-null fields of a YAML mapping. Raises InvalidArgument for an unknown field."""
     if not isinstance(node, loader.Mapping):
         raise _bad(f"{place} must be a mapping")
     for key in node.items:
@@ -421,12 +421,14 @@ def _is_null(node: loader.Node) -> bool:
 
 
 def _items(node: loader.Node | None, refusal: str) -> list[loader.Node]:
+    """Returns the items of a YAML list, or none for None. Raises with the message `refusal` for other nodes."""
     if node is not None and not isinstance(node, loader.Sequence):
         raise _bad(refusal)
     return [] if node is None else node.items
 
 
 def _text(node: loader.Node | None, refusal: str) -> str:
+    """Returns the text of a YAML scalar, or "" for None. Raises with the message `refusal` for other nodes."""
     if node is not None and not isinstance(node, loader.Scalar):
         raise _bad(refusal)
     return "" if node is None else node.text
@@ -443,5 +445,6 @@ def _time_ms(node: loader.Node | None, refusal: str) -> int:
 
 
 def _bad(message: str) -> InvalidArgument:
+    """Returns the InvalidArgument error for a bad context or contexts file."""
     reason = "BadContext" if message.startswith("context ") else "BadContextsFile"
     return InvalidArgument(message, reason=reason, remedy="correct the file, or ask an administrator for a new one")

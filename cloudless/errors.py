@@ -1,4 +1,4 @@
-"""The error hierarchy. Each class defines its wire code, its gRPC status and whether a retry may succeed.
+"""Defines the errors. Each class has its wire code, its gRPC status and whether a retry may succeed.
 
     CloudlessError
     +-- InvalidArgument       the request can never succeed unchanged
@@ -145,6 +145,7 @@ class Internal(CloudlessError):
 
 
 def _tree(cls: type[CloudlessError]) -> dict[str, type[CloudlessError]]:
+    """Maps the codes of an error class and all its descendants to their classes."""
     table = {cls.code: cls}
     for child in cls.__subclasses__():
         table |= _tree(child)

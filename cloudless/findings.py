@@ -1,4 +1,4 @@
-"""Diagnostic findings and remedies, shared by `cloudlessctl doctor` and `cloudless-agent doctor`."""
+"""Defines the findings and remedies that `cloudlessctl doctor` and `cloudless-agent doctor` share."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ OK, WARNING, PROBLEM = "ok", "warning", "problem"
 
 @dataclass(frozen=True)
 class Finding:
-    """`level`: ok, warning or problem. `remedy`: the next step; empty where nothing is to be done."""
+    """Describes a check's result. `level` is ok, warning or problem; `remedy` is the next step, if any."""
 
     level: str
     check: str
@@ -20,7 +20,7 @@ class Finding:
 
 
 class Ability(Protocol):
-    """A runtime or a feature of a device, as `describe node` shows it. `detail` says why it is missing."""
+    """Describes a runtime or a feature of a device, as `describe node` shows it. `detail` says why it is missing."""
 
     @property
     def name(self) -> str: ...
@@ -99,8 +99,8 @@ _WITHOUT_ROOT: Final = {
 
 
 def missed(abilities: Iterable[Ability]) -> list[Finding]:
-    """A warning for each missing ability in `_MISSED`, and for each subsystem that is off. Abilities that few users
-    need are not reported."""
+    """Returns a finding for each missing ability in `_MISSED`, and for each subsystem that is off. Abilities that few
+    users need are not reported."""
     every = {ability.name: ability for ability in abilities}
     found = []
     for name, (meaning, remedy) in _MISSED.items():
@@ -126,6 +126,7 @@ def missed(abilities: Iterable[Ability]) -> list[Finding]:
 
 
 def in_words(findings: Iterable[Finding]) -> Iterator[str]:
+    """Yields the output lines for the findings and their remedies."""
     for finding in findings:
         yield f"{finding.level + ':':<9} {finding.check}: {finding.text}"
         if finding.remedy:
@@ -133,5 +134,5 @@ def in_words(findings: Iterable[Finding]) -> Iterator[str]:
 
 
 def exit_code(findings: Iterable[Finding]) -> int:
-    """1 when there is a problem; warnings alone are no failure."""
+    """Returns 1 if there is a problem, else 0: warnings alone are no failure."""
     return int(any(finding.level == PROBLEM for finding in findings))

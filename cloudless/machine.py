@@ -34,13 +34,13 @@ def machine_id() -> str:
 
 
 def machine_id_of(boot_id: str) -> str:
-    """The `machine_id` of a node that has reported this boot id."""
+    """Returns the `machine_id` of a node that has reported this boot id."""
     return hashlib.sha256(f"{boot_id}\n".encode()).hexdigest()[:16]
 
 
 def is_own_address(host: str) -> bool:
-    """Whether this machine has the IP address. Also True for anything but an IP address, since nothing shows it to be
-    remote."""
+    """Returns whether this machine has the IP address. Anything but an IP address gives True, since nothing shows it to
+    be remote."""
     try:
         address = ipaddress.ip_address(host.strip("[]").partition("%")[0])
     except ValueError:
@@ -55,7 +55,7 @@ def is_own_address(host: str) -> bool:
 
 
 def is_network_directory(directory: Path, mount_table: Path = Path("/proc/self/mounts")) -> bool:
-    """Blocks."""
+    """Returns whether the directory is on a network file system. Blocks."""
     try:
         lines = [line.split(" ") for line in mount_table.read_text(errors="surrogateescape").splitlines()]
     except OSError:

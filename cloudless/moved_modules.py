@@ -244,6 +244,7 @@ MOVED: dict[str, str] = {
 
 
 def new_name(name: str) -> str | None:
+    """Returns the current name of a moved module, or None if it has not moved."""
     root, _, old = name.partition(".")
     prefix = old if root == __package__ else ""
     while prefix and prefix not in MOVED:
@@ -252,7 +253,7 @@ def new_name(name: str) -> str | None:
 
 
 class _Finder:
-    """The finder and the loader of old names."""
+    """Finds and loads modules by their old names."""
 
     def find_spec(self, name: str, path: object = None, target: object = None) -> ModuleSpec | None:
         if (new := new_name(name)) is None:
@@ -264,7 +265,7 @@ class _Finder:
         return util.spec_from_loader(name, self, origin=found.origin)  # type: ignore[arg-type]
 
     def get_code(self, name: str) -> object:
-        """For `python -m`."""
+        """Returns the code of the moved module, for `python -m`."""
         from importlib import util
 
         new = str(new_name(name))

@@ -10,7 +10,7 @@ _UNITS: Final = (("d", 86_400_000), ("h", 3_600_000), ("m", 60_000), ("s", 1000)
 
 
 def span(ms: int) -> str:
-    """A duration, rounded down to at most two units. The second unit is omitted once the first reaches 10."""
+    """Formats a duration, rounded down to at most two units. The second is omitted once the first reaches 10."""
     if ms < 1000:
         return "0s"
     for (unit, size), (finer, finer_size) in itertools.pairwise(_UNITS):
@@ -26,5 +26,5 @@ def counted(count: int, noun: str, plural: str = "") -> str:
 
 
 def listed(names: Sequence[str], most: int = 10) -> str:
-    """`a, b and 3 more`: the first `most` names, and how many are left out."""
+    """Joins the first `most` names, and counts the rest: `a, b and 3 more`."""
     return ", ".join(names[:most]) + (f" and {len(names) - most} more" if len(names) > most else "")

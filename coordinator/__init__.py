@@ -1,4 +1,4 @@
-"""The coordinator: replicates the fabric's state, schedules replicas, and serves the API and the agents' sessions.
+"""Implements the coordinator, which replicates the state, schedules replicas, and serves the API and agents' sessions.
 
 May import: the shared `cloudless` modules; never `agent` or `ctl`.
 """

@@ -84,7 +84,7 @@ log = structlog.get_logger(__name__)
 
 
 class Coordinator:
-    """A running coordinator: `start` assembles it and `stop` shuts it down. Its components are public for tests and for
+    """Runs a coordinator: `start` assembles it and `stop` shuts it down. Its components are public for tests and for
     `main`."""
 
     def __init__(self, config: CoordinatorConfig, clock: Clock) -> None:
@@ -334,6 +334,7 @@ class Coordinator:
             await key_api.adopt_at_first_start(backend)
 
     def _stay_findable(self, caller: Caller, relay: RelayPort | None) -> None:
+        """Starts the tasks by which nodes and coordinators find each other after an address has changed."""
         config, directory, engine, certificate = self.config, self.directory, self.engine, self.identity.certificate
         record, methods = self.store.snapshot.state.coordinators.get(config.id), config.discovery.methods
         own = OwnAddress(
@@ -395,19 +396,20 @@ class Coordinator:
                 reason="WrongTrustDomain",
                 remedy="the data directory mixes files of two fabrics; restore it from one backup",
             )
-        others = [c.id for c in found.coordinators.values() if c.id != config.id and not c.removed]
+        others = [record.id for record in found.coordinators.values() if record.id != config.id and not record.removed]
         # A restored fabric has only this coordinator; the others are removed from the state shortly.
         if config.store.engine == "single" and restored is None and others:
             raise one_of_several(others)
 
     def _alone(self) -> bool:
-        """Whether this coordinator is the only voter and is not joining."""
+        """Returns whether this coordinator is the only voter and is not joining."""
         members = self.store.status().members
         return join.under_way(self.config) is None and all(
             member.id == self.config.id for member in members if member.voter
         )
 
     def _listening(self) -> dict[str, str]:
+        """Returns the bound addresses of the listeners, by name."""
         addresses = {
             "api": self.rpc.api_address,
             "enroll": self.rpc.enroll_address,
@@ -467,6 +469,7 @@ class Coordinator:
         await backups.run()
 
     async def _count(self) -> None:
+        """Refreshes the metrics of the disk and the state before a scrape."""
         await collector.measure_disk(bootstrap.log_directory(self.config))
         if self._serving:
             await collector.count(self.store, self.hub.live)
@@ -484,6 +487,7 @@ class Coordinator:
         self._raise_ended(done - {stopping})
 
     def _raise_ended(self, tasks: Iterable[asyncio.Task[object]]) -> None:
+        """Raises the error of a background task that has ended, if there is one."""
         for task in tasks:
             error = task.exception()
             if isinstance(error, CloudlessError):
@@ -506,7 +510,7 @@ class Coordinator:
 
     async def _hand_over(self) -> None:
         """Transfers leadership first, so that the others accept writes while this coordinator drains."""
-        others = [m for m in self.store.status().members if m.voter and m.id != self.config.id]
+        others = [member for member in self.store.status().members if member.voter and member.id != self.config.id]
         if not self.store.leading or not others:
             return
         try:
@@ -518,6 +522,7 @@ class Coordinator:
             log.info("coordinator.leadership_handed_over", to=leader)
 
     def _run(self, work: Coroutine[object, object, object], name: str) -> None:
+        """Starts a background task whose end terminates the coordinator."""
         self._tasks.append(asyncio.create_task(work, name=name))
 
     async def _fail_with_store(self) -> None:

@@ -194,6 +194,7 @@ def certificate_renewer(config: CoordinatorConfig, identity: Identity, clock: Cl
 
 
 def _sign_own(config: CoordinatorConfig, authority: CertificateAuthority, csr_der: bytes) -> tuple[bytes, int]:
+    """Signs the coordinator's own certificate, and returns its chain and its expiry in ms."""
     names, numbers = [server_name(authority.trust_domain), "localhost"], ["127.0.0.1", "::1"]
     for name in config.listen.names:
         try:
@@ -263,4 +264,5 @@ async def _first_policies(store: Store[State]) -> None:
 
 
 def _done(config: CoordinatorConfig) -> Path:
+    """Returns the path of the file that marks the bootstrap as complete."""
     return config.data_dir / join.DONE_FILE

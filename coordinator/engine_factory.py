@@ -22,7 +22,7 @@ from cloudless.coordinator.wal.machine import FabricMachine
 
 @dataclass(frozen=True, slots=True)
 class EngineInputs:
-    """`begin`: if nothing is stored yet, bootstrap a new cluster instead of joining one."""
+    """Holds an engine's dependencies. With `begin`, an empty store bootstraps a new cluster instead of joining one."""
 
     config: CoordinatorConfig
     identity: Identity
@@ -37,7 +37,7 @@ async def _nothing() -> None:
 
 @dataclass(frozen=True, slots=True)
 class PreparedEngine:
-    """An engine that is ready to be opened.
+    """Holds an engine that is ready to be opened.
 
     `listening` is the bound address of the member listener and `advertised` is the host:port given to peers; both are
     empty without a listener. `cluster_id` returns "" until the engine knows its cluster. `close` is idempotent, and

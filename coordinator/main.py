@@ -1,4 +1,4 @@
-"""`cloudless-coordinator`: loads the settings and runs a coordinator until it is stopped.
+"""Implements `cloudless-coordinator`: loads the settings and runs a coordinator until it is stopped.
 
 Exit codes: 0 graceful shutdown; 1 failure; 2 invalid settings or an inaccessible file; 3 an address is in use; 4 the
 data directory is in use, or its coordinator or fabric runs elsewhere; 5 stored data is corrupt or missing; 6 this
@@ -81,7 +81,7 @@ log = structlog.get_logger(__name__)
 
 
 def main() -> None:
-    """The console script."""
+    """Runs the coordinator with the process's arguments, and exits with its status."""
     sys.exit(run(sys.argv[1:], os.environ))
 
 
@@ -115,7 +115,7 @@ def run(argv: Sequence[str], environment: Mapping[str, str]) -> int:
 
 
 def _check(config: CoordinatorConfig) -> None:
-    """For --check-config: the rules that span settings. Raises InvalidArgument."""
+    """Validates the rules that span settings, for --check-config. Raises InvalidArgument."""
     if config.store.engine == "etcd":
         from cloudless.coordinator.etcd.client import EtcdClient
         from cloudless.coordinator.etcd.layout import Keys
@@ -186,7 +186,7 @@ async def _serve(config: CoordinatorConfig, clock: Clock) -> None:
 
 
 async def _started(config: CoordinatorConfig, clock: Clock, stop: asyncio.Event) -> Coordinator | None:
-    """Returns None if `stop` is set during startup, which can take long for a joining coordinator."""
+    """Starts a coordinator, or returns None if `stop` is set first; startup can take long for a joining one."""
     starting = asyncio.create_task(Coordinator.start(config, clock=clock))
     stopping = asyncio.create_task(stop.wait())
     try:
@@ -203,6 +203,7 @@ async def _started(config: CoordinatorConfig, clock: Clock, stop: asyncio.Event)
 
 
 def _result_of(starting: asyncio.Task[Coordinator]) -> Coordinator:
+    """Returns the started coordinator, or raises its startup error, with an OSError made into a CloudlessError."""
     try:
         return starting.result()
     except OSError as error:
@@ -212,12 +213,13 @@ def _result_of(starting: asyncio.Task[Coordinator]) -> Coordinator:
 
 
 def _runner() -> Any:
-    """uvloop's runner where it is installed, else asyncio's."""
+    """Returns uvloop's runner where it is installed, else asyncio's."""
     try:
         import uvloop
     except ImportError:
 
         def plain(main: Coroutine[object, object, None]) -> None:
+            """Runs the coroutine on asyncio's own event loop."""
             asyncio.run(main)
 
         return plain

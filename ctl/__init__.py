@@ -1,4 +1,4 @@
-"""cloudlessctl, the command-line client of the fabric.
+"""Implements cloudlessctl, the command-line client of the fabric.
 
 `main` is the entry point and `cli` the command tree. Each module in `commands` is imported only when its command runs,
 which keeps startup fast. A command receives an `App`: settings, output streams and the API client from `client`.

@@ -1,4 +1,4 @@
-"""Other spellings of commands. They keep working, but help, completion and hints name only the current one.
+"""Defines other spellings of commands. They keep working, but help, completion and hints name only the current one.
 
 This module is imported only for a word that is not a current command, and for an error.
 """
@@ -36,11 +36,11 @@ ALIASES: Final[Mapping[str, Alias]] = {
 
 
 def below(group: str) -> dict[str, Alias]:
-    """The aliases in a top-level group, or with an empty name those at the top, by their last word."""
-    return {words.rpartition(" ")[2]: each for words, each in ALIASES.items() if words.rpartition(" ")[0] == group}
+    """Returns the aliases in a top-level group, or with an empty name those at the top, by their last word."""
+    return {words.rpartition(" ")[2]: alias for words, alias in ALIASES.items() if words.rpartition(" ")[0] == group}
 
 
 def respelt(text: str) -> str:
-    """With the current names. The state machine's remedies are replicated, and keep their release's spelling."""
+    """Replaces aliases in the text by the current names. Replicated remedies keep the spelling of their release."""
     pattern = rf"(?<=cloudlessctl )({'|'.join(ALIASES)})(?![\w-])"
     return re.sub(pattern, lambda found: ALIASES[found[0]].current, text)

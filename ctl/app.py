@@ -1,4 +1,4 @@
-"""The state of one invocation: settings, output streams, the selected context and its API client."""
+"""Holds the state of one invocation: settings, output streams, the selected context and its API client."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ ChannelFactory = Callable[[str], "grpc.Channel"]  # (address of a coordinator)
 
 
 class Settings:
-    """Settings from flags and the environment. A flag overrides the environment, which overrides the contexts file."""
+    """Holds the settings. A flag overrides the environment, which overrides the contexts file."""
 
     def __init__(self, environment: Mapping[str, str]) -> None:
         self.environment = environment
@@ -43,6 +43,7 @@ class Settings:
         self.flags.update({name: value for name, value in flags.items() if value is not None})
 
     def text(self, flag: str, variable: str) -> str:
+        """Returns the flag's value, or else the environment variable's, or an empty string."""
         return str(self.flags.get(flag) or self.environment.get(variable, ""))
 
     @property
@@ -109,7 +110,7 @@ class App:
         sys.stderr.flush()
 
     def note_once(self, text: str, *, covers: Iterable[str] = ()) -> None:
-        """For a message that several steps of one command may find. `covers` are the messages that it merges."""
+        """Writes a message to stderr unless it was written before. `covers` are the messages that it merges."""
         if text not in self._noted:
             self._noted.update((text, *covers))
             self.note(text)
@@ -133,7 +134,7 @@ class App:
         return self.settings.environment
 
     def colour(self, stream: TextIO) -> bool:
-        """Whether to colour: on a terminal, unless NO_COLOR is set (https://no-color.org)."""
+        """Returns whether to colour: on a terminal, unless NO_COLOR is set (https://no-color.org)."""
         return stream.isatty() and not self.environment.get("NO_COLOR") and self.environment.get("TERM") != "dumb"
 
     @property
@@ -165,17 +166,17 @@ class App:
 
     @property
     def namespace(self) -> str:
-        """The namespace from the flag or the environment, else the context's."""
+        """Returns the namespace from the flag or the environment, else the context's."""
         return self.settings.text("namespace", "CLOUDLESS_NAMESPACE") or self.context.namespace
 
     @property
     def explicit_namespace(self) -> str:
-        """The value of the namespace flag, or "". Only the flag can conflict with a manifest's namespace."""
+        """Returns the value of the namespace flag, or "". Only the flag can conflict with a manifest's namespace."""
         return str(self.settings.flags.get("namespace") or "")
 
     @contextlib.contextmanager
     def in_namespace(self, namespace: str) -> Iterator[None]:
-        """As if the flag named it."""
+        """Uses this namespace within the block, as if the flag named it."""
         before = self.settings.flags
         self.settings.flags = before | {"namespace": namespace}
         try:
@@ -199,14 +200,14 @@ class App:
 
     @property
     def fabric(self) -> Fabric:
-        """For `cloudless.deploy`."""
+        """Returns the view of the fabric that `cloudless.deploy` works with."""
         from cloudless.deploy.fabric import Fabric
 
         return Fabric(send=self.client.send, show=self.note, namespace=self.namespace, program="cloudlessctl")
 
     @property
     def stale(self) -> bool:
-        """Whether stale reads from any coordinator are allowed."""
+        """Returns whether stale reads from any coordinator are allowed."""
         return bool(self.settings.flags.get("stale"))
 
     def _learn(self, addresses: tuple[str, ...]) -> None:
@@ -222,7 +223,7 @@ class App:
         timeout_ms: int | None = None,
         on_learnt: Callable[[tuple[str, ...]], None] | None = None,
     ) -> Client:
-        """A client for these coordinators, using the selected context. The caller closes it."""
+        """Returns a client for these coordinators, using the selected context. The caller closes it."""
         from cloudless.ctl.client.client import Client
         from cloudless.identity.channel import LINEARIZABLE, STALE
 
@@ -243,7 +244,7 @@ class App:
 
     @cached_property
     def trace(self) -> Trace | None:
-        """The trace of this invocation, started on first use."""
+        """Returns the trace of this invocation, started on first use."""
         from cloudless.ctl.client import tracing
 
         if self.completes:
@@ -255,12 +256,12 @@ class App:
 
     @property
     def has_called(self) -> bool:
-        """Whether this invocation has used its API client."""
+        """Returns whether this invocation has used its API client."""
         return "client" in self.__dict__
 
     @property
     def completes(self) -> bool:
-        """Whether this is a shell completion request, which must have no side effects."""
+        """Returns whether this is a shell completion request, which must have no side effects."""
         return bool(self.environment.get(COMPLETION_VARIABLE))
 
     def close(self, exit_code: int = 0) -> None:

@@ -46,19 +46,19 @@ def time_ms(text: str, what: str, *, now_ms: int) -> int:
 
 
 def past_ms(text: str, what: str, *, now_ms: int) -> int:
-    """As `time_ms`, but refuses a time in the future."""
+    """Parses a time as `time_ms` does, but refuses one in the future."""
     if (at_ms := time_ms(text, what, now_ms=now_ms)) > now_ms + _SKEW_MS_MAX:
         raise usage(f"{what}: {text} is in the future", "a time without a zone is local; add Z for UTC")
     return at_ms
 
 
 def ago_ms(text: str, what: str, *, now_ms: int) -> int:
-    """As `time_ms`, but how long ago that is."""
+    """Parses a time as `past_ms` does, and returns how long ago it is; 0 only if `text` is empty."""
     return max(1, now_ms - past_ms(text, what, now_ms=now_ms)) if text else 0
 
 
 def positive_duration_ms(text: str, what: str) -> int:
-    """For a request field in which 0 selects the default: the result is 0 only if the flag is not given."""
+    """Parses a duration above 0, or returns 0 if the flag is not given, which selects a request field's default."""
     value_ms = duration_ms(text, what) if text else 0
     if text and not value_ms:
         raise usage(f"{what} must be more than 0", "write a longer duration, or leave it out for the default")
@@ -66,7 +66,7 @@ def positive_duration_ms(text: str, what: str) -> int:
 
 
 def positive(parse: Callable[[str], int], text: str, what: str) -> int:
-    """A quantity above 0, or 0 if `text` is empty."""
+    """Parses a quantity that must be above 0, or returns 0 if `text` is empty."""
     try:
         value = parse(text) if text else 0
     except ValueError as error:
@@ -77,7 +77,7 @@ def positive(parse: Callable[[str], int], text: str, what: str) -> int:
 
 
 def read_input(name: str, bytes_max: int = -1, remedy: str = "check the path") -> bytes:
-    """The first `bytes_max` bytes of a file, or of stdin for `-`."""
+    """Returns the first `bytes_max` bytes of a file, or of stdin for `-`."""
     try:
         if name == "-":
             return sys.stdin.buffer.read(bytes_max)
@@ -116,7 +116,10 @@ def variables(texts: Iterable[str], what: str, note: Callable[[str], None]) -> d
 
 
 def _is_several(text: str) -> bool:
-    """A list of settings, as in `OPTS=crf=20,preset=slow`, is one value unless it goes on with names in capitals."""
+    """Returns whether the text sets several variables, as in `A=1,B=2`.
+
+    A list of settings, as in `OPTS=crf=20,preset=slow`, is one value unless it goes on with names in capitals.
+    """
     parts = [re.fullmatch(r"\s*([A-Za-z_]\w*)\s*=(.*)", part, re.DOTALL) for part in text.split(",")]
     settings = [(part[1], part[2]) for part in parts if part]
     if len(parts) < 2 or len(settings) < len(parts) or "\\," in text:

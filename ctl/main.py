@@ -1,4 +1,4 @@
-"""The entry point: runs a command and maps every outcome to an exit code, an error message and a hint.
+"""Runs a command and maps every outcome to an exit code, an error message and a hint. It is the entry point.
 
 Exit codes: 0 success; 1 failure; 2 usage error; 3 not found; 4 rejected by policy or placement; 5 unreachable; 6
 timeout; 130 SIGINT; 129 SIGHUP; 143 SIGTERM. `exec` exits with the remote program's status or, like a shell, with 127
@@ -86,6 +86,7 @@ def run(arguments: Sequence[str] | None = None, app: App | None = None) -> int:
 
 
 def _answer(arguments: list[str], app: App) -> object:
+    """Runs the command, or answers a completion request, and returns its result."""
     if app.completes:
         from cloudless.ctl.cli import completion
 
@@ -102,6 +103,7 @@ def _interrupted() -> int:
 
 
 def _usage(error: typer.TyperException) -> int:
+    """Prints a usage error with a hint, and returns exit status 2."""
     if isinstance(error, NoArgsIsHelpError):
         print(error.format_message(), file=sys.stderr)
         return 2
@@ -115,12 +117,13 @@ def _usage(error: typer.TyperException) -> int:
 
 
 def _example(context: Context) -> str:
-    """The first line of the command's help that calls it."""
+    """Returns the first line of the command's help that calls it."""
     lines = (line.strip() for line in (context.command.help or "").splitlines())
     return next((line for line in lines if line.removeprefix("sudo ").startswith(f"{context.command_path} ")), "")
 
 
 def _crash(error: Exception, app: App) -> int:
+    """Reports an internal error, writes its traceback to a file with --debug, and returns 1."""
     print(f"error: internal error in cloudlessctl: {type(error).__name__}: {sanitize(str(error))}", file=sys.stderr)
     if not app.settings.debug:
         print("hint: run it again with --debug, which writes the details to a file, and report it", file=sys.stderr)
@@ -145,6 +148,7 @@ def main() -> NoReturn:
 
 
 def _run_whole() -> int:
+    """Prepares the process, runs the command line, flushes the output and returns the exit code."""
     gc.set_threshold(_ALLOCATIONS)
     # Set before gRPC is imported. Our own error describes a failed handshake better than its log lines.
     os.environ.setdefault("GRPC_VERBOSITY", "NONE")

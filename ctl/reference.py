@@ -45,7 +45,7 @@ def lines() -> Iterator[str]:
     yield _INTRO
     yield "\n## Global flags\n"
     with Context(root, info_name="cloudlessctl", obj=App(environment={})) as context:
-        yield from _options([p for p in root.params if p.name in COMMON], context)
+        yield from _options([param for param in root.params if param.name in COMMON], context)
         yield from _commands(root, context)
     yield "\n## Aliases\n"
     yield "These spellings keep their flags, output and exit codes. Help and completion show only the current names.\n"
@@ -69,10 +69,11 @@ def _commands(group: Group, context: Context) -> Iterator[str]:
             yield f"\n{own_level} {inner.command_path}\n"
             yield f"```\n{usage}\n```\n"
             yield _text(command.help or "")
-            yield from _options([p for p in command.params if p.name not in COMMON], inner)
+            yield from _options([param for param in command.params if param.name not in COMMON], inner)
 
 
 def _text(help: str) -> str:
+    """Converts a command's help to Markdown, with its verbatim paragraphs as code blocks."""
     paragraphs = inspect.cleandoc(help).split("\n\n")
     made = [
         "```\n" + paragraph.removeprefix("\b\n") + "\n```" if paragraph.startswith("\b") else paragraph
@@ -82,7 +83,8 @@ def _text(help: str) -> str:
 
 
 def _code_cell(text: str) -> str:
-    """Code in a table cell. Within backticks, GitHub needs a backslash before a pipe, and the site would show it."""
+    """Formats code for a table cell. Within backticks, GitHub needs a backslash before a pipe, which the site would
+    show."""
     if "|" not in text:
         return f"`{text}`"
     return f"<code>{html.escape(text).replace('|', '&#124;')}</code>"

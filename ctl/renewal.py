@@ -26,7 +26,7 @@ TIMEOUT_MS: Final = 2_000
 def renew_if_due(app: App) -> None:
     """Renews the certificate of the context in use after two thirds of its lifetime, and saves it. A contexts file that
     belongs to somebody else, or cannot be written, is left alone."""
-    if app.context.has_token or app.clock.now_ms() < app.context.renew_at_ms() or not _is_ours(app):
+    if app.context.has_token or app.clock.now_ms() < app.context.renew_at_ms() or not _owns_contexts_file(app):
         return
     cause = _renew(app)
     if cause and app.settings.verbose:
@@ -34,7 +34,7 @@ def renew_if_due(app: App) -> None:
 
 
 def renew_or_explain(app: App) -> str:
-    """As `renew_if_due`, but returns why a due certificate was not renewed, or ""."""
+    """Renews the certificate like `renew_if_due`, and returns why a due certificate was not renewed, or ""."""
     if app.context.has_token:
         return ""
     save_rotated(app)  # the command's calls may have replaced an expired certificate
@@ -44,7 +44,11 @@ def renew_or_explain(app: App) -> str:
         return str(error)
     if not app.context.renew_at_ms() <= app.clock.now_ms() < app.context.expires_at_ms:
         return ""
-    return _renew(app) if _is_ours(app) else f"{app.config_path} belongs to another user or is in a read-only directory"
+    return (
+        _renew(app)
+        if _owns_contexts_file(app)
+        else f"{app.config_path} belongs to another user or is in a read-only directory"
+    )
 
 
 def _renew(app: App) -> str:
@@ -63,7 +67,7 @@ def _renew(app: App) -> str:
 def save_learnt(app: App) -> None:
     """Saves the coordinator addresses that the fabric reported in the context in use. Like a renewal, it skips a file
     that is not ours and fails silently."""
-    if not app.learnt or not _is_ours(app):
+    if not app.learnt or not _owns_contexts_file(app):
         return
     from cloudless import contexts
     from cloudless.discovery.choice import is_elsewhere
@@ -71,6 +75,7 @@ def save_learnt(app: App) -> None:
     used, learnt = app.context, app.learnt
 
     def change(latest: Contexts) -> Contexts | None:
+        """Returns the contexts with the new addresses, or None if the stored ones have changed meanwhile."""
         present = latest.get(used.name)
         if present.coordinators != used.coordinators:
             return None  # another command or the user has changed them
@@ -104,6 +109,7 @@ def save_rotated(app: App) -> None:
     used, fresh = app.context, app.rotated
 
     def updated(context: Context) -> Context:
+        """Returns the context with the new trust bundle, and with the new certificate if its key is the same."""
         context = replace(context, bundle=fresh.bundle_pem.decode())
         if not fresh.chain_pem or context.key != used.key:
             return context
@@ -115,19 +121,21 @@ def save_rotated(app: App) -> None:
         )
 
     def change(latest: Contexts) -> Contexts | None:
+        """Returns the contexts with the new credentials, or None if the stored bundle has changed meanwhile."""
         present = latest.get(used.name)
         return latest.merge(updated(present)) if present.bundle == used.bundle else None
 
     app.context = updated(used)
     try:
-        if _is_ours(app):
+        if _owns_contexts_file(app):
             contexts.update(app.config_path, change)
     except (CloudlessError, OSError, ValueError) as error:
         if app.settings.verbose:
             app.note(f"# the new trust bundle was not saved: {error}")
 
 
-def _is_ours(app: App) -> bool:
+def _owns_contexts_file(app: App) -> bool:
+    """Returns whether the contexts file belongs to this user and its directory is writable."""
     path = app.config_path
     try:
         ours = not hasattr(os, "geteuid") or path.stat().st_uid == os.geteuid()
@@ -148,8 +156,8 @@ def _learn_times(app: App) -> bool:
 
 
 def _renewed(app: App, now_ms: int) -> Context | None:
-    """The context with a new certificate, or with the newly parsed validity of one that is not due yet. None if the
-    certificate has expired and cannot be renewed."""
+    """Returns the context with a new certificate, or with the newly parsed validity of one that is not due yet. Returns
+    None if the certificate has expired and cannot be renewed."""
     from cloudless.identity import csr, keys
 
     learnt = _learn_times(app)
@@ -174,10 +182,11 @@ def _renewed(app: App, now_ms: int) -> Context | None:
 
 
 def _save(app: App, used: Context, fresh: Context) -> None:
-    """Saves into the file's current contents, which another command may have changed."""
+    """Saves the new certificate into the file's current contents, which another command may have changed."""
     from cloudless import contexts
 
     def change(latest: Contexts) -> Contexts | None:
+        """Returns the contexts with the new certificate, or None if the stored one has changed meanwhile."""
         present = latest.get(used.name)
         if present.certificate != used.certificate:
             return None

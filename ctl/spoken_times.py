@@ -1,4 +1,4 @@
-"""Reads a past time as people say it, such as `yesterday 18:00`, `monday 6pm` or `3 days ago`."""
+"""Parses a past time in everyday words, such as `yesterday 18:00`, `monday 6pm` or `3 days ago`."""
 
 from __future__ import annotations
 
@@ -17,13 +17,13 @@ _DAY_AND_TIME: Final = re.compile(
 
 
 def parse(text: str, now: datetime) -> datetime | None:
-    """Returns None for any other form. Both times are local, and have no zone. A day without a time means its start,
-    and a time or a weekday alone means the last one. Raises ValueError."""
+    """Returns the time that the text means. Returns None for any other form. Both times are local, and have no zone. A
+    day without a time means its start, and a time or a weekday alone means the last one. Raises ValueError."""
     text = " ".join(text.lower().split())
     if text == "now":
         return now
     if found := _AGO.fullmatch(text):
-        unit = next((each for each in _UNITS if each.startswith(found[2])), None)
+        unit = next((name for name in _UNITS if name.startswith(found[2])), None)
         count = int(found[1]) if found[1].isdigit() else 1
         # With a zone, because an hour may be skipped or repeated in between.
         return now.astimezone() - timedelta(**{unit: count}) if unit else None
@@ -33,13 +33,13 @@ def parse(text: str, now: datetime) -> datetime | None:
     if found["half"]:
         if not 1 <= hour <= 12:
             return None
-        hour = hour % 12 + 12 * (found["half"] == "pm")
+        hour = hour % 12 + (12 if found["half"] == "pm" else 0)
     today = datetime.combine(now, time(hour, int(found["minute"] or 0), int(found["second"] or 0)))
     if day in ("today", "yesterday"):
-        return today - timedelta(days=day == "yesterday")
+        return today - timedelta(days=1 if day == "yesterday" else 0)
     if day[:1].isdigit():
         return datetime.combine(datetime.fromisoformat(day), today.time())
-    for back in range(text.startswith("last "), 8):
+    for back in range(1 if text.startswith("last ") else 0, 8):
         moment = today - timedelta(days=back)
         if moment <= now and day in ("", _WEEKDAYS[moment.weekday()], _WEEKDAYS[moment.weekday()][:3]):
             return moment

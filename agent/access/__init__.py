@@ -1,4 +1,4 @@
-"""The gateway of private devices, which runs only on a labelled node.
+"""Implements the gateway of private devices, which runs only on a labelled node.
 
 devices    the coordinator's table, checked, and its copy on disk
 wireguard  the link and its peers, in the kernel or in wireguard-go

@@ -1,4 +1,4 @@
-"""The devices that a gateway admits. The table is saved, for an agent that starts while no coordinator is reachable."""
+"""Determines the devices that a gateway admits. The table is saved, for an agent that starts without a coordinator."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ _VERSION: Final = 1
 
 @dataclass(frozen=True, slots=True)
 class Device:
-    """The last three are the parts of its apps, as in `AccessPeer`."""
+    """Describes an admitted device. The last three fields are the parts of its apps, as in `AccessPeer`."""
 
     public_key: str
     namespaces: frozenset[str]
@@ -42,7 +42,7 @@ class Device:
 
 @dataclass(frozen=True, slots=True)
 class Devices:
-    """`hosts`: as in `AccessTable`."""
+    """Holds the admitted devices and their network. `hosts` is as in `AccessTable`."""
 
     network: IPv4Network
     by_address: Mapping[str, Device]
@@ -50,12 +50,12 @@ class Devices:
 
     @property
     def gateway(self) -> str:
-        """The address of the resolver and of private ingresses, which is the same on every gateway."""
+        """Returns the address of the resolver and of private ingresses, which is the same on every gateway."""
         return str(self.network[1])
 
 
 def admitted(table: AccessTable, *, now_ms: int) -> Devices:
-    """The valid devices that have not expired. Pure. Raises ValueError for an invalid network."""
+    """Returns the valid devices that have not expired. Pure. Raises ValueError for an invalid network."""
     found = {
         peer.address: Device(
             peer.public_key, *map(frozenset, (peer.namespaces, peer.services, peer.ingresses, peer.hosts))
@@ -67,7 +67,8 @@ def admitted(table: AccessTable, *, now_ms: int) -> Devices:
 
 
 def save(table: AccessTable, path: Path, *, fabric: str) -> bool:
-    """Returns whether it was saved. If not, the old copy is emptied, because it may have a revoked device. Blocks."""
+    """Saves the table and returns whether that worked. If not, the old copy is emptied, because it may have a revoked
+    device. Blocks."""
     try:
         write_private(path, frame(table.SerializeToString(), fabric=fabric, version=_VERSION))
     except OSError as error:
@@ -79,7 +80,7 @@ def save(table: AccessTable, path: Path, *, fabric: str) -> bool:
 
 
 def load(path: Path, *, fabric: str) -> AccessTable | None:
-    """None if there is no intact copy. Blocks."""
+    """Reads the saved table; None if there is no intact copy. Blocks."""
     table = AccessTable()
     try:
         table.ParseFromString(unframe(path.read_bytes(), fabric=fabric, version=_VERSION))

@@ -34,8 +34,8 @@ _PAUSE_S: Final = 0.02  # batches a burst of changes
 
 @dataclass(eq=False, repr=False)
 class Gateway:
-    """Event loop only. `proxy` returns `rules.Fabric.proxy`, or None while that is unknown. `router` returns the
-    default router's address."""
+    """Runs a gateway, on the event loop only. `proxy` returns `rules.Fabric.proxy`, or None while that is unknown.
+    `router` returns the default router's address."""
 
     config: AgentConfig
     services: ServiceNetwork
@@ -56,7 +56,8 @@ class Gateway:
         self._mapper = PortMapper(port, self.router, self.due.set)
 
     async def run(self, table: Callable[[], AccessTable]) -> None:
-        """Returns when `table` disables the gateway. Set `due` when it changes. The kernel's state is left in place."""
+        """Keeps the gateway in sync until `table` disables it. Set `due` when that changes. The kernel's state is left
+        in place."""
         self.services.catalogue.followers.append(self.due.set)
         try:
             async with asyncio.TaskGroup() as group:
@@ -75,7 +76,8 @@ class Gateway:
             self.services.catalogue.followers.remove(self.due.set)
 
     async def _wait_for_proxy(self) -> None:
-        """After a restart, rules that were written before the proxy is adopted would interrupt private ingresses."""
+        """Waits briefly until the proxy's addresses are known. After a restart, rules that were written before the
+        proxy is adopted would interrupt private ingresses."""
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(_POLL_INTERVAL_S):
                 while self.proxy() is None:
@@ -83,6 +85,7 @@ class Gateway:
                     await self.due.wait()
 
     async def _step(self, table: AccessTable) -> AccessReport:
+        """Saves the table if it changed, applies it to the tunnel, and returns the gateway's report."""
         report = AccessReport(endpoint=self._endpoint())
         if table != self._saved and await asyncio.to_thread(devices.save, table, self._file, fabric=self.fabric):
             self._saved = table
@@ -96,6 +99,7 @@ class Gateway:
         return report
 
     async def _sync(self, admitted: Devices) -> dict[str, int]:
+        """Applies the admitted devices to the tunnel and the resolver, and returns their last handshakes."""
         try:
             fabric = self._fabric()
         except FailedPrecondition:
@@ -129,6 +133,7 @@ class Gateway:
         return endpoint(host, port)
 
     async def _watch_rules(self) -> None:
+        """Triggers a sync whenever another program has removed the gateway's nftables rules."""
         async with contextlib.aclosing(netfilter.changes()) as events:
             async for _ in events:
                 with contextlib.suppress(OSError):  # no nftables, which the report shows

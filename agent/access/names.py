@@ -20,7 +20,8 @@ def serve(resolver: Resolver, devices: Devices) -> None:
 def answer(
     devices: Devices, services: ServiceResolver, query: dns.Query, source: str, bytes_max: int
 ) -> bytes | Referral | None:
-    """None: ask the upstream servers, because a device sends all of its queries into the tunnel. Pure."""
+    """Answers a device's query. None means that the upstream servers are asked, because a device sends all of its
+    queries into the tunnel. Pure."""
     device, labels = devices.by_address.get(source), query.labels
     if device is None:
         return dns.answer(query, code=dns.REFUSED, bytes_max=bytes_max)

@@ -30,8 +30,9 @@ _Addresses: TypeAlias = Iterable[tuple[CatalogueService, str]]
 
 @dataclass(frozen=True, slots=True)
 class Fabric:
-    """`sender`: this node's address among the replicas. `inside`: the fabric's networks. `proxy`: where the ingress
-    proxy listens, by the port that devices use; an empty host stands for every address."""
+    """Holds the fabric's part of the rules. `sender`: this node's address among the replicas. `inside`: the fabric's
+    networks. `proxy`: where the ingress proxy listens, by the port that devices use; an empty host stands for every
+    address."""
 
     services: Sequence[CatalogueService]
     policies: Policies
@@ -53,9 +54,11 @@ def tables(bridge: str, devices: Devices, fabric: Fabric) -> list[Table]:
     )
     local = (f"iifname {link} ct original ip daddr {own} accept", f"iifname {link} drop")
     source = (f"iifname {link} snat to {fabric.sender}",)
-    served = {each.replica_id: (s.namespace, each.address) for s in fabric.services for each in s.endpoints}
+    served = {
+        end.replica_id: (service.namespace, end.address) for service in fabric.services for end in service.endpoints
+    }
     served.pop("", None)
-    replicas = [(s, each.address) for s in fabric.services for each in s.endpoints if each.replica_id]
+    replicas = [(service, end.address) for service in fabric.services for end in service.endpoints if end.replica_id]
     return [
         _arrival(names["arrival"], link, devices, fabric),
         Table(names["redirect"], "entry", "type nat hook prerouting priority dstnat - 5", {"entry": redirects}, {}),
@@ -67,15 +70,16 @@ def tables(bridge: str, devices: Devices, fabric: Fabric) -> list[Table]:
 
 
 def _arrival(name: str, link: str, devices: Devices, fabric: Fabric) -> Table:
-    addresses = [(each, each.virtual_ip) for each in fabric.services if each.virtual_ip]
-    for headless in (each for each in fabric.services if not each.virtual_ip):
-        addresses += [(headless, each.address) for each in headless.endpoints if each.replica_id]
+    """Builds the table that drops a device's packets on arrival unless it may use their destination."""
+    addresses = [(service, service.virtual_ip) for service in fabric.services if service.virtual_ip]
+    for headless in (service for service in fabric.services if not service.virtual_ip):
+        addresses += [(headless, endpoint.address) for endpoint in headless.endpoints if endpoint.replica_id]
     chains, sets = _by_device(devices, addresses)
     offered = (_DNS, "icmp type echo-request", *(f"tcp dport {port}" for port in fabric.proxy))
     entry = (
         f'ip saddr {devices.network} iifname != {{ {link}, "lo" }} drop',  # private ingresses trust these addresses
         f"iifname != {link} accept",
-        *(f"ip daddr {devices.gateway} {each} accept" for each in offered),
+        *(f"ip daddr {devices.gateway} {match} accept" for match in offered),
         "ip saddr vmap @senders",
         "drop",
     )
@@ -83,6 +87,7 @@ def _arrival(name: str, link: str, devices: Devices, fabric: Fabric) -> Table:
 
 
 def _forward(name: str, bridge: str, devices: Devices, replicas: _Addresses) -> Table:
+    """Builds the table that forwards a device's connection only to replicas that it may use, after translation."""
     link = f'"{access_link(bridge)}"'
     chains, sets = _by_device(devices, replicas)
     inward = f'oifname {{ "{bridge}", "{mesh_link(bridge)}" }}'
@@ -100,8 +105,8 @@ def _forward(name: str, bridge: str, devices: Devices, replicas: _Addresses) -> 
 
 
 def _by_device(devices: Devices, addresses: _Addresses) -> tuple[dict[str, tuple[str, ...]], Sets]:
-    """The map `senders`, which accepts a packet to one of the (service, address) pairs that its sender may use.
-    Devices with the same reach share a chain."""
+    """Returns the chains and sets of the map `senders`, which accepts a packet to one of the (service, address) pairs
+    that its sender may use. Devices with the same reach share a chain."""
     by_service: defaultdict[tuple[str, str], set[str]] = defaultdict(set)
     for service, address in addresses:
         by_service[service.namespace, service.name].add(address)
@@ -113,6 +118,6 @@ def _by_device(devices: Devices, addresses: _Addresses) -> tuple[dict[str, tuple
         )
         verdicts.add(f"{address} : jump {name}")
         if name not in chains:
-            allowed = (each for key, found in by_service.items() if device.reaches(*key) for each in found)
+            allowed = (ip for key, ips in by_service.items() if device.reaches(*key) for ip in ips)
             chains[name], sets[name] = (f"ip daddr @{name} accept",), ("ipv4_addr", frozenset(allowed))
     return chains, {**sets, "senders": ("ipv4_addr : verdict", frozenset(verdicts))}

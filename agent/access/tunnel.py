@@ -24,7 +24,8 @@ _CHECK_INTERVAL_S: Final = 10.0  # the node may move to another network
 
 
 class Tunnel:
-    """For one thread at a time. Its methods block, and raise CloudlessError or OSError."""
+    """Configures the WireGuard link, from one thread at a time. Its methods block, and raise CloudlessError or
+    OSError."""
 
     def __init__(self, bridge: str, key_file: Path, port: int) -> None:
         self.public_key = self.implementation = ""
@@ -36,7 +37,8 @@ class Tunnel:
         self._polled_s = self._checked_s = 0.0
 
     def sync(self, devices: Devices, fabric: rules.Fabric) -> dict[str, int]:
-        """Returns recent handshakes. After a failure the link is gone, because it might admit a revoked device."""
+        """Writes the rules and peers to the kernel, and returns recent handshakes. After a failure the link is gone,
+        because it might admit a revoked device."""
         try:
             is_new = self._admitted is None or self._admitted.network != devices.network
             if is_new or time.monotonic() - self._checked_s >= _CHECK_INTERVAL_S:
@@ -57,17 +59,20 @@ class Tunnel:
         wireguard.remove_link(self._link)
 
     def has_lost_rules(self) -> bool:
-        """Whether another program has removed a table, as `nft flush ruleset` does. Safe in any thread."""
+        """Returns whether another program has removed a table, as `nft flush ruleset` does. Safe in any thread."""
         return not self._tables.keys() <= netfilter.tables()
 
     def _check_unused(self, network: IPv4Network, inside: Sequence[str]) -> None:
-        """The rules drop packets from this network on every other link, which would cut the node off such a LAN."""
+        """Raises FailedPrecondition if the node already uses addresses of the devices' network. The rules drop packets
+        from that network on every other link, which would cut the node off such a LAN."""
         self._checked_s = time.monotonic()
         used: list[Network] = list(survey.survey(self._bridge, survey.name_servers()).spared(network))
         with Netlink() as kernel:
             others = {link.index for link in kernel.links() if link.name != self._link and not link.master}
-            used += [each.network for link, each in kernel.all_addresses() if link in others and each.version == 4]
-        if any(network.overlaps(each) for each in (*used, *map(IPv4Network, inside))):
+            used += [
+                address.network for link, address in kernel.all_addresses() if link in others and address.version == 4
+            ]
+        if any(network.overlaps(other) for other in (*used, *map(IPv4Network, inside))):
             raise FailedPrecondition(
                 f"the node already uses addresses of {network}", remedy="change network.devices of the coordinators"
             )

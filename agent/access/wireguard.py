@@ -26,7 +26,8 @@ _TIMEOUT_S: Final = 30
 
 
 def private_key(path: Path) -> str:
-    """Creates it on first use. A damaged key is not replaced, because every device's configuration depends on it."""
+    """Returns the private key, creating it on first use. A damaged key raises, and is not replaced, because every
+    device's configuration depends on it."""
     if not path.exists():
         write_private(path, f"{keys.generate()}\n".encode())
     key = path.read_text(errors="replace").strip()
@@ -79,7 +80,7 @@ def _create(kernel: Netlink, name: str) -> None:
 
 
 def _start_userspace(name: str) -> None:
-    """The program becomes a daemon, and exits when its link is deleted."""
+    """Starts wireguard-go, which becomes a daemon and exits when its link is deleted."""
     program = shutil.which("wireguard-go")
     if program is None:
         raise FailedPrecondition(
@@ -96,20 +97,21 @@ def _start_userspace(name: str) -> None:
 
 
 def set_peers(name: str, peers: Mapping[str, str], *, key: str, port: int) -> None:
-    """`peers`: addresses by public key. The sessions of unchanged peers continue."""
+    """Sets the link's key, port and `peers`, which are addresses by public key. The sessions of unchanged peers
+    continue."""
     sections = (f"[Peer]\nPublicKey = {public}\nAllowedIPs = {address}/32\n" for public, address in peers.items())
     text = f"[Interface]\nPrivateKey = {key}\nListenPort = {port}\n{''.join(sections)}"
     _wg("syncconf", name, "/dev/stdin", stdin=text)
 
 
 def handshakes_ms(name: str) -> dict[str, int]:
-    """The time of each peer's last handshake, by public key."""
+    """Returns the time of each peer's last handshake, by public key."""
     rows = (line.split() for line in _wg("show", name, "latest-handshakes").splitlines())
     return {key: int(at_s) * 1000 for key, at_s in rows if int(at_s)}
 
 
 def remove_link(name: str) -> None:
-    """Idempotent."""
+    """Deletes the link if it exists."""
     with Netlink() as kernel:
         if (link := kernel.link(name)) is not None:
             kernel.delete_link(link.index)

@@ -1,5 +1,4 @@
-"""The files of batches that a node keeps for later ones.
+"""Caches the files of batches on a node, for later batches.
 
-contents  stores them by namespace and digest
-upkeep    keeps them within the owner's terms and the disk's free space
+`contents` stores them by namespace and digest. `upkeep` keeps them within the owner's terms and the disk's free space.
 """

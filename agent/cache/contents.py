@@ -1,5 +1,5 @@
-"""The files of batches that a node keeps for later ones: `content-cache/SPACE/DIGEST`, with `.shared` after the name of
-a file that all items of a batch got. An unpacked environment is a directory with such a name.
+"""Caches the files of batches at `content-cache/SPACE/DIGEST`, with `.shared` after the name of a file that all items
+of a batch got. An unpacked environment is a directory with such a name.
 
 A space belongs to one namespace of one fabric, so no other finds out what it holds. Nothing is synced, because readers
 check the digest. The methods block, and any thread may call them.
@@ -27,14 +27,14 @@ _NAME: Final = re.compile(r"[0-9a-f]{32}(\.shared)?")
 
 
 class Allowance(NamedTuple):
-    """What the owner lends. Without `namespaces`, any may use it."""
+    """Holds the cache size that the owner allows, and the namespaces that may use it (all, if empty)."""
 
     size_bytes: int
     namespaces: Collection[str] = ()
 
 
 class ContentCache:
-    """`spare_bytes` returns how much the disk can still take before the node would run short."""
+    """Caches files and evicts the least recently used. `spare_bytes` returns the disk space that can be spared."""
 
     def __init__(
         self,
@@ -54,7 +54,7 @@ class ContentCache:
 
     @contextlib.contextmanager
     def _locked(self) -> Iterator[None]:
-        """The first caller lists the directory, which may take seconds."""
+        """Holds the lock. The first caller also indexes the directory, which may take seconds."""
         with self._lock:
             found = []
             for path in () if self._is_loaded else self._root.glob("*/*"):
@@ -69,7 +69,7 @@ class ContentCache:
             yield
 
     def open(self, namespace: str, digest: str) -> BinaryIO | None:
-        """Returns the file, whose content may be damaged, or None."""
+        """Opens a cached file, whose content may be damaged, and marks it as used. Returns None on a miss."""
         with self._locked():
             for path in self._paths(namespace, digest):
                 if path in (kept := self._kept[path.suffix == _SHARED]):
@@ -87,7 +87,8 @@ class ContentCache:
                 self._remove(path)
 
     def begin(self, namespace: str, digest: str, size_bytes: int, *, is_shared: bool) -> Download | None:
-        """Makes room for a file, or returns None. An input displaces no shared file, which is used far more often."""
+        """Frees space for a file and starts its download, or returns None if it cannot be cached. An input displaces no
+        shared file, which is used far more often."""
         counted_bytes, path = max(size_bytes, _FILE_BYTES_MIN), self._paths(namespace, digest)[is_shared]
         with self._locked():
             try:
@@ -120,21 +121,22 @@ class ContentCache:
         return False
 
     def trim(self) -> int:
-        """Deletes what is old, what the owner no longer allows, and what the disk needs. Returns how many files."""
+        """Deletes files that are old, no longer allowed by the owner, or beyond the space. Returns their number."""
         allowance, oldest_s = self._allowance(), self._now_s() - UNUSED_S_MAX
-        allowed = set(map(self._space, allowance.namespaces))
+        allowed = set(map(self._namespace_directory, allowance.namespaces))
         with self._locked():
             before = sum(map(len, self._kept))
-            for path in [each for kept in self._kept for each in kept if allowed and each.parent not in allowed]:
+            for path in [file for kept in self._kept for file in kept if allowed and file.parent not in allowed]:
                 self._remove(path)
             for kept in self._kept:
                 while kept and _modified_s(path := next(iter(kept))) < oldest_s:
                     self._remove(path)
             room_bytes = min(allowance.size_bytes, sum(self._kept_bytes) + self._spare_bytes())
-            self._shrink(lambda: sum(self._kept_bytes) <= room_bytes)
+            self._evict_until(lambda: sum(self._kept_bytes) <= room_bytes)
             return before - sum(map(len, self._kept))
 
     def _end(self, download: Download, counted_bytes: int, *, is_whole: bool) -> None:
+        """Releases a download's reserved space, and caches its file if it is whole or else deletes it."""
         with self._locked():
             self._coming_bytes -= counted_bytes
             with contextlib.suppress(OSError):
@@ -147,21 +149,23 @@ class ContentCache:
                 download.partial.unlink(missing_ok=True)
 
     def _make_room(self, path: Path, size_bytes: int, *, spare_bytes: int) -> bool:
+        """Evicts entries until `size_bytes` fit at `path`. Returns False, evicting none, if they cannot fit."""
         room_bytes = min(self._allowance().size_bytes, sum(self._kept_bytes) + spare_bytes)
         room_bytes -= self._coming_bytes + size_bytes
         if room_bytes < (0 if path.suffix == _SHARED else self._kept_bytes[True]):
             return False
-        self._shrink(lambda: sum(self._kept_bytes) <= room_bytes)
+        self._evict_until(lambda: sum(self._kept_bytes) <= room_bytes)
         make_private_directory(self._root)
         path.parent.mkdir(exist_ok=True)
         return True
 
-    def _shrink(self, is_enough: Callable[[], bool]) -> None:
+    def _evict_until(self, is_enough: Callable[[], bool]) -> None:
         for kept in self._kept:
             while kept and not is_enough():
                 self._remove(next(iter(kept)))
 
     def _add(self, path: Path, size_bytes: int) -> None:
+        """Records an entry and its size as the most recently used."""
         is_shared = path.suffix == _SHARED
         self._kept[is_shared][path] = max(size_bytes, _FILE_BYTES_MIN)
         self._kept_bytes[is_shared] += self._kept[is_shared][path]
@@ -176,15 +180,16 @@ class ContentCache:
             else:
                 path.unlink()
 
-    def _space(self, namespace: str) -> Path:
+    def _namespace_directory(self, namespace: str) -> Path:
         return self._root / hashlib.sha256(f"{self._fabric}/{namespace}".encode()).hexdigest()[:32]
 
     def _paths(self, namespace: str, digest: str) -> tuple[Path, Path]:
-        return (space := self._space(namespace)) / digest, space / f"{digest}{_SHARED}"
+        """Returns the two paths that a digest can have: as an input, and as a shared file."""
+        return (space := self._namespace_directory(namespace)) / digest, space / f"{digest}{_SHARED}"
 
 
 class Download:
-    """A file on its way into the cache, which is at `partial` meanwhile. After an error of the disk it is not kept."""
+    """Writes a file for the cache, at `partial` until it is whole. After a disk error the file is not kept."""
 
     def __init__(self, path: Path, on_end: Callable[[bool], None]) -> None:
         self.path, self.partial, self._on_end = path, path.with_name(f"new-{secrets.token_hex(8)}"), on_end
@@ -197,6 +202,7 @@ class Download:
             self._has_failed = True
 
     def end(self, *, is_whole: bool) -> None:
+        """Closes the file, which enters the cache if it is whole and every write succeeded."""
         with contextlib.suppress(OSError):
             self._file.close()
         self._on_end(is_whole and not self._has_failed)
@@ -211,4 +217,4 @@ def _modified_s(path: Path) -> float:
 
 def _size_bytes(path: Path) -> int:
     below = (os.lstat(os.path.join(at, name)) for at, _, names in os.walk(path) for name in names)
-    return path.stat().st_size + sum(512 * each.st_blocks for each in below)
+    return path.stat().st_size + sum(512 * stat.st_blocks for stat in below)

@@ -23,7 +23,8 @@ _FREE_THRESHOLDS: Final = 3  # the cache leaves this multiple of the threshold o
 
 
 class CacheUpkeep:
-    """`offered_bytes` returns the owner's share of the disk. `threshold_bytes` is the setting `pressure.disk`."""
+    """Trims the content cache periodically, and when the owner's terms change. `offered_bytes` returns the owner's
+    share of the disk. `threshold_bytes` is the setting `pressure.disk`."""
 
     def __init__(
         self,
@@ -52,17 +53,17 @@ class CacheUpkeep:
         )
 
     def wake(self) -> None:
-        """Call when the owner's terms may have changed."""
+        """Requests a trim. Call it when the owner's terms may have changed."""
         self._changed.set()
 
     async def trim(self) -> int:
-        """Returns the number of files that it has deleted."""
+        """Trims the cache in a thread, and returns the number of deleted files."""
         with contextlib.suppress(OSError):  # a failing disk must not stop the watch for pressure
             return await asyncio.to_thread(self.cache.trim) if self._root.exists() else 0
         return 0
 
     async def run(self) -> None:
-        """Runs until cancelled."""
+        """Trims the cache every PERIOD_S and when woken, until cancelled."""
         while True:
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(PERIOD_S):
@@ -79,6 +80,7 @@ class CacheUpkeep:
         return Allowance(terms.cache_bytes(offered_bytes=self._offered_bytes()), terms.namespaces)
 
     def _spare_bytes(self) -> int:
+        """Returns the disk's free space minus a reserve against disk pressure, which may be negative."""
         try:
             usage = shutil.disk_usage(self._root.parent)
         except OSError:

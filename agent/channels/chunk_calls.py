@@ -14,6 +14,7 @@ _FRAME_BYTES: Final = 256 * 1024
 
 
 async def serve(call: Callable[[bytes], Awaitable[bytes]], stream: Stream) -> None:
+    """Reads a request from the stream, passes it to `call`, and sends the answer back in frames."""
     request = b""
     while not (frame := await receive(stream)).data_end:
         if len(request := request + frame.data) > _REQUEST_BYTES_MAX:

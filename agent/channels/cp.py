@@ -59,19 +59,19 @@ async def copy(runtime: Runtime, asked: pb.CopyOpen, container: str, stream: Str
         if access.pid:
             await stack.enter_async_context(_watched(access.pid, ended))
             if await runtime.files(asked.replica_id, container) != access:
-                raise _gone(asked.replica_id, container)
+                raise _not_running_error(asked.replica_id, container)
         process = await _start(_plan(access, asked))
-        stack.push_async_callback(_end, process)
+        stack.push_async_callback(_stop_copier, process)
         await _until_opened(process)
         if ended.is_set():  # an exited container's pid may have been reused
-            raise _gone(asked.replica_id, container)
+            raise _not_running_error(asked.replica_id, container)
         log.info("copy.started", replica=asked.replica_id, container=container, upload=asked.upload)
         work = _upload(process, stream) if asked.upload else _download(process, stream)
         moving, over = asyncio.ensure_future(work), asyncio.ensure_future(ended.wait())
         try:
             await asyncio.wait((moving, over), return_when=asyncio.FIRST_COMPLETED)
             if not moving.done():
-                raise _gone(asked.replica_id, container)
+                raise _not_running_error(asked.replica_id, container)
             try:
                 await send_report(stream, moving.result())
             except FailedPrecondition as error:
@@ -79,7 +79,7 @@ async def copy(runtime: Runtime, asked: pb.CopyOpen, container: str, stream: Str
                     raise
                 await asyncio.wait((over,), timeout=_WITH_CONTAINER_S)  # the container's exit also kills the copier
                 if ended.is_set():
-                    raise _gone(asked.replica_id, container) from None
+                    raise _not_running_error(asked.replica_id, container) from None
                 raise
         finally:
             await cancel_all([moving, over])
@@ -87,19 +87,20 @@ async def copy(runtime: Runtime, asked: pb.CopyOpen, container: str, stream: Str
 
 
 async def copy_volume(open_volume: OpenVolume, asked: pb.CopyOpen, stream: Stream) -> None:
-    """As `copy`, whether or not a replica uses the volume. The copier is root with the file-related capabilities, and
-    resolves every path within the volume. An upload is on the disk when its report is sent."""
+    """Copies like `copy`, but to or from a volume, whether or not a replica uses it. The copier is root with the
+    file-related capabilities, and resolves every path within the volume. An upload is on the disk when its report is
+    sent."""
     check_path(asked.path)
     async with open_volume(asked) as root:
         if asked.HasField("compare"):
-            await _compare(root, asked.compare, stream)
+            await _send_comparison(root, asked.compare, stream)
             return
         log.info("copy.started", volume=asked.volume, uid=asked.volume_uid, upload=asked.upload)
         await send_report(stream, await run_as_root(root, asked, stream))
         log.info("copy.ended", volume=asked.volume)
 
 
-async def _compare(root: Path, asked: pb.FileComparison, stream: Stream) -> None:
+async def _send_comparison(root: Path, asked: pb.FileComparison, stream: Stream) -> None:
     check_paths(asked.digests)
     check_paths(asked.deleted)
     try:
@@ -112,6 +113,7 @@ async def _compare(root: Path, asked: pb.FileComparison, stream: Stream) -> None
 
 
 def _compared(root: Path, asked: pb.FileComparison) -> pb.ComparedFiles:
+    """Compares the volume's files with the client's digests, and returns which would be replaced or kept."""
     digests, known = dict(asked.digests), copy_from.Source(frozenset(asked.deleted), asked.whole)
     verdicts = copy_from.compare(root, digests, workload=asked.workload, known=known)
     replaced, kept = (
@@ -135,7 +137,7 @@ async def run_as_root(root: Path, asked: pb.CopyOpen, stream: Stream, **options:
         await _until_opened(process)
         return await (_upload(process, stream) if asked.upload else _download(process, stream))
     finally:
-        await _end(process)
+        await _stop_copier(process)
 
 
 async def send_output(module: str, job: bytes, stream: Stream) -> None:
@@ -204,7 +206,7 @@ async def _start(plan: Plan) -> asyncio.subprocess.Process:
     )
 
 
-async def _end(process: asyncio.subprocess.Process) -> None:
+async def _stop_copier(process: asyncio.subprocess.Process) -> None:
     """Stops the copier, allowing it a moment to remove partial files."""
     assert process.stdin
     process.stdin.close()
@@ -220,6 +222,7 @@ async def _end(process: asyncio.subprocess.Process) -> None:
 
 
 async def _until_opened(process: asyncio.subprocess.Process) -> None:
+    """Waits until the copier reports `opened`, and then tells it to go on. Raises the copier's error."""
     assert process.stderr
     assert process.stdin
     first = await process.stderr.readline()
@@ -245,6 +248,7 @@ async def _upload(process: asyncio.subprocess.Process, stream: Stream) -> pb.Cop
 
 
 async def _to_copier(stdin: asyncio.StreamWriter, stream: Stream) -> None:
+    """Writes the archive from the stream to the copier's stdin, and acknowledges the received bytes."""
     receipts = Receipts()
     while True:
         message = await receive(stream)
@@ -271,6 +275,7 @@ async def _download(process: asyncio.subprocess.Process, stream: Stream) -> pb.C
 
 
 async def _from_copier(process: asyncio.subprocess.Process, stream: Stream, window: Window) -> None:
+    """Sends `ready`, and then the copier's output as the window allows."""
     assert process.stdout
     await send(stream, pb.ChannelRequest(ready=pb.ChannelReady()))
     while data := await process.stdout.read(_FRAME_BYTES):
@@ -279,7 +284,7 @@ async def _from_copier(process: asyncio.subprocess.Process, stream: Stream, wind
 
 
 async def _report(process: asyncio.subprocess.Process) -> pb.CopyReport:
-    """The copier's final report. Raises the reported error, or Internal if there is no report."""
+    """Waits for the copier's final report. Raises the reported error, or Internal if there is no report."""
     assert process.stderr
     stderr = b""
     while data := await process.stderr.read(_REPORT_BYTES_MAX):
@@ -311,6 +316,7 @@ async def send_report(stream: Stream, report: pb.CopyReport) -> None:
 
 
 def _failure(stderr: bytes, *, code: int | None = None) -> Internal | FailedPrecondition:
+    """Returns the error for a copier that was killed or exited without a valid report."""
     if code == -9:
         return FailedPrecondition(
             "the copy was killed",
@@ -321,5 +327,5 @@ def _failure(stderr: bytes, *, code: int | None = None) -> Internal | FailedPrec
     return Internal(f"the copy failed{f': {text}' if text else ''}")
 
 
-def _gone(replica_id: str, container: str) -> FailedPrecondition:
+def _not_running_error(replica_id: str, container: str) -> FailedPrecondition:
     return FailedPrecondition(f"container {container} of {replica_id} is not running", reason="ContainerNotRunning")

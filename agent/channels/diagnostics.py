@@ -26,7 +26,8 @@ CONNECT_TIMEOUT_S: Final = 2.0
 
 
 async def path(overlay: Overlay | None, node_id: str, stream: Stream) -> None:
-    await send(stream, pb.ChannelRequest(path=await _required(overlay).path(node_id)))
+    """Sends a description of the overlay's path to a node."""
+    await send(stream, pb.ChannelRequest(path=await _require_overlay(overlay).path(node_id)))
 
 
 async def ping(overlay: Overlay | None, asked: pb.PingOpen, stream: Stream) -> None:
@@ -38,9 +39,10 @@ async def ping(overlay: Overlay | None, asked: pb.PingOpen, stream: Stream) -> N
     if asked.address:
         once = _port_pinger(asked.address, asked.port)
     else:
-        once = _node_pinger(_required(overlay).present(), asked.node_id, asked.size_bytes)
+        once = _node_pinger(_require_overlay(overlay).present(), asked.node_id, asked.size_bytes)
 
     async def work() -> None:
+        """Sends the requested number of pings at the requested interval, and reports each result."""
         for number in range(asked.count):
             began = time.monotonic()
             await send(stream, pb.ChannelRequest(pong=await once()))
@@ -53,6 +55,8 @@ async def ping(overlay: Overlay | None, asked: pb.PingOpen, stream: Stream) -> N
 async def diagnose(
     overlay: Overlay | None, asked: pb.DiagnoseOpen, stream: Stream, *, more: Sequence[Finding] = ()
 ) -> None:
+    """Examines the overlay network and sends the findings, followed by `more`."""
+
     async def work() -> None:
         if overlay is None:
             text = "not needed: this node runs no containers, and its replicas have no addresses of their own"
@@ -65,14 +69,14 @@ async def diagnose(
     await until_disconnected(work(), stream)
 
 
-def _required(overlay: Overlay | None) -> Overlay:
+def _require_overlay(overlay: Overlay | None) -> Overlay:
     if overlay is None:
         raise FailedPrecondition("this node is not in the overlay network", reason="OverlayUnavailable")
     return overlay
 
 
 def _node_pinger(mesh: Mesh, node_id: str, size_bytes: int) -> Callable[[], Awaitable[pb.Pong]]:
-    """A function that measures one round trip to a node."""
+    """Returns a function that measures one round trip to a node."""
     if not 0 <= size_bytes <= mesh.mtu:
         raise InvalidArgument(
             f"a message between nodes is limited to {mesh.mtu} bytes", reason="BadPing", remedy="see mesh.mtu"
@@ -80,6 +84,7 @@ def _node_pinger(mesh: Mesh, node_id: str, size_bytes: int) -> Callable[[], Awai
     anew = True
 
     async def once() -> pb.Pong:
+        """Measures one round trip, and returns its time and path, or the reason why it was lost."""
         nonlocal anew
         neighbour = await mesh.reach(node_id, anew=anew)
         anew = False
@@ -95,9 +100,10 @@ def _node_pinger(mesh: Mesh, node_id: str, size_bytes: int) -> Callable[[], Awai
 
 
 def _port_pinger(address: str, port: int) -> Callable[[], Awaitable[pb.Pong]]:
-    """A function that opens one TCP connection and closes it immediately."""
+    """Returns a function that opens one TCP connection and closes it immediately."""
 
     async def once() -> pb.Pong:
+        """Times one TCP connect, and returns the duration or the reason why it failed."""
         loop = asyncio.get_running_loop()
         with socket.socket(socket.AF_INET, socket.SOCK_STREAM | socket.SOCK_NONBLOCK) as made:
             began = time.monotonic()

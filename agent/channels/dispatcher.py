@@ -31,8 +31,9 @@ CHANNELS_AT_ONCE: Final = 128
 
 @dataclass(eq=False)
 class ChannelDispatcher:
-    """`dial` opens a channel's stream on the connection of the session that requested it. `operate` does the work of
-    a channel of the given kind, and returns the exit code of an exec."""
+    """Serves each requested channel in a background task. `dial` opens a channel's stream on the connection of the
+    session that requested it. `operate` does the work of a channel of the given kind, and returns the exit code of an
+    exec."""
 
     dial: Callable[[SessionStream], Awaitable[Stream]]
     operate: Callable[[str, pb.OpenChannel, Stream], Awaitable[int | None]]

@@ -36,7 +36,7 @@ class ExecRelay:
         tasks: tuple[asyncio.Future[Any], ...] = (incoming, output, code)
         try:
             while not code.done():
-                await asyncio.wait([t for t in tasks if not t.done()], return_when=asyncio.FIRST_COMPLETED)
+                await asyncio.wait([task for task in tasks if not task.done()], return_when=asyncio.FIRST_COMPLETED)
                 if incoming.done():
                     incoming.result()  # raises if the peer has disconnected
                 if output.done():
@@ -48,6 +48,7 @@ class ExecRelay:
             del output, code, incoming, tasks  # see `until_disconnected`
 
     async def _finish_output(self, output: asyncio.Future[None]) -> None:
+        """Waits for the output that remains after the process has exited, within a time and a size limit."""
         limit, idle_steps = self._sent_bytes + _LATE_OUTPUT_BYTES_MAX, 0
         while not output.done() and idle_steps < _OUTPUT_GRACE_STEPS and self._sent_bytes < limit:
             await asyncio.wait([output], timeout=_OUTPUT_GRACE_S / _OUTPUT_GRACE_STEPS)
@@ -66,7 +67,8 @@ class ExecRelay:
             self._sent_bytes += len(data)
 
     async def _take_input(self) -> None:
-        """Ends only by raising, when the peer disconnects. Input that an exiting process no longer reads is dropped."""
+        """Passes input, resizes and signals to the process. Ends only by raising, when the peer disconnects. Input that
+        an exiting process no longer reads is dropped."""
         while True:
             message = await receive(self._stream)
             with contextlib.suppress(CloudlessError, BrokenPipeError, ConnectionError):
@@ -87,6 +89,7 @@ class ExecRelay:
 
 
 async def discard_output(session: ExecSession) -> None:
+    """Drops a command's output until it exits, and then closes its session."""
     with contextlib.suppress(CloudlessError):
         try:
             async for _ in session.output():

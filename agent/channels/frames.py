@@ -50,7 +50,7 @@ async def receive(stream: Stream) -> pb.ChannelResponse:
 
 
 class Window:
-    """The send window: an asyncio version of `cloudless.aio.flow.Window`."""
+    """Limits the unacknowledged bytes of a sender. It is an asyncio version of `cloudless.aio.flow.Window`."""
 
     def __init__(self) -> None:
         self._sent = 0
@@ -73,6 +73,7 @@ async def until_disconnected(work: Awaitable[None], stream: Stream, window: Wind
     """Runs `work`, and cancels it when the peer ends the stream. The peer sends only acknowledgements for `window`."""
 
     async def listen() -> None:
+        """Applies the peer's acknowledgements to the window until the stream ends, and then raises."""
         while True:
             message = await receive(stream)
             if window is not None and message.WhichOneof("frame") == "received_bytes":

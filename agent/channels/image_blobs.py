@@ -27,8 +27,8 @@ _FRAME_BYTES: Final = 256 * 1024
 
 
 def why_not_serving(*, neighbours: bool, metered: bool, power_source: str, verdict: Verdict) -> str:
-    """Why a device serves no images to other nodes now; empty if it does. `neighbours`: the setting of that name.
-    `power_source`: mains, battery or unknown. `verdict`: the result of the owner's terms."""
+    """Returns why this node serves no images to other nodes now, or "" if it does. `neighbours` is the setting of that
+    name, `power_source` is mains, battery or unknown, and `verdict` is the result of the owner's terms."""
     if not neighbours:
         return "registries.neighbours is off"
     if metered:
@@ -39,7 +39,8 @@ def why_not_serving(*, neighbours: bool, metered: bool, power_source: str, verdi
 
 
 class BlobServer:
-    """Event loop only. `why_not_serving` returns why this device serves nothing now; empty if it does."""
+    """Serves a limited number of blobs at once. Event loop only. `why_not_serving` returns why this node serves nothing
+    now, or "" if it does."""
 
     def __init__(self, runtime: Runtime, *, at_once: int, why_not_serving: Callable[[], str]) -> None:
         self._runtime = runtime

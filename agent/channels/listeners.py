@@ -20,7 +20,8 @@ _PROCESSES_MAX: Final = 1024
 
 
 def listeners_of(roots: Sequence[int]) -> ReplicaListeners:
-    """`roots`: as from `Runtime.processes`. Blocks. Raises FailedPrecondition, OSError."""
+    """Returns the ports on which a replica listens. `roots` comes from `Runtime.processes`. Blocks. Raises
+    FailedPrecondition or OSError."""
     if not roots:
         raise FailedPrecondition("the replica has no process", reason="NotRunning")
     process = Path(f"/proc/{roots[0]}")
@@ -32,8 +33,8 @@ def listeners_of(roots: Sequence[int]) -> ReplicaListeners:
 
 
 def parse(tables: Iterable[str], *, inodes: set[str] | None) -> ReplicaListeners:
-    """`inodes`: of the replica's sockets, if the tables also list those of the host. The node connects to such a
-    replica over loopback."""
+    """Parses /proc/net/tcp tables into reachable and loopback-only ports. `inodes` names the replica's sockets if the
+    tables also list those of the host; the node connects to such a replica over loopback."""
     reachable: set[int] = set()
     local: set[int] = set()
     for fields in (line.split() for table in tables for line in table.splitlines()[1:]):

@@ -62,7 +62,7 @@ async def join(
     upward, downward, receipts = (
         asyncio.ensure_future(work()) for work in (relay.to_channel, relay.to_connection, relay.acknowledge)
     )
-    halves = asyncio.ensure_future(_both(upward, relay.other_ended))
+    halves = asyncio.ensure_future(_await_both_ends(upward, relay.other_ended))
     tasks = (upward, downward, receipts, halves)
     try:
         await asyncio.wait((halves, downward, receipts), return_when=asyncio.FIRST_COMPLETED)
@@ -75,7 +75,7 @@ async def join(
         await cancel_all(tasks)
 
 
-async def _both(upward: asyncio.Future[None], other_ended: asyncio.Event) -> None:
+async def _await_both_ends(upward: asyncio.Future[None], other_ended: asyncio.Event) -> None:
     await upward
     await other_ended.wait()
 
@@ -123,13 +123,15 @@ class _Relay:
         self._came = asyncio.Event()
 
     async def to_channel(self) -> None:
+        """Sends the connection's data over the channel as the window allows, and then `data_end`."""
         while data := await self.reader.read(_FRAME_BYTES):
             await self._window.take(len(data))
             await self._send(self.frame(data=data))
         await self._send(self.frame(data_end=True))
 
     async def to_connection(self) -> None:
-        """Ends only by raising, because a disconnect must be detected even after the client's last byte."""
+        """Writes the client's data to the connection, and applies its acknowledgements. Ends only by raising, because a
+        disconnect must be detected even after the client's last byte."""
         while True:
             message = await receive(self.stream)
             kind = message.WhichOneof("frame")

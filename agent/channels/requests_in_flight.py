@@ -17,7 +17,7 @@ InFlight: TypeAlias = Callable[[], Awaitable[Mapping[tuple[str, str], int]]]  # 
 
 
 async def averaged(read: InFlight, *, interval_ms: int) -> pb.RequestsInFlight:
-    """Raises Unavailable if the proxy does not answer."""
+    """Returns the mean number of requests in flight per service. Raises Unavailable if the proxy does not answer."""
     sums: Counter[tuple[str, str]] = Counter()
     for _ in range(_READINGS):
         await asyncio.sleep(min(interval_ms, INTERVAL_MS_MAX) / 1000 / _READINGS)

@@ -65,7 +65,7 @@ _OVER: Final = frozenset({None, ReplicaPhase.SUCCEEDED, ReplicaPhase.FAILED})
 
 
 class Replicas(Protocol):
-    """The supervisor, as used by channels."""
+    """Describes the part of the supervisor that channels use."""
 
     ready: asyncio.Event  # set once the replicas that were found at the agent's start are known
 
@@ -77,7 +77,8 @@ class Replicas(Protocol):
 
 @dataclass(eq=False)
 class ChannelServer:
-    """`spool` is a directory for archives. Without an `overlay` this node has no path to other nodes."""
+    """Runs the operation that each channel asks for. `spool` is a directory for archives. Without an `overlay` this
+    node has no path to other nodes."""
 
     runtime: Runtime
     replicas: Replicas
@@ -119,7 +120,7 @@ class ChannelServer:
             await wait_for_event(self.replicas.ready, _ADOPTION_S)
         match kind:
             case "logs":
-                await self._logs(order.logs, stream)
+                await self._stream_logs(order.logs, stream)
             case "access_log" if self.access_log is not None:
                 await until_disconnected(_send_log(self.access_log(order.access_log), stream), stream)
             case "item_output" if self.item_output is not None:
@@ -147,7 +148,7 @@ class ChannelServer:
             case "listeners":
                 await self._listeners(order.listeners.replica_id, stream)
             case "usage":
-                await self._usage(order.usage, stream)
+                await self._send_usage(order.usage, stream)
             case "meet" if self.overlay is not None:
                 self.overlay.meet(order.meet.node_id)
             case "path":
@@ -185,6 +186,7 @@ class ChannelServer:
         return None
 
     def _absent(self, replica_id: str) -> CloudlessError:
+        """Returns the error for an unknown replica: NotFound, or Unavailable until adoption has finished."""
         if self.replicas.ready.is_set():
             return NotFound(f"replica {replica_id} is not on this node", reason="ReplicaNotFound")
         return Unavailable(
@@ -194,24 +196,27 @@ class ChannelServer:
         )
 
     async def _listeners(self, replica_id: str, stream: Stream) -> None:
+        """Sends the TCP ports on which a replica listens."""
         from cloudless.agent.channels.listeners import listeners_of
 
         found = await asyncio.to_thread(listeners_of, await self.runtime.processes(replica_id))
         await send(stream, pb.ChannelRequest(listeners=to_proto(found, ReplicaListeners)))
 
     def _container(self, replica_id: str, container: str) -> str:
-        """The container's name; the default is the replica's first container. Raises NotFound."""
+        """Returns the container's name, which defaults to the replica's first container. Raises NotFound."""
         assignment = self.replicas.assignment(replica_id)
         if assignment is None:
             raise self._absent(replica_id)
-        names = [c.name for c in (*assignment.spec.containers, *assignment.spec.init_containers)]
+        names = [
+            container_spec.name for container_spec in (*assignment.spec.containers, *assignment.spec.init_containers)
+        ]
         if not container and names:
             return names[0]
         if container not in names:
             raise _no_container(replica_id, container, names)
         return container
 
-    async def _logs(self, asked: pb.LogsOpen, stream: Stream) -> None:
+    async def _stream_logs(self, asked: pb.LogsOpen, stream: Stream) -> None:
         path, patterns = await self._log_of(asked)
         reader = LogReader(
             path,
@@ -224,6 +229,7 @@ class ChannelServer:
         )
 
         async def work() -> None:
+            """Sends `ready`, and then the log's chunks, with the masked patterns redacted."""
             async with reader:
                 await reader.open()
                 await send(stream, pb.ChannelRequest(ready=pb.ChannelReady(log_position=reader.position)))
@@ -241,9 +247,10 @@ class ChannelServer:
         await until_disconnected(work(), stream)
 
     async def _log_of(self, asked: pb.LogsOpen) -> tuple[Path, Sequence[str]]:
-        """The log of a current or removed replica, and the patterns to mask in it. Raises NotFound."""
+        """Returns the log path of a current or removed replica, and the patterns to mask in it. Raises NotFound."""
 
         def present() -> tuple[Path, Sequence[str]]:
+            """Returns the log path and the patterns to mask of a replica that is still assigned to this node."""
             path = self.runtime.log_path(asked.replica_id, self._container(asked.replica_id, asked.container))
             return path, masking.patterns_of(self.replicas.assignment(asked.replica_id))
 
@@ -264,6 +271,7 @@ class ChannelServer:
         return self.log_recorder.kept.path(asked.replica_id, container), kept.redact
 
     async def _exec(self, asked: pb.ExecOpen, stream: Stream) -> int:
+        """Runs a command in a container, or only signals it. Returns the exit code, or 0 if it does not wait."""
         container = self._container(asked.replica_id, asked.container)
         options, assignment = asked.options, self.replicas.assignment(asked.replica_id)
         if assignment is None:
@@ -308,13 +316,14 @@ class ChannelServer:
         raise FailedPrecondition("the container is not running", reason="ContainerNotRunning")
 
     async def _port(self, asked: pb.PortOpen, stream: Stream) -> None:
+        """Forwards the channel to a replica's TCP port."""
         if self.replicas.assignment(asked.replica_id) is None:
             raise self._absent(asked.replica_id)
         address = self.replicas.address(asked.replica_id)
         log.info("port.opened", replica=asked.replica_id, port=asked.port)
         await port_forward.forward(stream, replica_id=asked.replica_id, address=address, port=asked.port)
 
-    async def _usage(self, asked: pb.UsageOpen, stream: Stream) -> None:
+    async def _send_usage(self, asked: pb.UsageOpen, stream: Stream) -> None:
         containers = [
             (replica_id, container.name)
             for replica_id in asked.replica_ids
@@ -323,6 +332,7 @@ class ChannelServer:
         ]
 
         async def work() -> None:
+            """Measures and sends the requests in flight, if asked, and the containers' usage or image volumes."""
             if asked.requests and self.in_flight is not None:
                 requests = await averaged(self.in_flight, interval_ms=asked.interval_ms)
                 await send(stream, pb.ChannelRequest(requests=requests))
@@ -330,20 +340,22 @@ class ChannelServer:
                 answers = await stats.image_volumes(self.runtime, frozenset(asked.replica_ids))
             else:
                 answers = await stats.measured(self.runtime, containers, interval_ms=asked.interval_ms)
-            for found in answers:
-                await send(stream, pb.ChannelRequest(usage=found))
+            for usage in answers:
+                await send(stream, pb.ChannelRequest(usage=usage))
 
         await until_disconnected(work(), stream)
 
     async def _import(self, asked: pb.ImportOpen, stream: Stream) -> None:
+        """Receives an image archive, imports it, and sends the imported images."""
         await send(stream, pb.ChannelRequest(ready=pb.ChannelReady()))
-        async with receive_archive(_archive(stream), self.spool) as (archive, size):
+        async with receive_archive(_receive_chunks(stream), self.spool) as (archive, size):
             images = await self.runtime.import_image(archive, reference=asked.reference)
         log.info("image.imported", images=[image.reference for image in images], bytes=size)
         for image in images:
             await _send_image(stream, image)
 
     async def _resolve(self, asked: pb.ResolveImageOpen, stream: Stream) -> None:
+        """Resolves a tag to its digest, or checks the platform of a given digest, and sends the image."""
         secrets = _pull_secrets(asked.pull_secrets)
         if asked.HasField("check_platform"):
             digest = asked.check_platform.digest
@@ -358,10 +370,12 @@ class ChannelServer:
         changed = asyncio.Event()
 
         def tell(reason: str, message: str) -> None:
+            """Records the latest progress and wakes the task that sends it."""
             newest[:] = [(reason, message)]
             changed.set()
 
         async def report() -> None:
+            """Sends the latest progress whenever it changes, until cancelled."""
             while True:
                 await changed.wait()
                 changed.clear()
@@ -393,7 +407,7 @@ def _no_container(replica_id: str, container: str, names: Sequence[str]) -> NotF
     )
 
 
-async def _archive(stream: Stream) -> AsyncIterator[bytes]:
+async def _receive_chunks(stream: Stream) -> AsyncIterator[bytes]:
     while True:
         message = await receive(stream)
         match message.WhichOneof("frame"):

@@ -17,14 +17,15 @@ READERS_MAX: Final = 4  # each holds the file list of its snapshot in memory
 
 
 class SnapshotFiles:
-    """`gateway` returns the URL of this node's own S3 gateway. Event loop only."""
+    """Runs a limited number of snapshot readers. `gateway` returns the URL of this node's S3 gateway. Event loop
+    only."""
 
     def __init__(self, gateway: Callable[[], Awaitable[str]]) -> None:
         self._gateway = gateway
         self._readers = asyncio.Semaphore(READERS_MAX)
 
     async def serve(self, asked: SnapshotFilesOpen, stream: Stream) -> None:
-        """Raises the reader's error, and those of the channel."""
+        """Runs a reader and sends its output. Raises the reader's error, and those of the channel."""
         if self._readers.locked():
             raise ResourceExhausted(
                 f"the node is reading {READERS_MAX} snapshots already", reason="TooManyReads", remedy="try again later"

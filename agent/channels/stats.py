@@ -20,12 +20,13 @@ _AT_ONCE: Final = 8
 async def measured(
     runtime: Runtime, containers: Sequence[tuple[str, str]], *, interval_ms: int
 ) -> list[pb.ContainerUsage]:
-    """The usage of each (replica id, container), in order; an unreadable container carries an error. CPU usage is the
-    difference between two readings about `interval_ms` apart."""
+    """Returns the usage of each (replica id, container), in order; an unreadable container carries an error. CPU usage
+    is the difference between two readings about `interval_ms` apart."""
     interval_ms = max(INTERVAL_MS_MIN, min(interval_ms, INTERVAL_MS_MAX))
     turns = asyncio.Semaphore(_AT_ONCE)
 
     async def one(replica_id: str, container: str) -> pb.ContainerUsage:
+        """Measures one container from two readings of its counters."""
         found = pb.ContainerUsage(replica_id=replica_id, container=container)
         try:
             before, began_s = await _read(runtime, replica_id, container, turns)
@@ -49,8 +50,8 @@ async def image_volumes(runtime: Runtime, replica_ids: Collection[str]) -> list[
         pb.ContainerUsage(
             replica_id=view.replica_id,
             container=view.name,
-            image_volumes=[each.path for each in view.volumes if each.of_image],
-            unwritten_volumes=[each.path for each in view.volumes if await asyncio.to_thread(is_unwritten, each)],
+            image_volumes=[volume.path for volume in view.volumes if volume.of_image],
+            unwritten_volumes=[mount.path for mount in view.volumes if await asyncio.to_thread(is_unwritten, mount)],
         )
         for sandbox in await runtime.list()
         if sandbox.replica_id in replica_ids
@@ -60,8 +61,8 @@ async def image_volumes(runtime: Runtime, replica_ids: Collection[str]) -> list[
 
 
 def is_unwritten(volume: ReplicaVolume) -> bool:
-    """Whether the volume holds only unchanged files of the image; False if in doubt. The check relies on ctime, which a
-    container cannot set. Blocks."""
+    """Returns whether the volume holds only unchanged files of the image; False if in doubt. The check relies on ctime,
+    which a container cannot set. Blocks."""
     try:
         seeded_ns = volume.marker.stat().st_ctime_ns if volume.marker.exists() else 0
         directories, seen = [str(volume.directory)], 0
@@ -83,7 +84,7 @@ def is_unwritten(volume: ReplicaVolume) -> bool:
 async def _read(
     runtime: Runtime, replica_id: str, container: str, turns: asyncio.Semaphore
 ) -> tuple[ContainerStats, float]:
-    """The counters, and when they were read (seconds of the event loop)."""
+    """Returns a container's counters and when they were read, in seconds of the event loop's clock."""
     async with turns:
         stats = await runtime.stats(replica_id, container)
         return stats, asyncio.get_running_loop().time()

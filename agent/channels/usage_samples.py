@@ -34,7 +34,8 @@ Routed = Mapping[tuple[str, str, str], tuple[int, int]]  # (requests, errors) by
 
 @dataclass(eq=False)
 class UsageSamples:
-    """`node` and `routed` report on the time since their last call. `boottime_ms` includes suspend. Event loop only."""
+    """Takes and holds the usage samples. `node` and `routed` report on the time since their last call. `boottime_ms`
+    includes suspend. Event loop only."""
 
     runtime: Runtime
     clock: Clock
@@ -54,7 +55,8 @@ class UsageSamples:
         self._counters: dict[tuple[str, str], ContainerStats | None] = {}  # None: it could not be read
 
     async def run(self, adopted: asyncio.Event) -> None:
-        """Runs until cancelled. All nodes measure at the coordinators' full minute, so that their samples add up."""
+        """Takes a sample every minute until cancelled. All nodes measure at the coordinators' full minute, so that
+        their samples add up."""
         await adopted.wait()
         while True:
             await self.measure()
@@ -66,10 +68,11 @@ class UsageSamples:
             await send(stream, ChannelRequest(usage_sample=sample))
 
     def held(self, asked: pb.UsageSamplesOpen) -> Iterator[pb.UsageSample]:
-        """The samples, oldest first. Each age is as of the moment that it is yielded."""
+        """Yields the requested samples, oldest first, with their current age. Also records the coordinators' clock
+        skew."""
         self._skew_ms = asked.now_ms - self.clock.now_ms()
         oldest_ms = self.boottime_ms() - asked.within_ms
-        for taken_ms, encoded in [each for each in self._samples if each[0] >= oldest_ms]:
+        for taken_ms, encoded in [entry for entry in self._samples if entry[0] >= oldest_ms]:
             sample = pb.UsageSample.FromString(encoded)
             sample.age_ms = self.boottime_ms() - taken_ms
             yield sample
@@ -94,7 +97,7 @@ class UsageSamples:
         self._read_ms, self._traffic, self._counters = read_ms, traffic, counters
 
     async def _read(self) -> dict[tuple[str, str], ContainerStats | None]:
-        """The counters of the containers that run, or may run."""
+        """Reads the counters of the containers that run, or may run. An unreadable container maps to None."""
         found: dict[tuple[str, str], ContainerStats | None] = {
             (replica_id, container.name): None
             for replica_id, assignment in self.running().items()
@@ -103,6 +106,7 @@ class UsageSamples:
         waiting = iter(list(found))
 
         async def work() -> None:
+            """Reads the counters of one waiting container after another, and gives up if the runtime hangs."""
             for key in waiting:
                 await asyncio.sleep(0)  # without cgroups, each reading scans /proc and blocks
                 try:
@@ -121,6 +125,7 @@ class UsageSamples:
     def _replicas(
         self, counters: Mapping[tuple[str, str], ContainerStats | None], elapsed_s: float, *, node_micros: int
     ) -> list[pb.MeasuredUsage]:
+        """Returns each replica's usage since the previous reading, summed over its containers."""
         replicas: dict[str, pb.MeasuredUsage] = {}
         for key, now in counters.items():
             if now is None:
@@ -138,6 +143,7 @@ class UsageSamples:
         return list(replicas.values())
 
     def _hold(self, taken_ms: int, encoded: bytes) -> None:
+        """Stores a sample, and drops the oldest ones that exceed the limits on count and size."""
         self._samples.append((taken_ms, encoded))
         self._bytes += len(encoded)
         while len(self._samples) > SAMPLES_MAX or self._bytes > BYTES_MAX:
@@ -150,5 +156,5 @@ def _set_rates(usage: pb.MeasuredUsage, now: Traffic, before: Traffic, elapsed_s
 
 
 def _increase(now: int, before: int) -> int:
-    """A counter that fell has restarted at zero."""
+    """Returns how much a counter has grown. A counter that fell has restarted at zero."""
     return now - before if now >= before else now

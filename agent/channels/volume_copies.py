@@ -24,7 +24,7 @@ _FRAME_BYTES: Final = 256 * 1024
 
 @dataclass(frozen=True)
 class VolumeCopies:
-    """`exclusively` is `Volumes.exclusively` of the supervisor."""
+    """Serves copies to and from volumes. `exclusively` is the supervisor's `Volumes.exclusively`."""
 
     open_volume: cp.OpenVolume
     exclusively: Callable[..., AbstractAsyncContextManager[bool]]
@@ -32,7 +32,8 @@ class VolumeCopies:
     is_external: Callable[[str], bool] = lambda uid: False
 
     async def serve(self, asked: pb.CopyOpen, stream: Stream) -> None:
-        """Raises CloudlessError, and the channel's errors."""
+        """Runs the requested copy, import step or mirror step, and sends its report. Raises CloudlessError, and the
+        channel's errors."""
         if asked.of_node:
             cp.check_path(asked.path)
             real = await asyncio.to_thread(self.host_access.path, asked.path, writes=False)
@@ -68,6 +69,7 @@ _EXACT_UPLOAD: Final = pb.CopyOpen(path="/", contents=True, keep_owners=True, up
 
 
 async def _import(data: Path, asked: pb.CopyOpen, stream: Stream, *, in_use: bool) -> pb.CopyReport:
+    """Runs one step of an import into a volume, and returns a report with the import's state."""
     step, report = asked.import_step, pb.CopyReport()
     if max(len(step.previous), len(step.position)) > _POSITION_MAX:
         raise InvalidArgument(f"a position has at most {_POSITION_MAX} characters", reason="BadPosition")
@@ -101,6 +103,7 @@ async def _import(data: Path, asked: pb.CopyOpen, stream: Stream, *, in_use: boo
 
 
 async def _mirror(data: Path, asked: pb.CopyOpen, stream: Stream) -> pb.CopyReport:
+    """Sends the volume's listing, or receives files and applies them or the requested mirror action."""
     if not asked.upload:
         window = Window()
         await until_disconnected(_send(await asyncio.to_thread(mirror.listing, data), stream, window), stream, window)
@@ -116,6 +119,7 @@ async def _mirror(data: Path, asked: pb.CopyOpen, stream: Stream) -> pb.CopyRepo
 
 
 def _act(data: Path, step: pb.MirrorStep) -> pb.ComparedFiles:
+    """Runs a mirror action: records the differences, or resolves them for the source or for the volume."""
     cp.check_paths(step.kept)
     cp.check_paths(step.left)
     match step.action:
@@ -130,6 +134,7 @@ def _act(data: Path, step: pb.MirrorStep) -> pb.ComparedFiles:
 
 
 async def _send(data: bytes, stream: Stream, window: Window) -> None:
+    """Sends `ready`, the data in flow-controlled frames, and `data_end`."""
     await send(stream, pb.ChannelRequest(ready=pb.ChannelReady()))
     for start in range(0, len(data), _FRAME_BYTES):
         await window.take(len(frame := data[start : start + _FRAME_BYTES]))

@@ -25,7 +25,8 @@ _LAST_BYTES_S: Final = 2.0
 
 @contextlib.asynccontextmanager
 async def dial(relay: Relay, task_id: str) -> AsyncIterator[socket.socket]:
-    """The source's end. Raises CloudlessError."""
+    """Connects the source to the target through a coordinator, and yields the worker's socket. Raises
+    CloudlessError."""
     async with contextlib.AsyncExitStack() as stack:
         stream = relay()
         stack.push_async_callback(stream.close)
@@ -46,7 +47,8 @@ async def dial(relay: Relay, task_id: str) -> AsyncIterator[socket.socket]:
 
 
 async def serve(admit: Admit, asked: pb.VolumeRoundOpen, stream: Stream) -> None:
-    """The target's end. Raises CloudlessError, and the channel's errors."""
+    """Relays the channel to the worker that `admit` gives the round on the target. Raises CloudlessError, and the
+    channel's errors."""
     async with _pair() as (theirs, ours):
         try:
             await admit(asked.volume_uid, asked.round, theirs)
@@ -59,8 +61,8 @@ async def serve(admit: Admit, asked: pb.VolumeRoundOpen, stream: Stream) -> None
 
 @contextlib.asynccontextmanager
 async def _pair() -> AsyncIterator[tuple[socket.socket, _End]]:
-    """The worker's socket, which the caller closes, and the agent's end. Only its transport may close that: the event
-    loop would otherwise go on watching a descriptor whose number is used again."""
+    """Yields a socket pair: the worker's socket, which the caller closes, and the agent's end. Only its transport may
+    close the latter: the event loop would otherwise go on watching a descriptor whose number is used again."""
     ours, theirs = socket.socketpair()
     reader, writer = await asyncio.open_unix_connection(sock=ours, limit=2**18)
     with contextlib.closing(writer):
@@ -68,6 +70,7 @@ async def _pair() -> AsyncIterator[tuple[socket.socket, _End]]:
 
 
 async def _join(stream: MessageStream[Any, Any], ours: _End, frame: Callable[..., Any]) -> None:
-    """A failure only closes the socket: the worker knows whether it still needs the stream."""
+    """Relays between the stream and the socket. A failure only closes the socket: the worker knows whether it still
+    needs the stream."""
     with contextlib.closing(ours[1]), contextlib.suppress(OSError, CloudlessError, PeerDisconnected, StreamBroken):
         await port_forward.join(stream, *ours, frame=frame)

@@ -1,4 +1,4 @@
-"""Subcommands of `cloudless-agent`: `doctor` and `owner`.
+"""Implements the subcommands `doctor` and `owner` of `cloudless-agent`.
 
 May import: `core`, `device`, `identity`, `network`, `owner`, `runtime`, `state` and `supervisor`.
 """

@@ -76,7 +76,8 @@ class Sources:
 
 
 async def add(release: Path, *, source: Path, installed: Path, settings: Path, roles: Sequence[str]) -> None:
-    """Raises CloudlessError or OSError."""
+    """Adds the parts that the roles need, and tries to add those of the installed release. Raises CloudlessError or
+    OSError."""
     signed = metadata.load(release)
     sources = Sources(signed, directory=source, settings=settings)
     own = Parts(release, sources.read)

@@ -1,4 +1,4 @@
-"""For the installer: checks that a device can join as a new node, before it forgets the node that it is.
+"""Checks for the installer that a device can join as a new node, before it discards its current identity.
 
     python -m cloudless.agent.cli.admission --config FILE <TOKEN
 

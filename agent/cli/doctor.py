@@ -75,7 +75,7 @@ def main(argv: Sequence[str]) -> int:
 
 def examine(config: AgentConfig) -> Iterator[Finding]:
     """Runs every check, in a fixed order. May block for a few seconds."""
-    agent = _agent(config)
+    agent = _check_agent(config)
     yield agent
     if os.path.exists(config.data_dir) and not os.access(config.data_dir, os.X_OK):
         return  # the other checks would take the unreadable state for a missing one
@@ -90,8 +90,8 @@ def examine(config: AgentConfig) -> Iterator[Finding]:
     yield from upgrade_findings(config)
 
 
-def _agent(config: AgentConfig) -> Finding:
-    """Whether an agent is running, judged by the lock of its data directory."""
+def _check_agent(config: AgentConfig) -> Finding:
+    """Reports whether an agent is running, judged by the lock of its data directory."""
     user = "" if os.geteuid() == 0 else " --user"
     remedy = (
         f"run `systemctl{user} start cloudless-agent`; to see why it stopped, run `journalctl{user} -u cloudless-agent`"
@@ -131,7 +131,8 @@ def _port(config: AgentConfig) -> Iterator[Finding]:
 
 
 def _clock() -> Finding:
-    """The kernel's clock synchronization status. Coordinators check the actual skew (`cloudlessctl doctor`)."""
+    """Reports whether the kernel's clock is synchronized. Coordinators check the actual skew (`cloudlessctl
+    doctor`)."""
     state = ctypes.CDLL(None).adjtimex(ctypes.create_string_buffer(512))  # a struct timex without modes only queries
     if state == _TIME_ERROR:
         text = "not synchronised; an offset of a few minutes makes certificate validation fail"
@@ -142,7 +143,7 @@ def _clock() -> Finding:
 
 
 def _fabric(config: AgentConfig) -> Iterator[Finding]:
-    """This device's identity in the fabric, and whether the coordinators answer it."""
+    """Yields findings on this node's identity, and on whether the coordinators answer it."""
     try:
         known = stored.load(enrollment.identity_directory(config))
     except NotFound:
@@ -185,6 +186,7 @@ def _fabric(config: AgentConfig) -> Iterator[Finding]:
 
 
 def known_addresses(config: AgentConfig) -> tuple[str, ...]:
+    """Returns the coordinator addresses from the settings, and from the journal or else the enrollment."""
     told = journaled_coordinators(config.data_dir / "journal") or enrollment.load_addresses(
         enrollment.identity_directory(config)
     )
@@ -192,11 +194,13 @@ def known_addresses(config: AgentConfig) -> tuple[str, ...]:
 
 
 async def ask_all(addresses: Sequence[str], known: Credentials) -> dict[str, CloudlessError | None]:
-    """The error of each coordinator; None if it answers."""
-    return dict(zip(addresses, await asyncio.gather(*(_ask(address, known) for address in addresses)), strict=True))
+    """Calls each coordinator's health check, and returns its error, or None if it answers."""
+    return dict(
+        zip(addresses, await asyncio.gather(*(_check_health(address, known) for address in addresses)), strict=True)
+    )
 
 
-async def _ask(address: str, known: Credentials) -> CloudlessError | None:
+async def _check_health(address: str, known: Credentials) -> CloudlessError | None:
     async with open_channel(address, known) as channel:
         # Call the health service with raw bytes, so that its package is not needed.
         check = channel.unary_unary(
@@ -243,7 +247,7 @@ def _why_no_containerd(address: str) -> str:
 
 
 def _disk(config: AgentConfig) -> Finding:
-    """Whether the agent would evict replicas for lack of disk space."""
+    """Reports whether the agent would evict replicas for lack of disk space."""
     folders = [config.data_dir, *map(Path, config.pressure.folders)]
     file_systems = volumes(folders, System.here())
     limits = Limits(disk_bytes=config.pressure.disk_bytes, inodes_percent=config.pressure.inodes_percent)
@@ -252,6 +256,4 @@ def _disk(config: AgentConfig) -> Finding:
         return Finding(
             PROBLEM, "disk", f"{measure.detail}: replicas are evicted", "free disk space, or lower pressure.disk"
         )
-    return Finding(
-        OK, "disk", ", ".join(f"{each.free_bytes / 2**30:.1f} GiB free for {each.where}" for each in file_systems)
-    )
+    return Finding(OK, "disk", ", ".join(f"{fs.free_bytes / 2**30:.1f} GiB free for {fs.where}" for fs in file_systems))

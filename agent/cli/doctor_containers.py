@@ -1,4 +1,4 @@
-"""The checks of `cloudless-agent doctor` that concern containers, with or without root.
+"""Implements the checks of `cloudless-agent doctor` that concern containers, with or without root.
 
 Run as a program, it prints the features that a rootless node has inside its namespaces.
 """
@@ -42,11 +42,11 @@ def containerd_features(config: AgentConfig) -> Sequence[Feature]:
             resolves=False,
             ipv6=not why_no_ipv6(),
         )
-    return [each for each in found if each.name != "containerd.egress-names"]  # only a running agent can tell
+    return [feature for feature in found if feature.name != "containerd.egress-names"]  # only a running agent can tell
 
 
 def rootless_findings(config: AgentConfig) -> Generator[Finding, None, Sequence[Feature]]:
-    """For an agent without root. Returns the features of its containerd, if that runs."""
+    """Yields findings on containers for an agent without root. Returns the features of its containerd, if that runs."""
     chosen, holder = mode.is_chosen(config), Namespaces(config.data_dir).holder()
     if chosen and holder is not None:
         # In another process, because one that has threads cannot enter a user namespace.
@@ -59,7 +59,7 @@ def rootless_findings(config: AgentConfig) -> Generator[Finding, None, Sequence[
             yield Finding(PROBLEM, "rootless", f"cannot examine the namespaces of the containers: {said}")
             return ()
         yield Finding(OK, "rootless", "containers run without root, in RootlessKit")
-        return [Feature(**each) for each in json.loads(done.stdout)]
+        return [Feature(**fields) for fields in json.loads(done.stdout)]
     lacks = prerequisites.missing()
     for lack in lacks:
         text = f"containers cannot run without root: {lack.cause}"
@@ -76,7 +76,7 @@ def main(data_dir: str, cgroup_prefix: str, holder: str) -> None:
     config = AgentConfig(data_dir=Path(data_dir), runtime=RuntimeConfig(cgroup_prefix=cgroup_prefix))
     structlog.configure(logger_factory=structlog.PrintLoggerFactory(sys.stderr))  # stdout has the result
     found = containerd_features(mode.enter(config, int(holder)))
-    json.dump([dataclasses.asdict(each) for each in found], sys.stdout)
+    json.dump([dataclasses.asdict(feature) for feature in found], sys.stdout)
 
 
 if __name__ == "__main__":

@@ -1,4 +1,4 @@
-"""The check of `cloudless-agent doctor` that sends an empty batch to Loki and to the OTLP collector."""
+"""Implements the check of `cloudless-agent doctor` that sends an empty batch to Loki and to the OTLP collector."""
 
 from __future__ import annotations
 
@@ -17,10 +17,10 @@ _TIMEOUT_S: Final = 10.0
 
 
 def log_push_findings(config: AgentConfig) -> Iterator[Finding]:
-    return (asyncio.run(_tried(pusher)) for pusher in pushers(config.log_shipping, config.node_name))
+    return (asyncio.run(_try_push(pusher)) for pusher in pushers(config.log_shipping, config.node_name))
 
 
-async def _tried(pusher: Pusher) -> Finding:
+async def _try_push(pusher: Pusher) -> Finding:
     try:
         with contextlib.suppress(InvalidArgument):  # some servers refuse a batch without lines
             await pusher.send([], timeout_s=_TIMEOUT_S)

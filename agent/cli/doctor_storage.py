@@ -1,4 +1,4 @@
-"""The checks of `cloudless-agent doctor` that concern the object store."""
+"""Implements the checks of `cloudless-agent doctor` that concern the object store."""
 
 from __future__ import annotations
 
@@ -19,20 +19,20 @@ _CHECK = "objects"
 
 
 def storage_findings(config: AgentConfig) -> Iterator[Finding]:
-    """Yields nothing on a device that supports the object store but has never taken part in it."""
+    """Yields findings on the object store; none if the device supports it but has never taken part in it."""
     if why_not := support.missing():
         text = f"this device can neither hold nor serve objects: {why_not}"
         yield Finding(WARNING, _CHECK, text, "to store objects here, reinstall the agent on x86-64 or arm64 Linux")
         return
-    yield from _certificate(config)
-    yield from _ports(config)
+    yield from _check_certificate(config)
+    yield from _check_ports(config)
     try:
-        yield from _chunks(config)
+        yield from _check_chunks(config)
     except (CloudlessError, OSError) as error:
         yield Finding(PROBLEM, _CHECK, getattr(error, "message", str(error)), getattr(error, "remedy", ""))
 
 
-def _certificate(config: AgentConfig) -> Iterator[Finding]:
+def _check_certificate(config: AgentConfig) -> Iterator[Finding]:
     certificate, key = config.storage.s3_certificate_file, config.storage.s3_key_file
     if certificate.name:
         try:
@@ -42,7 +42,7 @@ def _certificate(config: AgentConfig) -> Iterator[Finding]:
             yield Finding(PROBLEM, _CHECK, f"cannot use {certificate}: {error.strerror}", remedy)
 
 
-def _ports(config: AgentConfig) -> Iterator[Finding]:
+def _check_ports(config: AgentConfig) -> Iterator[Finding]:
     used = listeners.remembered_ports(config.data_dir)
     for role, setting in (
         (listeners.CHUNKS, "storage.listen"),
@@ -54,7 +54,7 @@ def _ports(config: AgentConfig) -> Iterator[Finding]:
             yield Finding(WARNING, _CHECK, text, f"set {setting} to a free port")
 
 
-def _chunks(config: AgentConfig) -> Iterator[Finding]:
+def _check_chunks(config: AgentConfig) -> Iterator[Finding]:
     root = config.data_dir / layout.DIRECTORY
     if not layout.read_disk_id(root):
         return

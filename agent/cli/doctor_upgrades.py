@@ -1,4 +1,4 @@
-"""The findings of `cloudless-agent doctor` on upgrades through the fabric."""
+"""Implements the checks of `cloudless-agent doctor` that concern upgrades through the fabric."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ def upgrade_findings(config: AgentConfig) -> Iterator[Finding]:
 
 
 def described(status: ReleaseStatus) -> Iterator[Finding]:
-    """A device that takes no upgrades is as its owner set it up, so only a failed upgrade is a warning."""
+    """Yields findings on the release status. Only a failed upgrade is a warning, as the owner may refuse upgrades."""
     release = f"release {status.version} (serial {status.serial}); " if status.version else ""
     if status.installing:
         yield Finding(OK, "upgrades", f"{release}an upgrade is in progress")

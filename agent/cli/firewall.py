@@ -19,7 +19,7 @@ from cloudless.errors import CloudlessError
 
 
 def blocking(tables: Sequence[Ruleset], link: str, rules: Sequence[str]) -> Iterator[str]:
-    """Judges packets that arrive through `link` for each PORT/PROTOCOL."""
+    """Yields a line for each firewall that blocks one of the PORT/PROTOCOL rules for packets arriving on `link`."""
     flows = []
     for rule in rules:
         port, _, protocol = rule.partition("/")

@@ -1,4 +1,4 @@
-"""For the installer: whether the fabric still accepts a device that has credentials from an earlier enrolment.
+"""Checks for the installer that the fabric still accepts a device with credentials from an earlier enrolment.
 
     python -m cloudless.agent.cli.membership --config FILE <TOKEN
 
@@ -26,10 +26,11 @@ _AGAIN: Final = "add --new-identity to `cloudlessctl machine add` or `cloudlessc
 
 
 async def refusal(config: AgentConfig, token: str) -> str:
-    """The cause and the remedy. Empty if the device is a member, or if no coordinator answers."""
+    """Returns why the fabric refuses this device, with the remedy. Empty if it is a member, or no coordinator
+    answers."""
     directory = identity_directory(config)
     known = stored.load(directory)
-    roots = {each.fingerprint(SHA256()).hex() for each in x509.load_pem_x509_certificates(known.history_pem)}
+    roots = {root.fingerprint(SHA256()).hex() for root in x509.load_pem_x509_certificates(known.history_pem)}
     if token and peek(token).root_sha256.lower() not in roots:
         return (
             f"this device belongs to another fabric, as node {known.spiffe_id.name}. To move it, "

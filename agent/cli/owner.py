@@ -84,7 +84,7 @@ def _check_access(config: AgentConfig) -> None:
 
 
 def _with_running_settings(config: AgentConfig) -> AgentConfig:
-    """The config with the running agent's owner settings, which may come from its flags or environment."""
+    """Returns the config with the running agent's owner settings, which may come from its flags or environment."""
     state = _state(config)
     running = state.get("settings")
     if state.get("hostReportFile"):
@@ -116,6 +116,7 @@ def _parser() -> argparse.ArgumentParser:
     commands = parser.add_subparsers(metavar="COMMAND", required=True)
 
     def command(name: str, run: Callable[[AgentConfig, argparse.Namespace], int], about: str) -> Any:
+        """Adds a subcommand that calls `run`, and returns its parser."""
         made = commands.add_parser(name, help=about, description=about, allow_abbrev=False, parents=[common])
         made.set_defaults(command=run)
         return made
@@ -124,7 +125,9 @@ def _parser() -> argparse.ArgumentParser:
     status.add_argument("-o", "--output", choices=("text", "json"), default="text")
     show = command("show", _show, "Show the owner's terms, the current state and its reason.")
     show.add_argument("-o", "--output", choices=("text", "json"), default="text")
-    change = command("set", _set, "Change the given terms and keep the others. Comments in the file are not preserved.")
+    change = command(
+        "set", _set_terms, "Change the given terms and keep the others. Comments in the file are not preserved."
+    )
     for leaf in leaves(OwnerTermsConfig):
         doc = leaf.doc.replace("%", "%%")
         change.add_argument(leaf.flag, dest=f"set_{leaf.path[0]}", metavar=leaf.kind.metavar, help=doc)
@@ -150,7 +153,7 @@ def _flag(given: argparse.Namespace, name: str) -> str:
     return str(getattr(given, name.replace("-", "_"), ""))
 
 
-def _set(config: AgentConfig, given: argparse.Namespace) -> int:
+def _set_terms(config: AgentConfig, given: argparse.Namespace) -> int:
     path = terms_file.terms_file(config)
     stated = terms_file.stated_in(path)
     wanted = {leaf.path[0]: leaf for leaf in leaves(OwnerTermsConfig)}
@@ -171,7 +174,7 @@ def _set(config: AgentConfig, given: argparse.Namespace) -> int:
             stated[name] = text
     if not changed and not given.unset:
         raise InvalidArgument("no change was specified", reason="BadUsage", remedy=f"see: {PROGRAM} set --help")
-    _make_folder(path)
+    _make_parent_directory(path)
     floor_before = _floor_percent(config)
     terms = terms_file.write_terms(config.owner, path, stated)
     if config.data_dir.exists() and config.data_dir.stat().st_uid not in (0, path.stat().st_uid):
@@ -183,7 +186,7 @@ def _set(config: AgentConfig, given: argparse.Namespace) -> int:
     if given.set_allow_unsandboxed is not None and (config.data_dir / "process").exists():
         consent.require_from_now_on(config.data_dir)
         path.touch()  # so that the agent looks again
-    _print(_described(config, _in_effect(config, terms)))
+    _print(_describe_terms(config, _in_effect(config, terms)))
     for name, switch in (("disk", "--allow-volumes"), ("object_disk", "--allow-objects")):
         if (text := getattr(given, f"set_{name}")) and not quantity.parse_bytes(text):
             warning = f"{wanted[name].flag} 0 selects the default size; to lend no space, use {switch} false"
@@ -212,9 +215,9 @@ def _pause(config: AgentConfig, given: argparse.Namespace) -> int:
             raise InvalidArgument("--for: must be longer than 0", reason="BadUsage")
         until_ms = int(time.time() * 1000) + lasts_ms
     path = terms_file.pause_file(config)
-    _make_folder(path)
+    _make_parent_directory(path)
     terms_file.write_pause(path, until_ms=until_ms)
-    shown = "until it is resumed" if until_ms is None else f"until {_time(until_ms)}"
+    shown = "until it is resumed" if until_ms is None else f"until {_format_time(until_ms)}"
     _print([("paused", f"{shown}; {_wait_for_agent(config, lambda state: state.get('reason') == 'Paused')}")])
     return 0
 
@@ -229,7 +232,7 @@ def _resume(config: AgentConfig, _given: argparse.Namespace) -> int:
 
 
 def _in_effect(config: AgentConfig, stated: Terms) -> Terms:
-    """The running agent knows the device's class better, because that may come from its flags."""
+    """Returns the terms with the device's defaults. It prefers the running agent's, which may come from its flags."""
     state = _state(config)
     if not state:
         return with_defaults(stated, device_defaults.of_device(config))
@@ -246,7 +249,7 @@ def _status(config: AgentConfig, given: argparse.Namespace) -> int:
         return 0
     lines = [("now", _now(state)), *_warnings(state), ("fabric", ledger.fabric), ("priority", ledger.priority)]
     if ledger.since_ms:
-        lines.append(("contributed", f"{owner_status.total(ledger)} since {_time(ledger.since_ms)}"))
+        lines.append(("contributed", f"{owner_status.total(ledger)} since {_format_time(ledger.since_ms)}"))
     _print([(name, text) for name, text in lines if text])
     sys.stdout.write(owner_status.tables(ledger, now_ms=int(time.time() * 1000), agent_running=bool(state)))
     return 0
@@ -276,9 +279,11 @@ def _show(config: AgentConfig, given: argparse.Namespace) -> int:
         return EXIT_FAILED if problem else 0
     lines = [("now", _now(state)), *_warnings(state)]
     if pause is not None and paused:
-        lines.append(("paused", "until it is resumed" if pause.until_ms is None else f"until {_time(pause.until_ms)}"))
+        lines.append(
+            ("paused", "until it is resumed" if pause.until_ms is None else f"until {_format_time(pause.until_ms)}")
+        )
     if terms is not None:
-        lines += _described(config, terms)
+        lines += _describe_terms(config, terms)
     place = f"{path}" if path.exists() else f"{path} (not found: the agent's settings apply)"
     lines.append(("file", f"{path}: INVALID, the last valid terms apply: {problem}" if problem else place))
     _print(lines)
@@ -318,21 +323,24 @@ def _as_json(terms: Terms) -> dict[str, object]:
 
 
 def _now(state: dict[str, Any]) -> str:
+    """Describes whether the agent accepts work now, and why not."""
     if not state:
         return "the agent is not running, so no new work is accepted"
     if state["accepting"]:
-        return f"accepting work since {_time(state['sinceMs'])}"
+        return f"accepting work since {_format_time(state['sinceMs'])}"
     running = "running replicas continue"
     if Verdict(False, state["reason"], evicting=state["evicting"]).freezing:
         running = f"batch work is frozen and other replicas {'are stopped' if state['evicting'] else 'continue'}"
-    return f"not accepting work ({state['reason']}: {state['message']}), {running}, since {_time(state['sinceMs'])}"
+    return (
+        f"not accepting work ({state['reason']}: {state['message']}), {running}, since {_format_time(state['sinceMs'])}"
+    )
 
 
 def _warnings(state: dict[str, object]) -> list[tuple[str, str]]:
     return [("warning", text) for text in owner_status.warnings(state)]
 
 
-def _described(config: AgentConfig, terms: Terms) -> list[tuple[str, str]]:
+def _describe_terms(config: AgentConfig, terms: Terms) -> list[tuple[str, str]]:
     share = [f"{terms.share:.0%} of CPU and memory"]
     if terms.cpu_millis:
         share.append(f"at most {quantity.format_cpu(terms.cpu_millis)} CPUs")
@@ -343,21 +351,21 @@ def _described(config: AgentConfig, terms: Terms) -> list[tuple[str, str]]:
         battery = f"replicas stop below {terms.battery_floor_percent} % and resume at {terms.battery_resume_percent} %"
     return [
         ("share", ", ".join(share)),
-        ("hours", _hours(config, terms)),
-        ("in use", _in_use(terms)),
-        ("when idle", _when_idle(config, terms)),
+        ("hours", _describe_hours(config, terms)),
+        ("in use", _describe_idle_term(terms)),
+        ("when idle", _describe_when_idle(config, terms)),
         ("battery", battery),
         ("power", "works only on mains power" if terms.power == "mains" else "works on mains and battery power"),
         ("when hot", "freezes batch work and takes no new work" if terms.when_hot == "pause" else "continues"),
-        *_when_busy(config, terms),
-        ("metered link", _when_metered(config, terms)),
+        *_describe_when_busy(config, terms),
+        ("metered link", _describe_when_metered(config, terms)),
         ("namespaces", ", ".join(terms.namespaces) or "all"),
         ("dedicated", "yes: an admin's grant is enough for host access" if terms.dedicated else "no, lent"),
         ("offline boot", f"no: {why}" if (why := offline_refusal(config, terms)) else "keeps its secrets sealed"),
         ("privileged", "allowed" if terms.allow_privileged else "not allowed"),
         ("unsandboxed", consent.summary(config.data_dir, terms)),
         ("volumes", _volumes(terms)),
-        ("objects", _objects(terms)),
+        ("objects", _describe_objects(terms)),
         ("recovery", f"a copy of at most {quantity.format_bytes(terms.recovery_disk_bytes)}, if it holds objects"),
         ("cache", f"at most {quantity.format_bytes(terms.cache_disk_bytes)} of files that batches may need again"),
         ("host paths", ", ".join(terms.host_paths) or "none"),
@@ -366,7 +374,7 @@ def _described(config: AgentConfig, terms: Terms) -> list[tuple[str, str]]:
     ]
 
 
-def _in_use(terms: Terms) -> str:
+def _describe_idle_term(terms: Terms) -> str:
     if not terms.idle_ms:
         return "works also while the device is in use"
     return (
@@ -374,7 +382,7 @@ def _in_use(terms: Terms) -> str:
     )
 
 
-def _when_metered(config: AgentConfig, terms: Terms) -> str:
+def _describe_when_metered(config: AgentConfig, terms: Terms) -> str:
     if terms.allow_metered:
         return "new work is accepted"
     if power.is_android(System.here(config.power_supply_dir)):
@@ -382,7 +390,7 @@ def _when_metered(config: AgentConfig, terms: Terms) -> str:
     return "no new work"
 
 
-def _when_idle(config: AgentConfig, terms: Terms) -> str:
+def _describe_when_idle(config: AgentConfig, terms: Terms) -> str:
     if power.is_android(System.here(config.power_supply_dir)):
         return "Termux's wake lock decides whether the phone sleeps"
     if terms.when_idle == "stay-awake":
@@ -390,13 +398,14 @@ def _when_idle(config: AgentConfig, terms: Terms) -> str:
     return "may fall asleep during batch work"
 
 
-def _when_busy(config: AgentConfig, terms: Terms) -> list[tuple[str, str]]:
+def _describe_when_busy(config: AgentConfig, terms: Terms) -> list[tuple[str, str]]:
     if config.host_report_file == Path():
         return []
     return [("busy host", "freezes batch work and takes no new work" if terms.yields_to_host else "continues")]
 
 
 def _volumes(terms: Terms) -> str:
+    """Describes how much disk space the terms lend to volumes."""
     if not terms.allow_volumes:
         return "no new volumes"
     if terms.disk_bytes:
@@ -404,7 +413,7 @@ def _volumes(terms: Terms) -> str:
     return f"at most {terms.share / 2:.0%} of the disk space that was free at the first start"
 
 
-def _objects(terms: Terms) -> str:
+def _describe_objects(terms: Terms) -> str:
     if not terms.allow_objects:
         return "no disk space"
     if terms.object_disk_bytes:
@@ -414,7 +423,7 @@ def _objects(terms: Terms) -> str:
     return f"at most {terms.share / 4:.0%} of the disk space that was free at the first start; none on a phone"
 
 
-def _hours(config: AgentConfig, terms: Terms) -> str:
+def _describe_hours(config: AgentConfig, terms: Terms) -> str:
     if not terms.hours:
         return "always"
     zone: tzinfo | None = terms_file.zone_of(terms)
@@ -432,7 +441,7 @@ def _hours(config: AgentConfig, terms: Terms) -> str:
 
 
 def _wait_for_agent(config: AgentConfig, condition: Callable[[dict[str, object]], bool]) -> str:
-    """Waits briefly for the agent to pick up the change."""
+    """Waits briefly for the agent's state to meet the condition, and returns a sentence on the outcome."""
     deadline = time.monotonic() + _APPLY_TIMEOUT_S
     while state := _state(config):
         if condition(state):
@@ -444,7 +453,7 @@ def _wait_for_agent(config: AgentConfig, condition: Callable[[dict[str, object]]
 
 
 def _state(config: AgentConfig) -> dict[str, Any]:
-    """The running agent's last state; empty if none is running."""
+    """Returns the running agent's last recorded state, or an empty dict if none is running."""
     with contextlib.suppress(OSError, ValueError, KeyError, TypeError):
         state = dict(json.loads((config.data_dir / STATE_FILE).read_text("utf-8")))
         if _alive(int(state["pid"])):
@@ -465,11 +474,11 @@ def _alive(pid: int) -> bool:
     return True
 
 
-def _make_folder(path: Path) -> None:
+def _make_parent_directory(path: Path) -> None:
     path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
 
 
-def _time(at_ms: int) -> str:
+def _format_time(at_ms: int) -> str:
     return datetime.fromtimestamp(at_ms / 1000, UTC).astimezone().strftime("%Y-%m-%d %H:%M %Z")
 
 

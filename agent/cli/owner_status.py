@@ -12,7 +12,8 @@ from cloudless.wording import counted
 
 
 def document(ledger: Ledger, state: dict[str, object]) -> dict[str, object]:
-    """`state`: the running agent's; empty if none runs. The replicas are then those that it last saw."""
+    """Returns the status as a JSON document. `state` is the running agent's, and empty if none runs; the replicas are
+    then those that it last saw."""
     shares = ledger.namespaces.values()
     return {
         "agentRunning": bool(state),
@@ -23,9 +24,9 @@ def document(ledger: Ledger, state: dict[str, object]) -> dict[str, object]:
         "replicas": msgspec.to_builtins(ledger.replicas),
         "contributed": {
             "sinceMs": ledger.since_ms,
-            "cpuMs": sum(each.cpu_ms for each in shares),
-            "jobsCompleted": sum(each.jobs_completed for each in shares),
-            "itemsCompleted": sum(each.items_completed for each in shares),
+            "cpuMs": sum(share.cpu_ms for share in shares),
+            "jobsCompleted": sum(share.jobs_completed for share in shares),
+            "itemsCompleted": sum(share.items_completed for share in shares),
             "namespaces": msgspec.to_builtins(ledger.namespaces),
         },
     }
@@ -37,24 +38,30 @@ def warnings(state: dict[str, Any]) -> list[str]:
 
 
 def total(ledger: Ledger) -> str:
-    """The CPU time is sampled, so it lacks what each container used after its last sample."""
+    """Describes the total contribution. The sampled CPU time lacks what each container used after its last sample."""
     shares = ledger.namespaces.values()
-    jobs, items = sum(each.jobs_completed for each in shares), sum(each.items_completed for each in shares)
-    cpu, batches = (
-        _duration(sum(each.cpu_ms for each in shares)),
-        f", {counted(items, 'item')} of batches" * bool(items),
-    )
+    jobs, items = sum(share.jobs_completed for share in shares), sum(share.items_completed for share in shares)
+    cpu = _duration(sum(share.cpu_ms for share in shares))
+    batches = f", {counted(items, 'item')} of batches" if items else ""
     return f"at least {cpu} of CPU time{batches} and {counted(jobs, 'completed job')}"
 
 
 def tables(ledger: Ledger, *, now_ms: int, agent_running: bool) -> str:
+    """Formats the tables of the replicas and of each namespace's contribution."""
     replicas = [
-        (each.id, each.namespace, each.workload, each.type, each.state, _duration(max(0, now_ms - each.since_ms)))
-        for each in ledger.replicas
+        (
+            replica.id,
+            replica.namespace,
+            replica.workload,
+            replica.type,
+            replica.state,
+            _duration(max(0, now_ms - replica.since_ms)),
+        )
+        for replica in ledger.replicas
     ]
     shares = [
-        (name, _duration(s.cpu_ms), str(s.jobs_completed), str(s.items_completed))
-        for name, s in sorted(ledger.namespaces.items())
+        (name, _duration(share.cpu_ms), str(share.jobs_completed), str(share.items_completed))
+        for name, share in sorted(ledger.namespaces.items())
     ]
     parts = [
         _table(("REPLICA", "NAMESPACE", "WORKLOAD", "TYPE", "STATE", "FOR"), replicas) or "No replica runs here.\n"

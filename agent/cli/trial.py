@@ -57,18 +57,19 @@ async def failures(config: AgentConfig, terms: Terms) -> dict[str, str]:
         modules = WasmRuntime(directory / "wasm", clock=clock, cgroup_prefix=prefix)
         found = dict.fromkeys(("a process", "an image", "a module"), _NOT_CONFIGURED)
         if "process" in config.runtime.names:
-            found["a process"] = await _failure(processes, _process, directory)
+            found["a process"] = await _failure(processes, _prepare_process, directory)
             found["an image"] = await _failure(images, _image, directory)
         if "wasm" in config.runtime.names and parts.OWN.missing([WASM]):
             found["a module"] = "it was not tried, because the node fetches the engine for its first module"
         elif "wasm" in config.runtime.names:
-            found["a module"] = await _failure(modules, _module, directory)
+            found["a module"] = await _failure(modules, _prepare_module, directory)
         return found
 
 
 async def _failure(
     runtime: ProcessRuntime, prepare: Callable[[ProcessRuntime, Path], Awaitable[Container]], directory: Path
 ) -> str:
+    """Starts the runtime, runs the prepared container, and purges the runtime. Returns why that failed, or ""."""
     try:
         async with asyncio.timeout(_TIMEOUT_S):
             await runtime.start()
@@ -84,6 +85,7 @@ async def _failure(
 
 
 async def _run(runtime: ProcessRuntime, container: Container) -> str:
+    """Runs the container until it exits. Returns its exit status and last log line, or "" if it succeeded."""
     spec = WorkloadSpec(containers=(container,), security_context=SecurityContext(allow_unsandboxed=True))
     sandbox = Sandbox(_NAME, "default", _NAME, 1, spec)
     await runtime.ensure_sandbox(sandbox)
@@ -97,18 +99,18 @@ async def _run(runtime: ProcessRuntime, container: Container) -> str:
     return f"it exited with status {view.exit_code}: {last_line[:300]}".removesuffix(": ")
 
 
-async def _process(_runtime: ProcessRuntime, _directory: Path) -> Container:
+async def _prepare_process(_runtime: ProcessRuntime, _directory: Path) -> Container:
     return Container(name=_NAME, process=("sh", "-c", "echo text >file && cat file"))
 
 
-async def _module(runtime: ProcessRuntime, directory: Path) -> Container:
+async def _prepare_module(runtime: ProcessRuntime, directory: Path) -> Container:
     (file := directory / "module.wat").write_text(PROBE)
     await runtime.import_image(file, reference=_NAME)
     return Container(name=_NAME, module=_NAME)
 
 
 async def _image(runtime: ProcessRuntime, directory: Path) -> Container:
-    """The image is empty. Its program is the agent's Python, which every guest of proot sees."""
+    """Imports an empty image, and returns a container that runs the agent's Python, which proot's guests see."""
     layer = bytes(2 * tarfile.BLOCKSIZE)
     rootfs = {"type": "layers", "diff_ids": [f"sha256:{hashlib.sha256(layer).hexdigest()}"]}
     settings = {"architecture": this_platform().architecture, "os": "linux", "config": {}, "rootfs": rootfs}

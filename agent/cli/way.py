@@ -1,4 +1,4 @@
-"""For the installer without root: how this node runs workloads, and what a better way needs.
+"""Reports for the installer without root how this node runs workloads, and what a better way needs.
 
     python -m cloudless.agent.cli.way --config FILE [--is-rootless | --lacks-sandbox]
 
@@ -34,9 +34,10 @@ _LIMITS: Final = ("cpu", "memory", "pids")
 
 
 def described(config: AgentConfig, *, termux: bool) -> Iterator[str]:
+    """Yields the lines of the report. On a node without containers, it runs trial workloads for that."""
     if mode.is_chosen(config):
         yield "It runs containers without root. Persistent volumes and host access need an installation as root."
-        if unenforced := [name for name in _LIMITS if name not in _delegated(config)]:
+        if unenforced := [name for name in _LIMITS if name not in _delegated_controllers(config)]:
             yield f'It cannot enforce {", ".join(unenforced)} limits: see "Limits without root" in docs/lend.md.'
         return
     terms = terms_file.read_terms(config.owner, terms_file.terms_file(config))
@@ -53,6 +54,7 @@ def described(config: AgentConfig, *, termux: bool) -> Iterator[str]:
 
 
 def _results(failures: Mapping[str, str]) -> Iterator[str]:
+    """Yields a sentence on the outcome of each trial."""
     notes = {"an image": ", under proot, which is no sandbox"}
     if not failures["a process"] and consent.lacks_sandbox():
         notes["a process"] = ", without a sandbox: it can read and change all of your files"
@@ -61,7 +63,7 @@ def _results(failures: Mapping[str, str]) -> Iterator[str]:
 
 
 def _fetch_engine(settings: Path) -> None:
-    """Android's rules may break the engine of modules, so a phone fetches it now, to try it."""
+    """Fetches the WebAssembly engine, so that a phone can try it now: Android's rules may break it."""
     directory = parts.OWN.directory
     try:
         sources = Sources(metadata.load(directory), directory=directory, settings=settings)
@@ -70,7 +72,7 @@ def _fetch_engine(settings: Path) -> None:
         sys.stdout.write(f"warning: {error.message}\n")
 
 
-def _delegated(config: AgentConfig) -> frozenset[str]:
+def _delegated_controllers(config: AgentConfig) -> frozenset[str]:
     namespaces = Namespaces(config.data_dir)
     scope = delegation.scope_of(namespaces.holder() or 0, namespaces.name)
     return delegation.controllers(f"{scope}/{config.runtime.cgroup_prefix}") or frozenset()

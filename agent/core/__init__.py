@@ -1,4 +1,4 @@
-"""The agent's pure decision logic: each replica's next step, probe schedules, leases, eviction and service routing.
+"""Holds the agent's pure decisions: each replica's next step, probe schedules, leases, eviction and service routing.
 
 `plan.plan` compares the assignments with the replicas found on the node, and decides whether to start, adopt, stop or
 remove each. `replica.step` then drives one replica: it takes events (runtime changes, probe results, timers, evictions,

@@ -14,7 +14,8 @@ JITTER_SHARE: Final = 0.2
 
 @dataclass(frozen=True, slots=True)
 class Delays:
-    """Delays double from `initial_ms` up to `max_ms`. A run that lasts `reset_ms` resets the failure count."""
+    """Describes delays that double from `initial_ms` up to `max_ms`. A run that lasts `reset_ms` resets the failure
+    count."""
 
     initial_ms: int = 1_000
     max_ms: int = 300_000
@@ -25,7 +26,7 @@ DEFAULT: Final = Delays()
 
 
 def from_spec(backoff: Backoff) -> Delays:
-    """The delays of a restart policy. Fields that are 0 take the default (1 s, 5 min, 10 min)."""
+    """Returns the delays of a restart policy. Fields that are 0 take the default (1 s, 5 min, 10 min)."""
     initial = backoff.initial_ms if backoff.initial_ms > 0 else DEFAULT.initial_ms
     return Delays(
         initial_ms=initial,
@@ -35,8 +36,8 @@ def from_spec(backoff: Backoff) -> Delays:
 
 
 def delay_ms(delays: Delays, *, failures: int, jitter: float) -> int:
-    """The delay after `failures` consecutive failures (1 or more). `jitter` in [0, 1) varies it uniformly by up to 20
-    %, capped at `max_ms`."""
+    """Returns the delay after `failures` consecutive failures (1 or more). `jitter` in [0, 1) varies it uniformly by up
+    to 20 %, capped at `max_ms`."""
     doubled = exponential_delay(failures - 1, first=delays.initial_ms, limit=delays.max_ms)
     least, most = doubled * (1 - JITTER_SHARE), min(doubled * (1 + JITTER_SHARE), delays.max_ms)
     return max(1, round(least + (most - least) * jitter))

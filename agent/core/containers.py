@@ -48,7 +48,7 @@ _NOT_STOPPING: Final[dict[str, Any]] = {
 }
 # Every other journaled fact is an unchanged copy of the track's field with the same name.
 _DERIVED: Final = ("exited", "started", "ready", "hooks_done", "message", "retry_at_wall_ms")
-_COPIED: Final = tuple(each.name for each in fields(ContainerFacts) if each.name not in _DERIVED)
+_COPIED: Final = tuple(field.name for field in fields(ContainerFacts) if field.name not in _DERIVED)
 LIVENESS_FAILED: Final = "LivenessProbeFailed"
 STARTUP_FAILED: Final = "StartupProbeFailed"
 POST_START_FAILED: Final = "PostStartHookFailed"
@@ -60,7 +60,7 @@ FAILURE_OF: Final = {
 
 
 def policy_of(spec: WorkloadSpec) -> RestartPolicyKind:
-    """The restart policy. By default, jobs restart on failure and other workloads always restart."""
+    """Returns the restart policy. By default, jobs restart on failure and other workloads always restart."""
     if spec.restart_policy.policy is not None:
         return spec.restart_policy.policy
     return (
@@ -69,7 +69,8 @@ def policy_of(spec: WorkloadSpec) -> RestartPolicyKind:
 
 
 def _policy_for(role: Role, spec: WorkloadSpec | None) -> RestartPolicyKind:
-    """An init container is not run again after a success. A sidecar always is."""
+    """Returns a container's restart policy. An init container does not run again after a success; a sidecar always
+    does."""
     if spec is None:
         return RestartPolicyKind.NEVER
     if role is Role.SIDECAR:
@@ -103,6 +104,7 @@ def restored(
 
 
 def facts_of(track: ContainerTrack) -> ContainerFacts:
+    """Returns the facts of the track that are kept in the journal."""
     return ContainerFacts(
         **_copied(track),
         exited=track.stage is Stage.EXITED,
@@ -115,16 +117,17 @@ def facts_of(track: ContainerTrack) -> ContainerFacts:
 
 
 def _copied(source: ContainerTrack | ContainerFacts) -> dict[str, Any]:
+    """Returns the fields that a track and its journaled facts have in common, by name."""
     return {name: getattr(source, name) for name in _COPIED}
 
 
 def age_ms(track: ContainerTrack, *, wall_ms: int) -> int:
-    """How long the current run has lasted; 0 if its start time is unknown or in the future."""
+    """Returns how long the current run has lasted; 0 if its start time is unknown or in the future."""
     return max(0, wall_ms - track.started_at_wall_ms) if track.started_at_wall_ms else 0
 
 
 def running(track: ContainerTrack, container: Container | None, view: ContainerView, *, now: Moment) -> ContainerTrack:
-    """The track of a running container, which was either just started or adopted."""
+    """Returns the track of a running container, which was either just started or adopted."""
     if track.stage in (Stage.RUNNING, Stage.STOPPING) and track.attempt == view.attempt:
         return track
     same_run = track.attempt == view.attempt and track.ended_attempt < view.attempt
@@ -167,12 +170,13 @@ def running(track: ContainerTrack, container: Container | None, view: ContainerV
 
 
 def _stable_after_ms(ended: ContainerTrack) -> int:
+    """Returns how long the next run must last to end a crash loop: twice the last run, within bounds."""
     lasted_ms = ended.finished_at_wall_ms - ended.started_at_wall_ms if ended.started_at_wall_ms else 0
     return min(max(_STABLE_MS_MIN, 2 * lasted_ms), _STABLE_MS_MAX)
 
 
 def instability(track: ContainerTrack) -> str:
-    """Why a running container still counts as crash looping; empty if it does not."""
+    """Returns why a running container still counts as crash looping; empty if it does not."""
     if track.stage is not Stage.RUNNING or not track.unstable_until_ms:
         return ""
     last = f"{track.last_reason} (exit code {track.last_exit_code})"
@@ -187,7 +191,7 @@ def observed(
     *,
     now: Moment,
 ) -> ContainerTrack:
-    """The track after observing the runtime. A container with an operation in flight is unchanged."""
+    """Returns the track after observing the runtime. A container with an operation in flight is unchanged."""
     seen = _seen(track, spec, container, view, now=now)
     return replace(seen, rebooted=False) if seen.rebooted else seen
 
@@ -200,6 +204,7 @@ def _seen(
     *,
     now: Moment,
 ) -> ContainerTrack:
+    """Returns the track updated by the runtime's view: the container is running, exited, lost or never started."""
     if track.busy or track.stage is Stage.EXITED:
         return track
     if view is None:
@@ -220,7 +225,8 @@ def _seen(
 
 
 def ended(track: ContainerTrack, spec: WorkloadSpec | None, view: ContainerView, *, now: Moment) -> ContainerTrack:
-    """The track after a run ended. Counts the exit once, then schedules a restart or not, according to the policy."""
+    """Returns the track after a run ended. Counts the exit once, then schedules a restart if the policy asks for
+    one."""
     if view.oom_killed:
         reason = OOM_KILLED
     elif track.stop_cause:
@@ -233,6 +239,7 @@ def ended(track: ContainerTrack, spec: WorkloadSpec | None, view: ContainerView,
 def _ended(
     track: ContainerTrack, spec: WorkloadSpec | None, view: ContainerView, *, reason: str, now: Moment
 ) -> ContainerTrack:
+    """Returns the track after a run ended for `reason`: waiting for a restart, or exited permanently."""
     rules = spec.restart_policy if spec is not None else RestartPolicy()
     delays = backoff.from_spec(rules.backoff)
     started = view.started_at_ms or track.started_at_wall_ms
@@ -258,7 +265,7 @@ def _ended(
         image_port=view.image_port if view.image_digest else track.image_port,
         last_reason=reason,
         last_exit_code=view.exit_code,
-        message=_cause(track, spec, reason) or _lacks(view.missing_capability),
+        message=_cause(track, spec, reason) or _missing_capability_hint(view.missing_capability),
         probes=probes.ContainerProbes(),
         **_NOT_STOPPING,
     )
@@ -290,18 +297,19 @@ def _ended(
 
 
 def _ended_with_device(track: ContainerTrack, view: ContainerView) -> bool:
-    """Whether a reboot ended the run: the exit was first observed after a reboot and has no other cause."""
+    """Returns whether a reboot ended the run: the exit was first observed after a reboot and has no other cause."""
     own = view.exit_code == 0 or view.oom_killed or (track.stop_cause and not track.held)
     return track.rebooted and not own
 
 
 def _last_exit(ended: ContainerTrack) -> str:
+    """Formats the reason, code and message of the last exit."""
     cause = f": {ended.message}" if ended.message else ""
     return f"{ended.last_reason} (exit code {ended.last_exit_code}){cause}"
 
 
 def _cause(track: ContainerTrack, spec: WorkloadSpec | None, reason: str) -> str:
-    """Details of an exit that its reason does not convey."""
+    """Returns the details of an exit that its reason does not convey."""
     if reason in FAILURE_OF.values():
         kind = probes.failed(track.probes)
         checked = track.probes.track(kind) if kind is not None else None
@@ -310,11 +318,13 @@ def _cause(track: ContainerTrack, spec: WorkloadSpec | None, reason: str) -> str
         return "the device was restarted"
     if reason == OOM_KILLED:
         containers = all_containers(spec) if spec is not None else ()
-        return _out_of_memory(next((c.resources for c in containers if c.name == track.name), Resources()))
+        return _out_of_memory(
+            next((container.resources for container in containers if container.name == track.name), Resources())
+        )
     return ""
 
 
-def _lacks(capability: str) -> str:
+def _missing_capability_hint(capability: str) -> str:
     if not capability:
         return ""
     return (
@@ -324,6 +334,7 @@ def _lacks(capability: str) -> str:
 
 
 def _out_of_memory(resources: Resources) -> str:
+    """Returns the message that explains an out-of-memory kill, given the container's resources."""
     limit = resources.limits.memory_bytes
     if not limit and resources.unlimited:
         return (
@@ -342,7 +353,7 @@ def _out_of_memory(resources: Resources) -> str:
 def start_refused(
     track: ContainerTrack, *, reason: str, message: str, permanent: bool, delays: backoff.Delays, now: Moment
 ) -> ContainerTrack:
-    """The track after a failed start. Unless `permanent`, the start is retried with the same attempt number."""
+    """Returns the track after a failed start. Unless `permanent`, the start is retried with the same attempt number."""
     if permanent:
         return replace(track, stage=Stage.EXITED, busy=False, terminal_failure=True, reason=reason, message=message)
     failures = track.start_failures + 1

@@ -20,13 +20,15 @@ class DutyCycle:
 
 
 def allowed_millis(*, lent_millis: int, device_millis: int, owner_load: float) -> int:
-    """`owner_load`: the part of all cores that programs of normal priority use. Even the lowest autogroup has 1.5 % of
-    a session's weight, which adds up with the number of replicas. So beside a busy owner they are capped together."""
+    """Returns the milli-CPUs that replicas may use: the lent ones, or far fewer beside a busy owner. `owner_load`: the
+    part of all cores that programs of normal priority use. Even the lowest autogroup has 1.5 % of a session's weight,
+    which adds up with the number of replicas, so they are capped together."""
     return min(lent_millis, round(device_millis * _BESIDE_BUSY_OWNER)) if owner_load >= _OWNER_BUSY else lent_millis
 
 
 def advance(cycle: DutyCycle, *, lent_millis: int, used_ms: float, ran_ms: float, elapsed_ms: float) -> DutyCycle:
-    """The cycle after a period of `elapsed_ms`, in which the processes ran for `ran_ms` and used `used_ms` of CPU."""
+    """Returns the cycle after a period of `elapsed_ms`, in which the processes ran for `ran_ms` and used `used_ms` of
+    CPU."""
     lent = lent_millis / 1000
     credit_ms = cycle.credit_ms + lent * elapsed_ms - used_ms
     credit_ms = min(max(credit_ms, -lent * _DEBT_MS - 4 * _TICK_MS), lent * PERIOD_MS + _TICK_MS)

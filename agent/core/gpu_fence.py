@@ -17,7 +17,7 @@ DEVICE_IN_USE: Final = "DeviceInUse"
 
 
 def gpu_obstacle(assignment: Assignment, replicas: Iterable[ReplicaState]) -> str:
-    """Why the replica must wait; empty if it may start."""
+    """Returns why the replica must wait for a GPU; empty if it may start."""
     claim = claim_of(assignment.spec, assignment.gpus)
     for state in replicas:
         if (other := state.assignment) is None:  # found after a restart, so its devices are unknown

@@ -1,4 +1,4 @@
-"""The rules of a Docker health check, as in `daemon/health.go` of Moby. Pure.
+"""Implements the rules of a Docker health check, as in `daemon/health.go` of Moby. It is pure.
 
 A container is *starting* until its first result counts, *healthy* after any success, and *unhealthy* after `retries`
 failures in a row. Each interval runs from the end of one check, or from the container's start, to the next check.
@@ -20,7 +20,7 @@ _NS_PER_MS: Final = 1_000_000
 
 
 def of_image(config: Mapping[str, object]) -> HealthCheck | None:
-    """The HEALTHCHECK of an image's configuration, which is untrusted. It has no command if its test is NONE."""
+    """Parses the HEALTHCHECK of an image's untrusted configuration. The result has no command if its test is NONE."""
     stated = config.get("Healthcheck")
     if not isinstance(stated, Mapping):
         return None
@@ -28,6 +28,7 @@ def of_image(config: Mapping[str, object]) -> HealthCheck | None:
     prefix = {"CMD": (), "CMD-SHELL": _words(config.get("Shell")) or _SHELL}.get(kind)
 
     def milliseconds(key: str) -> int:
+        """Returns the duration under `key`, converted from ns, rounded up and capped."""
         return min(-(-_number(stated.get(key)) // _NS_PER_MS), DURATION_MS_MAX)
 
     return HealthCheck(
@@ -41,15 +42,18 @@ def of_image(config: Mapping[str, object]) -> HealthCheck | None:
 
 
 def _words(value: object) -> tuple[str, ...]:
+    """Returns a list of strings as a tuple; empty for any other value."""
     return tuple(value) if isinstance(value, list) and all(isinstance(word, str) for word in value) else ()
 
 
 def _number(value: object) -> int:
+    """Returns the value if it is a positive integer, else 0."""
     return value if type(value) is int and value > 0 else 0
 
 
 def effective(stated: HealthCheck | None, image: HealthCheck | None) -> HealthCheck | None:
-    """Each field from the manifest, else from the image, else Docker's default. None: nothing is checked."""
+    """Returns the check with each field from the manifest, else the image, else Docker's default; None if nothing is
+    checked."""
     if stated is None:
         return None
     image = image or HealthCheck()
@@ -66,10 +70,10 @@ def effective(stated: HealthCheck | None, image: HealthCheck | None) -> HealthCh
 
 
 def is_starting_up(check: HealthCheck, *, healthy: bool | None, age_ms: int) -> bool:
-    """Whether the start period applies: failures do not count, and checks follow `start_interval_ms`."""
+    """Returns whether the start period applies: failures do not count, and checks follow `start_interval_ms`."""
     return healthy is None and age_ms < check.start_period_ms
 
 
 def delay_ms(check: HealthCheck, *, healthy: bool | None, age_ms: int) -> int:
-    """The time until the next check."""
+    """Returns the time until the next check."""
     return check.start_interval_ms if is_starting_up(check, healthy=healthy, age_ms=age_ms) else check.interval_ms

@@ -21,18 +21,18 @@ _ALIVE: Final = (Stage.RUNNING, Stage.STOPPING)
 
 
 def roles_of(spec: WorkloadSpec) -> dict[str, Role]:
-    """The role of each container by name, in the order of their start."""
-    roles = {each.name: Role.SIDECAR if each.sidecar else Role.INIT for each in spec.init_containers}
-    return roles | {each.name: Role.MAIN for each in spec.containers}
+    """Returns the role of each container by name, in the order of their start."""
+    roles = {container.name: Role.SIDECAR if container.sidecar else Role.INIT for container in spec.init_containers}
+    return roles | {container.name: Role.MAIN for container in spec.containers}
 
 
 def awaited(state: ReplicaState) -> ContainerTrack | None:
-    """The first init container that has not passed; None: the replica is initialized."""
+    """Returns the first init container that has not passed, or None if the replica is initialized."""
     return next((track for track in state.containers if track.role is not Role.MAIN and not track.passed), None)
 
 
 def is_blocked(state: ReplicaState, track: ContainerTrack) -> bool:
-    """Whether an earlier init container has not passed."""
+    """Returns whether an earlier init container has not passed."""
     for earlier in state.containers:
         if earlier.name == track.name or earlier.role is Role.MAIN:
             break
@@ -42,15 +42,16 @@ def is_blocked(state: ReplicaState, track: ContainerTrack) -> bool:
 
 
 def is_finished(state: ReplicaState) -> bool:
-    """Whether all containers other than init containers have exited permanently."""
+    """Returns whether all containers other than init containers have exited permanently."""
     return all(track.stage is Stage.EXITED for track in state.containers if track.role is Role.MAIN)
 
 
 def stops_later(state: ReplicaState, track: ContainerTrack, *, failed_stops_max: int) -> bool:
-    """Whether this sidecar waits for a later container to exit. Containers that cannot be stopped are ignored."""
+    """Returns whether this sidecar waits for a later container to exit. Containers that cannot be stopped are
+    ignored."""
     if track.role is not Role.SIDECAR:
         return False
-    position = [each.name for each in state.containers].index(track.name)
+    position = [other.name for other in state.containers].index(track.name)
     return any(
         later.stage is Stage.STARTING or (later.stage in _ALIVE and later.start_failures < failed_stops_max)
         for later in state.containers[position + 1 :]
@@ -58,7 +59,7 @@ def stops_later(state: ReplicaState, track: ContainerTrack, *, failed_stops_max:
 
 
 def progress(state: ReplicaState) -> str:
-    """`Init:1/2`, as kubectl shows it."""
+    """Formats the progress of initialization as kubectl does, such as `Init:1/2`."""
     passed = [track.passed for track in state.containers if track.role is not Role.MAIN]
     return f"Init:{sum(passed)}/{len(passed)}"
 
@@ -77,7 +78,8 @@ def advanced(state: ReplicaState) -> ReplicaState:
 
 
 def _advanced(track: ContainerTrack, *, later_runs: bool, finished: bool, held: bool) -> ContainerTrack:
-    """`later_runs` proves that this container passed, even if the agent was killed before journaling that."""
+    """Returns an init container's or sidecar's track with `passed` updated. `later_runs` proves that it passed, even if
+    the agent was killed before journaling that."""
     if track.role is Role.MAIN:
         return track
     if finished and track.stage is Stage.WAITING:
@@ -101,6 +103,7 @@ def restarted(state: ReplicaState) -> ReplicaState:
 
 
 def _reset(track: ContainerTrack) -> ContainerTrack:
+    """Returns the track as not passed, with an exited init container waiting to run again."""
     if track.role is Role.INIT and track.stage is Stage.EXITED:
         return replace(track, stage=Stage.WAITING, passed=False, failures=0, retry_at_ms=0, reason="", message="")
     return replace(track, passed=False)

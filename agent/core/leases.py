@@ -27,8 +27,8 @@ REMOVED_LEASE_MS: Final = 24 * 3_600_000
 
 @dataclass(frozen=True, slots=True)
 class Lease:
-    """A coordinator's lease on one set of assignments, with a verified signature. Times are the coordinator's wall
-    clock; `digest` is the SHA-256 of the assignments as sent. `signed` is the SignedLease, as proof to others."""
+    """Holds a coordinator's lease on one set of assignments, with a verified signature. Times are the coordinator's
+    wall clock; `digest` is the SHA-256 of the assignments as sent. `signed` is the SignedLease, as proof to others."""
 
     revision: int
     digest: bytes
@@ -39,19 +39,19 @@ class Lease:
 
 @dataclass(frozen=True, slots=True)
 class TimePoint:
-    """Trusted time at one reading of the boot clock. `boot_id` is empty if the device provides none."""
+    """Holds the trusted time at one reading of the boot clock. `boot_id` is empty if the device provides none."""
 
     trusted_ms: int
     boottime_ms: int
     boot_id: str = ""
 
     def at(self, boottime_ms: int) -> int:
-        """Trusted time at another moment of the same boot."""
+        """Returns the trusted time at another moment of the same boot."""
         return self.trusted_ms + max(0, boottime_ms - self.boottime_ms)
 
 
 def resumed(lease: Lease, saved: TimePoint | None, *, wall_ms: int, boottime_ms: int, boot_id: str) -> TimePoint:
-    """Trusted time at agent start, by the rules in the module docstring."""
+    """Returns the trusted time at agent start, by the rules in the module docstring."""
     if saved is None:
         trusted_ms = wall_ms
     elif boot_id and saved.boot_id == boot_id:
@@ -63,7 +63,7 @@ def resumed(lease: Lease, saved: TimePoint | None, *, wall_ms: int, boottime_ms:
 
 
 def rebooted(saved: TimePoint | None, *, boot_id: str) -> bool:
-    """Whether the device has rebooted since `saved`; False if unknown."""
+    """Returns whether the device has rebooted since `saved`; False if unknown."""
     return saved is not None and bool(saved.boot_id and boot_id) and saved.boot_id != boot_id
 
 
@@ -72,29 +72,30 @@ def is_of_earlier_boot(lease: Lease, time: TimePoint) -> bool:
 
 
 def ends_at_ms(lease: Lease, assignment: Assignment) -> int:
-    """The trusted time at which the replica's lease expires."""
+    """Returns the trusted time at which the replica's lease expires."""
     return min(lease.expires_at_ms, lease.issued_at_ms + lease_ms(assignment.spec))
 
 
 def of_removed_node(lease: Lease) -> Lease:
-    """The lease of a node that was removed while it was away. A long lease is for an outage of the coordinators; the
-    replicas of a removed node run elsewhere. It does not end at once, because a restored fabric may just be too old to
-    know the node."""
+    """Returns the shortened lease of a node that was removed while it was away. A long lease is for an outage of the
+    coordinators; the replicas of a removed node run elsewhere. It does not end at once, because a restored fabric may
+    just be too old to know the node."""
     return replace(lease, expires_at_ms=min(lease.expires_at_ms, lease.issued_at_ms + REMOVED_LEASE_MS))
 
 
 def expired(lease: Lease, assignment: Assignment, *, now_ms: int) -> bool:
-    """Whether the replica's lease has expired at this trusted time. A replica that is already stopping is exempt."""
+    """Returns whether the replica's lease has expired at this trusted time. A replica that is already stopping is
+    exempt."""
     return not assignment.stopping and now_ms >= ends_at_ms(lease, assignment)
 
 
 def next_end_ms(lease: Lease, assignments: Iterable[Assignment], *, now_ms: int) -> int | None:
-    """The trusted time of the next lease expiry, or None."""
-    ends = (ends_at_ms(lease, each) for each in assignments if not each.stopping)
+    """Returns the trusted time of the next lease expiry, or None."""
+    ends = (ends_at_ms(lease, assignment) for assignment in assignments if not assignment.stopping)
     return min((end for end in ends if end > now_ms), default=None)
 
 
 def worth_saving(saved: Lease, lease: Lease, assignments: Iterable[Assignment]) -> bool:
-    """Whether a lease is newer than the saved lease by at least half the renewal interval."""
+    """Returns whether a lease is newer than the saved lease by at least half the renewal interval."""
     interval_ms = renewal_ms(assignments)
     return interval_ms is not None and lease.issued_at_ms - saved.issued_at_ms >= interval_ms // 2

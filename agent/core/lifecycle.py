@@ -30,7 +30,7 @@ TRANSITIONS: Final[dict[P, frozenset[P]]] = {
 
 
 class IllegalTransition(Exception):
-    """A bug: `TRANSITIONS` does not allow this transition. The message names the replica and the event."""
+    """Signals a bug: `TRANSITIONS` does not allow this transition. The message names the replica and the event."""
 
 
 def move(before: P, after: P, *, context: str) -> P:

@@ -18,7 +18,7 @@ from cloudless.core.spec import Probe
 
 
 class Moment(NamedTuple):
-    """The clocks and the randomness of one step."""
+    """Holds the clocks and the randomness of one step."""
 
     monotonic_ms: int
     wall_ms: int
@@ -50,7 +50,7 @@ class SandboxStage(StrEnum):
 
 @quick_frozen
 class ContainerTrack:
-    """One container of the replica. `attempt` numbers its runs from 0; -1: never started."""
+    """Holds the state of one container of the replica. `attempt` numbers its runs from 0; -1: never started."""
 
     name: str
     stage: Stage = Stage.WAITING
@@ -93,7 +93,7 @@ class ContainerTrack:
 
 @quick_frozen
 class ContainerFacts:
-    """The journaled state of a container. It survives agent restarts and the loss of the runtime's state."""
+    """Holds the journaled state of a container. It survives agent restarts and the loss of the runtime's state."""
 
     name: str
     attempt: int = -1
@@ -123,7 +123,7 @@ class ContainerFacts:
 
 @quick_frozen
 class ReplicaState:
-    """One replica. `assignment` is None for an orphaned sandbox, which is only removed."""
+    """Holds the state of one replica. `assignment` is None for an orphaned sandbox, which is only removed."""
 
     replica_id: str
     assignment: Assignment | None
@@ -196,7 +196,7 @@ class MarkedDirty:
 
 @dataclass(frozen=True, slots=True)
 class Observed:
-    """The runtime's current view of the sandbox; None: the sandbox does not exist."""
+    """Carries the runtime's current view of the sandbox; None: the sandbox does not exist."""
 
     view: SandboxView | None
 
@@ -292,19 +292,19 @@ Event: TypeAlias = (
 
 @dataclass(frozen=True, slots=True)
 class Observe:
-    """Observe the sandbox and answer with Observed."""
+    """Requests an observation of the sandbox. Observed answers it."""
 
 
 @dataclass(frozen=True, slots=True)
 class EnsureSandbox:
-    """Answer: SandboxReady or OperationFailed."""
+    """Requests that the sandbox exist. SandboxReady or OperationFailed answers it."""
 
     assignment: Assignment
 
 
 @dataclass(frozen=True, slots=True)
 class StartContainer:
-    """Answer: ContainerStarted or OperationFailed."""
+    """Requests a container's start. ContainerStarted or OperationFailed answers it."""
 
     assignment: Assignment
     container: str
@@ -313,7 +313,7 @@ class StartContainer:
 
 @dataclass(frozen=True, slots=True)
 class RunPreStop:
-    """Run the hook once, for `probe.timeout_ms` at most. Answer: PreStopFinished, always."""
+    """Requests one run of a preStop hook, for `probe.timeout_ms` at most. PreStopFinished always answers it."""
 
     container: str
     attempt: int
@@ -323,7 +323,7 @@ class RunPreStop:
 
 @dataclass(frozen=True, slots=True)
 class StopContainer:
-    """Answer: ContainerStopped or OperationFailed."""
+    """Requests a container's stop. ContainerStopped or OperationFailed answers it."""
 
     container: str
     grace_ms: int
@@ -332,12 +332,12 @@ class StopContainer:
 
 @dataclass(frozen=True, slots=True)
 class RemoveSandbox:
-    """Answer: SandboxRemoved or OperationFailed."""
+    """Requests the sandbox's removal. SandboxRemoved or OperationFailed answers it."""
 
 
 @dataclass(frozen=True, slots=True)
 class RunProbe:
-    """Run the check once. Answer: ProbeFinished, always."""
+    """Requests one run of a check. ProbeFinished always answers it."""
 
     container: str
     attempt: int
@@ -358,14 +358,14 @@ class ReportGone:
 
 @dataclass(frozen=True, slots=True)
 class SaveFacts:
-    """Keep these facts across restarts of the agent and the device."""
+    """Requests that these facts be kept across restarts of the agent and the device."""
 
     containers: tuple[ContainerFacts, ...]
 
 
 @dataclass(frozen=True, slots=True)
 class AnnouncePhase:
-    """A transition to log and count."""
+    """Describes a phase transition to log and count."""
 
     before: ReplicaPhase
     after: ReplicaPhase

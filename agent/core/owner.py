@@ -33,7 +33,7 @@ _HOST_SILENT = (
 
 
 class Reason(StrEnum):
-    """Why the device takes no work, in order of precedence."""
+    """Lists the reasons why the device takes no work, in order of precedence."""
 
     PAUSED = "Paused"
     OUTSIDE_HOURS = "OutsideHours"
@@ -54,7 +54,7 @@ class Reason(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Terms:
-    """The owner's terms. `windows` is the parsed `hours`; empty means always. A percentage of 0 is unset."""
+    """Holds the owner's terms. `windows` is the parsed `hours`; empty means always. A percentage of 0 is unset."""
 
     share: float = 1.0
     cpu_millis: int = 0
@@ -91,16 +91,17 @@ class Terms:
 
     @property
     def yields_to_host(self) -> bool:
+        """Returns whether work pauses while the host's own programs are busy."""
         return self.when_busy == "pause" or (self.when_busy == "auto" and not self.dedicated)
 
     def volume_bytes(self, *, offered_bytes: int) -> int:
-        """The disk space lent for volumes. `offered_bytes` is the owner's share of the disk. Unless the owner states an
-        amount, half of that share is left for images and replicas."""
+        """Returns the disk space lent for volumes. `offered_bytes` is the owner's share of the disk. Unless the owner
+        states an amount, half of that share is left for images and replicas."""
         return (self.disk_bytes or offered_bytes // 2 // 2**20 * 2**20) if self.allow_volumes else 0
 
     def object_bytes(self, *, offered_bytes: int, phone: bool) -> int:
-        """The disk space lent for chunks. The default is a quarter of `offered_bytes`, and at most half of the space
-        not lent for volumes. It is 0 on phones, and if the owner lists namespaces, as a chunk's namespace is
+        """Returns the disk space lent for chunks. The default is a quarter of `offered_bytes`, and at most half of the
+        space not lent for volumes. It is 0 on phones, and if the owner lists namespaces, as a chunk's namespace is
         unknown."""
         if not self.allow_objects or self.object_disk_bytes:
             return self.object_disk_bytes if self.allow_objects else 0
@@ -110,7 +111,8 @@ class Terms:
         return max(0, min(offered_bytes // 4, left // 2)) // 2**20 * 2**20
 
     def cache_bytes(self, *, offered_bytes: int) -> int:
-        """The disk space lent for the files of finished batches, which comes out of that for images and replicas."""
+        """Returns the disk space lent for the files of finished batches, which comes out of that for images and
+        replicas."""
         return min(self.cache_disk_bytes, offered_bytes // 8)
 
     def allows_namespace(self, namespace: str) -> bool:
@@ -132,7 +134,7 @@ class DeviceDefaults:
 
 @dataclass(frozen=True, slots=True)
 class DeviceConditions:
-    """The device's current conditions. `weekday` (0: Monday) and `minute` are in local time."""
+    """Holds the device's current conditions. `weekday` (0: Monday) and `minute` are in local time."""
 
     weekday: int
     minute: int
@@ -152,7 +154,7 @@ class DeviceConditions:
 
 @dataclass(frozen=True, slots=True)
 class HostLoad:
-    """Whether the programs of a guest's host are busy. `turning_since_ms` is when the load began to say otherwise."""
+    """Records whether the programs of a guest's host are busy. `turning_since_ms` is when the load began to differ."""
 
     busy: bool = False
     turning_since_ms: int | None = None
@@ -160,7 +162,8 @@ class HostLoad:
 
 @dataclass(frozen=True, slots=True)
 class Verdict:
-    """`evicting`: nothing may run. `battery_low` is passed to the next `decide`, for hysteresis."""
+    """Holds the decision whether the device accepts work. `evicting`: nothing may run. `battery_low` is passed to the
+    next `decide`, for hysteresis."""
 
     accepting: bool = True
     reason: str = ""
@@ -170,13 +173,13 @@ class Verdict:
 
     @property
     def freezing(self) -> bool:
-        """Whether batch work is frozen."""
+        """Returns whether batch work is frozen."""
         return self.evicting or self.reason in (Reason.REMOVED, *batch.FREEZING)
 
 
 @dataclass(frozen=True, slots=True)
 class Claim:
-    """The resources that one replica reserves on the device. `since_ms` is when it arrived."""
+    """Holds the resources that one replica reserves on the device. `since_ms` is when it arrived."""
 
     replica_id: str
     system: bool
@@ -188,10 +191,10 @@ class Claim:
 
 
 def surplus(claims: Iterable[Claim], *, cpu_millis: int, memory_bytes: int) -> tuple[str, ...]:
-    """The replicas to evict so that the rest fit this capacity: batches, then by lowest priority, then the youngest.
-    Other system replicas go last."""
+    """Returns the replicas to evict so that the rest fit this capacity: batches, then by lowest priority, then the
+    youngest. Other system replicas go last."""
     order = sorted(claims, key=lambda c: (not c.batch, c.system, c.priority, -c.since_ms, c.replica_id))
-    cpu, memory = sum(c.cpu_millis for c in order), sum(c.memory_bytes for c in order)
+    cpu, memory = sum(claim.cpu_millis for claim in order), sum(claim.memory_bytes for claim in order)
     gone: list[str] = []
     for claim in order:
         if cpu <= cpu_millis and memory <= memory_bytes:
@@ -202,8 +205,8 @@ def surplus(claims: Iterable[Claim], *, cpu_millis: int, memory_bytes: int) -> t
 
 
 def validated(stated: Terms) -> Terms:
-    """The terms in canonical form, with `windows` and the default resume level. Raises ValueError for invalid hours,
-    paths or devices, and a resume level below the floor."""
+    """Returns the terms in canonical form, with `windows` and the default resume level. Raises ValueError for invalid
+    hours, paths or devices, and a resume level below the floor."""
     floor, resume = stated.battery_floor_percent, stated.battery_resume_percent
     if floor and not resume:
         resume = min(100, floor + _RESUME_ABOVE_FLOOR_PERCENT)
@@ -220,8 +223,8 @@ def validated(stated: Terms) -> Terms:
 
 
 def with_defaults(stated: Terms, defaults: DeviceDefaults | None) -> Terms:
-    """The terms with the device's defaults for those that the owner has left open. A dedicated device only stays
-    awake."""
+    """Returns the terms with the device's defaults for those that the owner has left open. The only default of a
+    dedicated device is to stay awake."""
     if defaults is not None and defaults.stays_awake and stated.when_idle == "auto":
         stated = replace(stated, when_idle="stay-awake")
     if defaults is None or stated.dedicated or not defaults.is_portable:
@@ -238,8 +241,8 @@ def with_defaults(stated: Terms, defaults: DeviceDefaults | None) -> Terms:
 
 
 def hot_at_ms(before_ms: int | None, margin_c: float | None, *, now_ms: int) -> int | None:
-    """When the device was last at its temperature limit, or None once it has cooled down. `margin_c`: the degrees that
-    it is below the limit; None: unknown."""
+    """Returns when the device was last at its temperature limit, or None once it has cooled down. `margin_c`: the
+    degrees that it is below the limit; None: unknown."""
     if margin_c is not None and margin_c <= 0:
         return now_ms
     is_warm = margin_c is not None and margin_c < _COOL_MARGIN_C
@@ -326,7 +329,7 @@ def keeps_awake(stated: Terms | None, power_source: str, *, worked_at_ms: int | 
 
 
 def reported(stated: Terms | None, verdict: Verdict) -> OwnerTerms:
-    """The terms and verdict as reported to the coordinator."""
+    """Returns the terms and verdict as they are reported to the coordinator."""
     known = stated or Terms()
     return OwnerTerms(
         share_percent=round(known.share * 100),

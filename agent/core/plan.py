@@ -11,42 +11,43 @@ from cloudless.core.model import Assignment
 
 @dataclass(frozen=True, slots=True)
 class Start:
-    """Assigned, and not yet on the node."""
+    """Starts a replica that is assigned and not yet on the node."""
 
     assignment: Assignment
 
 
 @dataclass(frozen=True, slots=True)
 class Adopt:
-    """Assigned, and already on the node from before an agent restart."""
+    """Adopts a replica that is assigned and already on the node from before an agent restart."""
 
     assignment: Assignment
 
 
 @dataclass(frozen=True, slots=True)
 class Update:
-    """Known, and its assignment changed (for example, it must stop)."""
+    """Updates a known replica whose assignment changed (for example, it must stop)."""
 
     assignment: Assignment
 
 
 @dataclass(frozen=True, slots=True)
 class Stop:
-    """Known and no longer assigned."""
+    """Stops a known replica that is no longer assigned."""
 
     replica_id: str
 
 
 @dataclass(frozen=True, slots=True)
 class RemoveUnknown:
-    """On the node, but not assigned."""
+    """Removes a replica that is on the node but not assigned."""
 
     replica_id: str
 
 
 @dataclass(frozen=True, slots=True)
 class LeaveAlone:
-    """On the node before any assignments came from a coordinator or the journal, so it may still be assigned."""
+    """Leaves a replica that was found before any assignments came from a coordinator or the journal, as it may be
+    assigned."""
 
     replica_id: str
 
@@ -60,7 +61,7 @@ def plan(
     known: Mapping[str, Assignment | None],
     found: frozenset[str],
 ) -> tuple[Decision, ...]:
-    """One decision per replica that needs one, sorted by replica id.
+    """Returns one decision per replica that needs one, sorted by replica id.
 
     `assignments`: the desired replicas; None until a coordinator or the journal provides them. `known`: the replicas
     already supervised, with their current assignment (None: being removed). `found`: the sandboxes on the node.

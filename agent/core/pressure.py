@@ -39,7 +39,8 @@ EVICTED_FOR: Final = (Resource.MEMORY, Resource.DISK)
 
 @dataclass(frozen=True, slots=True)
 class Limits:
-    """The pressure thresholds. An amount of 0 selects `automatic`. `memory_stall_percent` 100: stalls are ignored."""
+    """Holds the pressure thresholds. An amount of 0 selects `automatic`. `memory_stall_percent` 100: stalls are
+    ignored."""
 
     memory_bytes: int = 0
     memory_stall_percent: int = 100
@@ -51,7 +52,7 @@ class Limits:
 
 @dataclass(frozen=True, slots=True)
 class Volume:
-    """A file system. `inodes` is 0 if it has no inode limit."""
+    """Describes a file system. `inodes` is 0 if it has no inode limit."""
 
     where: str
     free_bytes: int
@@ -64,7 +65,7 @@ class Volume:
 
 @dataclass(frozen=True, slots=True)
 class Shortage:
-    """The bytes, or the inodes, of a file system that are below their threshold."""
+    """Describes the bytes, or the inodes, of a file system that are below their threshold."""
 
     volume: Volume
     of_inodes: bool
@@ -84,7 +85,8 @@ class Reading:
 
 @dataclass(frozen=True, slots=True)
 class Measure:
-    """One pressure condition's measure. `low`: below its threshold; `recovered`: at or above the release level."""
+    """Holds one pressure condition's measure. `low`: below its threshold; `recovered`: at or above the release
+    level."""
 
     low: bool
     recovered: bool
@@ -93,7 +95,8 @@ class Measure:
 
 @dataclass(frozen=True, slots=True)
 class ConditionState:
-    """One pressure condition. `active`: it is set. Each time is when its state last began; None: not in that state."""
+    """Tracks one pressure condition. `active`: it is set. Each time is when its state last began; None: not in that
+    state."""
 
     active: bool = False
     low_since_ms: int | None = None
@@ -107,13 +110,13 @@ class State:
 
     @property
     def active(self) -> tuple[str, ...]:
-        """The conditions that are set, as reported in heartbeats."""
+        """Returns the conditions that are set, as reported in heartbeats."""
         return tuple(resource.value for resource in Resource if self.conditions.get(resource, ConditionState()).active)
 
 
 @dataclass(frozen=True, slots=True)
 class Decision:
-    """`evict_for`: the condition for which to evict one replica now, or None."""
+    """Holds the result of `step`. `evict_for`: the condition for which to evict one replica now, or None."""
 
     state: State
     evict_for: Resource | None
@@ -122,7 +125,7 @@ class Decision:
 
 @dataclass(frozen=True, slots=True)
 class Candidate:
-    """An eviction candidate. Amounts refer to the resource under pressure; `since_ms` is when it started."""
+    """Describes an eviction candidate. Amounts refer to the resource under pressure; `since_ms` is when it started."""
 
     replica_id: str
     system: bool
@@ -135,8 +138,9 @@ class Candidate:
 
 
 def step(state: State, reading: Reading, limits: Limits, *, now_ms: int) -> Decision:
-    """The next state. `now_ms` is monotonic. Requests an eviction while a condition in `EVICTED_FOR` is set and its
-    measure is still below the threshold, at most once per `EVICTION_INTERVAL_MS`. Record each with `evicted`."""
+    """Returns the next state after a reading. `now_ms` is monotonic. Requests an eviction while a condition in
+    `EVICTED_FOR` is set and its measure is still below the threshold, at most once per `EVICTION_INTERVAL_MS`. Record
+    each with `evicted`."""
     measures = {
         Resource.MEMORY: _memory(reading, limits),
         Resource.DISK: disk(reading, limits),
@@ -160,12 +164,13 @@ def step(state: State, reading: Reading, limits: Limits, *, now_ms: int) -> Deci
 
 
 def evicted(state: State, *, now_ms: int) -> State:
+    """Returns the state with an eviction recorded at `now_ms`."""
     return replace(state, evicted_at_ms=now_ms)
 
 
 def victim(candidates: Iterable[Candidate]) -> Candidate | None:
-    """The replica to evict first. The order is: a batch, no memory limit, lowest priority, furthest above its request,
-    youngest. Among replicas with a limit, and among replicas without, system replicas go last."""
+    """Returns the replica to evict first. The order is: a batch, no memory limit, lowest priority, furthest above its
+    request, youngest. Among replicas with a limit, and among replicas without, system replicas go last."""
     return min(
         candidates,
         key=lambda c: (
@@ -182,17 +187,18 @@ def victim(candidates: Iterable[Candidate]) -> Candidate | None:
 
 
 def culprit(used: Mapping[Key, int], *, lost: int, least: int) -> Key | None:
-    """The item of a batch that has caused a shortage, or None if something else has.
+    """Returns the item of a batch that has caused a shortage, or None if something else has.
 
     `used` is what each running item holds, and `lost` by how much the free amount has fallen since the oldest started.
-    The largest item is at fault if together they hold half of that, and at least `least`."""
+    The largest item is at fault if together they hold half of that, and at least `least`.
+    """
     if sum(used.values()) < max(1, least, lost // 2):
         return None
     return max(used, key=used.__getitem__)
 
 
 def shortages(reading: Reading, limits: Limits, *, permille: int = 1000) -> list[Shortage]:
-    """The amounts that are below `permille` of their threshold."""
+    """Returns the free bytes and inodes of file systems that are below `permille` of their threshold."""
     found = (
         Shortage(volume, *amounts)
         for volume in reading.volumes
@@ -201,35 +207,40 @@ def shortages(reading: Reading, limits: Limits, *, permille: int = 1000) -> list
             (True, volume.inodes_free, volume.inodes * limits.inodes_percent // 100),
         )
     )
-    return [each for each in found if each.free * 1000 < each.threshold * permille]
+    return [shortage for shortage in found if shortage.free * 1000 < shortage.threshold * permille]
 
 
 def worth_evicting(shortage: Shortage, used: Mapping[str, int], *, used_before: Mapping[str, int]) -> set[str]:
-    """The replicas whose eviction frees what is short. `used`: by replica, what its removal frees of it.
+    """Returns the replicas whose eviction frees what is short. `used`: by replica, what its removal frees of it.
 
     One that holds little is never worth it. The others are if together they end the shortage. Otherwise the disk is
-    full of something else, and only those go that have grown since `used_before`, and would take the rest."""
+    full of something else, and only those go that have grown since `used_before`, and would take the rest.
+    """
     least = max(1, shortage.threshold // _WORTHWHILE_DIVISOR)
     large = {replica_id for replica_id, amount in used.items() if amount >= least}
-    if sum(used[each] for each in large) >= shortage.threshold - shortage.free:
+    if sum(used[replica_id] for replica_id in large) >= shortage.threshold - shortage.free:
         return large
-    return {each for each in large if used[each] - used_before.get(each, used[each]) >= least}
+    return {
+        replica_id for replica_id in large if used[replica_id] - used_before.get(replica_id, used[replica_id]) >= least
+    }
 
 
 def automatic(stated: int, *, of: int, at_most: int) -> int:
-    """A threshold: `stated`, or by default 5 % of the total (`of`), capped at `at_most`."""
+    """Returns a threshold: `stated`, or by default 5 % of the total (`of`), capped at `at_most`."""
     return stated or min(of // 20, at_most)
 
 
 def _watch(before: ConditionState, measure: Measure, *, now_ms: int, waits: bool) -> ConditionState:
+    """Returns the condition's next state for a measure. With `waits`, it changes only once the measure has lasted."""
     low = (now_ms if before.low_since_ms is None else before.low_since_ms) if measure.low else None
     recovered = (
         (now_ms if before.recovered_since_ms is None else before.recovered_since_ms) if measure.recovered else None
     )
     active = before.active
-    if not active and low is not None and now_ms - low >= SETTLE_MS * waits:
+    settle_ms, release_ms = (SETTLE_MS, RELEASE_MS) if waits else (0, 0)
+    if not active and low is not None and now_ms - low >= settle_ms:
         active = True
-    elif active and recovered is not None and now_ms - recovered >= RELEASE_MS * waits:
+    elif active and recovered is not None and now_ms - recovered >= release_ms:
         active = False
     return ConditionState(active, low, recovered)
 
@@ -250,7 +261,7 @@ def _memory(reading: Reading, limits: Limits) -> Measure:
 
 
 def disk(reading: Reading, limits: Limits) -> Measure:
-    """The disk pressure measure over the file systems of a reading."""
+    """Returns the disk pressure measure over the file systems of a reading."""
     low, recovered, details = False, True, []
     for volume in reading.volumes:
         threshold = automatic(limits.disk_bytes, of=volume.size_bytes, at_most=2**30)

@@ -32,7 +32,7 @@ class ProbeKind(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class ProbeTrack:
-    """One probe's results so far. `passing` is None until a threshold was reached for the first time."""
+    """Holds one probe's results so far. `passing` is None until a threshold was reached for the first time."""
 
     due_at_ms: int
     in_flight: bool = False
@@ -44,7 +44,7 @@ class ProbeTrack:
 
 @dataclass(frozen=True, slots=True)
 class ContainerProbes:
-    """The probes of one run of a container. None: not configured, or still gated by startup."""
+    """Holds the probes of one run of a container. None: not configured, or still gated by startup."""
 
     startup: ProbeTrack | None = None
     liveness: ProbeTrack | None = None
@@ -72,7 +72,7 @@ def probe_of(container: Container, kind: ProbeKind) -> Probe | None:
 
 
 def check_of(probes: ContainerProbes, container: Container, kind: ProbeKind) -> Probe | None:
-    """The probe to run when a check of this kind is due."""
+    """Returns the probe to run when a check of this kind is due."""
     if kind is ProbeKind.POST_START:
         hook = container.post_start[probes.hooks_done]
         return Probe(exec=hook.exec, http=hook.http, timeout_ms=HOOK_TIMEOUT_MS)
@@ -99,7 +99,7 @@ def begin(
     hooks_done: int = 0,
     image_health_check: HealthCheck | None = None,
 ) -> ContainerProbes:
-    """The probes of a container that began to run `age_ms` ago.
+    """Returns the initial probe state of a container that began to run `age_ms` ago.
 
     `started`, `ready` and `hooks_done` carry over this run's results from before an agent restart, so that the restart
     does not take a healthy replica out of traffic. Checks keep their original schedule; otherwise all adopted replicas
@@ -121,6 +121,7 @@ def begin(
 
 
 def _track(probe: Probe | None, *, now_ms: int, age_ms: int) -> ProbeTrack | None:
+    """Returns a new track that is due after the rest of the probe's initial delay; None without a probe."""
     if probe is None:
         return None
     return ProbeTrack(due_at_ms=now_ms + max(0, probe.initial_delay_ms - age_ms))
@@ -143,6 +144,7 @@ def _next_hook(probes: ContainerProbes, container: Container, *, now_ms: int, ag
 
 
 def _open_gate(probes: ContainerProbes, container: Container, *, now_ms: int, age_ms: int) -> ContainerProbes:
+    """Marks the container as started, and schedules its liveness and readiness probes."""
     readiness = _track(container.readiness_probe, now_ms=now_ms, age_ms=age_ms)
     if probes.health_check is not None:
         first_ms = health_checks.delay_ms(probes.health_check, healthy=None, age_ms=0)
@@ -159,7 +161,7 @@ def after_sleeps(probes: ContainerProbes, container: Container, *, now_ms: int, 
 
 
 def take_due(probes: ContainerProbes, *, now_ms: int) -> tuple[ContainerProbes, tuple[ProbeKind, ...]]:
-    """The checks to run now, marked as in flight."""
+    """Returns the probes with the due checks marked as in flight, and the kinds of those checks."""
     due: list[ProbeKind] = []
     for kind in ProbeKind:
         track = probes.track(kind)
@@ -230,6 +232,7 @@ def _health(
 
 
 def _put(probes: ContainerProbes, kind: ProbeKind, track: ProbeTrack) -> ContainerProbes:
+    """Returns the probes with the track of this kind replaced."""
     match kind:
         case ProbeKind.STARTUP:
             return replace(probes, startup=track)
@@ -242,7 +245,7 @@ def _put(probes: ContainerProbes, kind: ProbeKind, track: ProbeTrack) -> Contain
 
 
 def failed(probes: ContainerProbes) -> ProbeKind | None:
-    """The probe whose failure requires a restart, if any."""
+    """Returns the kind of the probe whose failure requires a restart, or None."""
     if probes.hook is not None and probes.hook.passing is False:
         return ProbeKind.POST_START
     if probes.startup is not None and probes.startup.passing is False:
@@ -253,17 +256,17 @@ def failed(probes: ContainerProbes) -> ProbeKind | None:
 
 
 def ready(probes: ContainerProbes) -> bool:
-    """Whether the container may get traffic."""
+    """Returns whether the container may get traffic."""
     return probes.started and (probes.readiness is None or probes.readiness.passing is True)
 
 
 def is_unhealthy(probes: ContainerProbes) -> bool:
-    """Whether its health check has failed `retries` times in a row."""
+    """Returns whether the container's health check has failed `retries` times in a row."""
     return probes.health_check is not None and probes.readiness is not None and probes.readiness.passing is False
 
 
 def wake_at_ms(probes: ContainerProbes) -> int | None:
-    """When the next check is due; None while every check is in flight or there is none."""
+    """Returns when the next check is due; None while every check is in flight or there is none."""
     tracks = (probes.hook, probes.startup, probes.liveness, probes.readiness)
     times = [track.due_at_ms for track in tracks if track and not track.in_flight]
     return min(times, default=None)

@@ -16,6 +16,7 @@ _OPERATION_DELAYS: Final = backoff.Delays(initial_ms=1_000, max_ms=60_000)
 
 
 def fold(state: ReplicaState, event: Event, *, now: Moment) -> ReplicaState:
+    """Returns the replica's state after the event."""
     match event:
         case m.AssignmentChanged(assignment):
             return follow(state, assignment)
@@ -95,6 +96,7 @@ def _with_freeze(state: ReplicaState, freezes: bool, *, now: Moment) -> ReplicaS
 
 
 def follow(state: ReplicaState, assignment: Assignment) -> ReplicaState:
+    """Returns the state with a changed assignment. Changed config maps make failed starts retry at once."""
     if state.assignment is not None and state.assignment.config_maps != assignment.config_maps:
         # A container that could not start may have been waiting for these config maps.
         refused = (track for track in state.containers if track.stage is Stage.WAITING and track.start_failures)
@@ -111,11 +113,12 @@ def _evict(state: ReplicaState, *, reason: str, message: str) -> ReplicaState:
     over = all(track.stage is Stage.EXITED for track in state.containers)
     if state.assignment is None or state.stopping or state.failed or over:
         return state
-    tracks = tuple(replace(t, evicted_reason=reason, evicted_message=message) for t in state.containers)
+    tracks = tuple(replace(track, evicted_reason=reason, evicted_message=message) for track in state.containers)
     return replace(state, containers=tracks)
 
 
 def _observe(state: ReplicaState, view: SandboxView | None, *, now: Moment) -> ReplicaState:
+    """Returns the state updated from the runtime's view of the sandbox and its containers."""
     if state.sandbox in (SandboxStage.PREPARING, SandboxStage.REMOVING, SandboxStage.GONE):
         return state
     sandbox = SandboxStage.ABSENT if view is None else SandboxStage.PRESENT
@@ -124,10 +127,10 @@ def _observe(state: ReplicaState, view: SandboxView | None, *, now: Moment) -> R
         if not state.failed:
             state = replace(state, reason="", message="")
     state = replace(state, address=view.address if view else "", ports=view.ports if view else ())
-    views = {v.name: v for v in view.containers} if view else {}
+    views = {container.name: container for container in view.containers} if view else {}
     is_lost = view is None or any(track.rebooted for track in state.containers)
     if state.assignment is None:  # an orphaned sandbox: only the view lists its containers
-        names = [t.name for t in state.containers]
+        names = [track.name for track in state.containers]
         state = replace(
             state, containers=state.containers + tuple(ContainerTrack(n) for n in sorted(views) if n not in names)
         )
@@ -178,7 +181,7 @@ def _stop_again_later(track: ContainerTrack, *, now: Moment) -> ContainerTrack:
 
 
 def _started(state: ReplicaState, track: ContainerTrack, view: ContainerView, *, now: Moment) -> ContainerTrack:
-    """The track after the runtime answered a start."""
+    """Returns the track after the runtime answered a start."""
     match view.state:
         case ContainerState.RUNNING:
             container = container_of(state, view.name)
@@ -214,13 +217,13 @@ def delays_of(state: ReplicaState) -> backoff.Delays:
 
 
 def rules_of(state: ReplicaState) -> WorkloadSpec | None:
-    """The spec whose restart policy applies; None: nothing is restarted any more."""
+    """Returns the spec whose restart policy applies, or None if nothing is restarted any more."""
     return None if state.stopping or state.failed or state.assignment is None else state.assignment.spec
 
 
 def container_of(state: ReplicaState, name: str) -> Container | None:
     found = all_containers(state.assignment.spec) if state.assignment else ()
-    return next((c for c in found if c.name == name), None)
+    return next((container for container in found if container.name == name), None)
 
 
 def track_of(state: ReplicaState, name: str) -> ContainerTrack | None:
@@ -228,20 +231,21 @@ def track_of(state: ReplicaState, name: str) -> ContainerTrack | None:
 
 
 def with_track(state: ReplicaState, track: ContainerTrack) -> ReplicaState:
-    changed = tuple(track if t.name == track.name else t for t in state.containers)
+    changed = tuple(track if old.name == track.name else old for old in state.containers)
     return state if changed == state.containers else replace(state, containers=changed)
 
 
 def is_stopped(state: ReplicaState, track: ContainerTrack) -> bool:
-    """Whether a user has stopped this container alone. That never holds for the first one."""
+    """Returns whether a user has stopped this container alone. That never holds for the first one."""
     if (assignment := state.assignment) is None or not assignment.stopped_containers:
         return False
-    is_named = any(each.name == track.name for each in assignment.stopped_containers)
+    is_named = any(stopped.name == track.name for stopped in assignment.stopped_containers)
     return is_named and track.role is m.Role.MAIN and track.name != assignment.spec.containers[0].name
 
 
 def is_frozen(state: ReplicaState) -> bool:
-    """Whether its running containers are to be frozen. A container that is being stopped gets its grace period."""
+    """Returns whether the running containers are to be frozen. A container that is being stopped gets its grace
+    period."""
     if not state.freezes or state.stopping or state.failed or initialization.is_finished(state):
         return False
     stages = {track.stage for track in state.containers}

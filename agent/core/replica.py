@@ -1,4 +1,4 @@
-"""One replica's reconcile step: level-triggered, idempotent, one decision at a time.
+"""Implements one replica's reconcile step: level-triggered, idempotent, one decision at a time.
 
 `step` applies the event to the state, then decides the next action from the state alone. A lost or duplicate event is
 therefore harmless: the next resync gives the same result. Invariants:
@@ -49,8 +49,8 @@ _REPLICA_FAILED: Final = "ReplicaFailed"
 def assigned(
     assignment: Assignment, facts: Iterable[m.ContainerFacts] = (), *, now_ms: int, wall_ms: int, rebooted: bool = False
 ) -> ReplicaState:
-    """A replica's state from its assignment and journaled facts, before the first observation. `rebooted`: the device
-    has rebooted since the facts were written."""
+    """Returns a replica's state from its assignment and journaled facts, before the first observation. `rebooted`: the
+    device has rebooted since the facts were written."""
     delays = backoff.from_spec(assignment.spec.restart_policy.backoff)
     grace = partial(termination.grace_ms, assignment)
     known = {
@@ -65,14 +65,14 @@ def assigned(
 
 
 def unknown(replica_id: str, *, wall_ms: int) -> ReplicaState:
-    """The state of an orphaned sandbox, which is stopped and removed."""
+    """Returns the state of an orphaned sandbox, which is stopped and removed."""
     return ReplicaState(replica_id, None, stopping=True, stop_reason="Unassigned", since_wall_ms=wall_ms)
 
 
 def step(
     state: ReplicaState, event: Event, *, now_ms: int, wall_ms: int, jitter: float
 ) -> tuple[ReplicaState, tuple[Effect, ...]]:
-    """The state after `event`, and what to do now. `now_ms` is monotonic, `jitter` in [0, 1).
+    """Returns the state after `event`, and the effects to execute. `now_ms` is monotonic, `jitter` in [0, 1).
 
     Raises only on a bug (`lifecycle.IllegalTransition`).
     """
@@ -91,7 +91,7 @@ def step(
 
 
 def wake_at_ms(state: ReplicaState) -> int | None:
-    """When to send TimerFired if no other event comes first; always after the last step. None: no timer."""
+    """Returns when to send TimerFired if no other event comes first, always after the last step; None for no timer."""
     if state.dirty or state.observing or state.sandbox not in (SandboxStage.ABSENT, SandboxStage.PRESENT):
         return None
     idle = [track for track in state.containers if not track.busy]
@@ -128,12 +128,12 @@ def wake_at_ms(state: ReplicaState) -> int | None:
 
 
 def _leaves(state: ReplicaState) -> bool:
-    """Whether the replica's sandbox is to be removed."""
+    """Returns whether the replica's sandbox is to be removed."""
     return state.stopping or state.clearing
 
 
 def _only_waits(state: ReplicaState) -> bool:
-    """Whether a hold leaves the replica's containers alive."""
+    """Returns whether a hold freezes the replica, and so leaves its containers alive."""
     return state.freezes and _is_held(state) and not initialization.is_finished(state)
 
 
@@ -230,6 +230,7 @@ def _decide_stop(state: ReplicaState, *, now: Moment) -> tuple[ReplicaState, lis
 
 
 def _clear(state: ReplicaState, cause: str, *, now: Moment) -> tuple[ReplicaState, list[Effect]]:
+    """Stops the running containers, and removes the sandbox once they have stopped or cannot be stopped."""
     state, effects = _stop_running(state, cause, now=now)
     blocked = any(
         track.busy or (track.stage in (Stage.RUNNING, Stage.STOPPING) and track.start_failures < _STOPS_BEFORE_REMOVAL)
@@ -263,11 +264,13 @@ def _is_held(state: ReplicaState) -> bool:
 
 
 def _stop(state: ReplicaState, track: ContainerTrack, cause: str, *, now: Moment) -> tuple[ReplicaState, list[Effect]]:
+    """Takes the next step in stopping one container, and returns the new state and its effect, if any."""
     track, effect = termination.advance(state, track, cause, held=_is_held(state), now=now)
     return with_track(state, track), [effect] if effect is not None else []
 
 
 def _announcements(before: ReplicaState, after: ReplicaState, event: Event, *, now_ms: int) -> list[Effect]:
+    """Returns the effects that announce, journal and report the difference between two states."""
     effects: list[Effect] = []
     earlier = {track.name: track for track in before.containers}
     for track in after.containers:

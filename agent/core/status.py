@@ -35,7 +35,7 @@ def phase_of(state: ReplicaState) -> ReplicaPhase:
 
 
 def status_of(state: ReplicaState) -> ReplicaStatus:
-    """The report. `runtime` is filled in by the supervisor. Init containers are listed after the others."""
+    """Builds the replica's status report, with init containers last. The supervisor fills in `runtime`."""
     reason, message = _why(state)
     tracks = sorted(state.containers, key=lambda track: track.role is not Role.MAIN)
     return ReplicaStatus(
@@ -51,10 +51,12 @@ def status_of(state: ReplicaState) -> ReplicaStatus:
 
 
 def _wanted(state: ReplicaState) -> tuple[ContainerTrack, ...]:
+    """Returns the containers that no user has stopped."""
     return tuple(track for track in state.containers if not is_stopped(state, track))
 
 
 def _blocked(state: ReplicaState, track: ContainerTrack) -> str:
+    """Returns why the container may not start: a user stopped it, or it awaits initialization; else empty."""
     if is_stopped(state, track):
         return STOPPED_BY_USER
     is_blocked = track.stage is Stage.WAITING and initialization.is_blocked(state, track)
@@ -70,6 +72,7 @@ def _ready(track: ContainerTrack) -> bool:
 
 
 def _why(state: ReplicaState) -> tuple[str, str]:
+    """Returns the reason and message of the replica's status."""
     if state.stopping:
         return state.stop_reason, state.message
     if is_frozen(state):
@@ -89,7 +92,9 @@ def _why(state: ReplicaState) -> tuple[str, str]:
         if unstable := instability(track):
             return CRASH_LOOP, f"{track.name}: {unstable}"
     if state.phase is ReplicaPhase.STARTING and (awaited := initialization.awaited(state)) is not None:
-        return initialization.progress(state), f"waiting for init container {awaited.name}{_startup(awaited)}"
+        return initialization.progress(
+            state
+        ), f"waiting for init container {awaited.name}{_startup_probe_detail(awaited)}"
     for track in state.containers:
         if track.stage is Stage.RUNNING and track.probes.health_check and track.probes.readiness is not None:
             if not probes.ready(track.probes) and (detail := track.probes.readiness.detail):
@@ -105,7 +110,7 @@ def _why(state: ReplicaState) -> tuple[str, str]:
     return "", ""
 
 
-def _startup(track: ContainerTrack) -> str:
+def _startup_probe_detail(track: ContainerTrack) -> str:
     checked = track.probes.startup
     return f": startup probe: {checked.detail}" if checked is not None and checked.detail else ""
 
@@ -115,6 +120,7 @@ def _awaits_image(track: ContainerTrack) -> bool:
 
 
 def _container(track: ContainerTrack, *, held: str) -> ContainerStatus:
+    """Builds one container's status. `held`: why it may not start now, if so."""
     running = track.stage in (Stage.RUNNING, Stage.STOPPING)
     exited = track.stage is Stage.EXITED
     waits_because = held if track.stage is Stage.WAITING and held else track.reason

@@ -23,18 +23,18 @@ LEAST_GRACE_MS: Final = 2_000
 
 
 def grace_ms(assignment: Assignment | None, container: str = "") -> int:
-    """The total time from the start of termination until the kill."""
-    for each in assignment.stopped_containers if assignment else ():
-        if each.name == container and each.grace_ms:
-            return each.grace_ms
+    """Returns the total time from the start of termination until the kill."""
+    for stopped in assignment.stopped_containers if assignment else ():
+        if stopped.name == container and stopped.grace_ms:
+            return stopped.grace_ms
     return (assignment.spec.termination.grace_period_ms if assignment else 0) or DEFAULT_GRACE_MS
 
 
 def hook_of(spec: WorkloadSpec, container: str) -> PreStop | None:
-    """The workload's preStop hook for this container. An HTTP hook runs once: for the container that declares the port,
-    or else for the first container. Init containers have only their own hooks."""
+    """Returns the workload's preStop hook for this container, or None. An HTTP hook runs once: for the container that
+    declares the port, or else for the first container. Init containers have only their own hooks."""
     hook = spec.termination.pre_stop
-    if any(each.name == container for each in spec.init_containers):
+    if any(init.name == container for init in spec.init_containers):
         return None
     if hook is None or hook.http is None:
         return hook
@@ -42,6 +42,7 @@ def hook_of(spec: WorkloadSpec, container: str) -> PreStop | None:
 
 
 def _owner(spec: WorkloadSpec, page: HttpProbe) -> str:
+    """Returns the name of the container that declares the hook's port, or else that of the first container."""
     for container in spec.containers:
         if any(page.port in (port.name, str(port.container_port)) for port in container.ports):
             return container.name
@@ -65,7 +66,8 @@ def begun(state: m.ReplicaState, track: ContainerTrack, cause: str, *, held: boo
 def advance(
     state: m.ReplicaState, track: ContainerTrack, cause: str, *, held: bool, now: Moment
 ) -> tuple[ContainerTrack, m.RunPreStop | m.StopContainer | None]:
-    """The next step in terminating a running container; None: wait until `retry_at_ms`. Idempotent."""
+    """Returns the track and the next effect in terminating a running container; None: wait until `retry_at_ms`.
+    Idempotent."""
     grace = grace_ms(state.assignment, track.name)
     track = begun(state, track, cause, held=held, now=now)
     left = max(0, track.stop_until_ms - now.monotonic_ms)
@@ -87,7 +89,7 @@ def advance(
 def _own_hooks(
     track: ContainerTrack, hooks: Sequence[Hook], *, address: str, now_ms: int
 ) -> tuple[ContainerTrack, m.RunPreStop | m.StopContainer | None]:
-    """`advance` for a container with hooks of its own, which run in order instead of the workload's."""
+    """Advances the termination of a container with hooks of its own, which run in order instead of the workload's."""
     left = max(0, track.stop_until_ms - now_ms)
     while left and track.pre_stops_done < len(hooks):
         hook = hooks[track.pre_stops_done]

@@ -30,7 +30,7 @@ VOLUME_UNAVAILABLE: Final = "VolumeUnavailable"
 
 @quick_frozen
 class StoredVolume:
-    """A volume on the node's disk."""
+    """Describes a volume on the node's disk."""
 
     uid: str
     namespace: str = ""
@@ -60,7 +60,7 @@ class Action(StrEnum):
 
 
 def next_action(assigned: AssignedVolume, stored: StoredVolume | None, *, in_use: bool) -> Action | None:
-    """The next step towards `assigned`. A volume that has held data is never created again."""
+    """Returns the next step towards `assigned`, or None. A volume that has held data is never created again."""
     if assigned.restoring and stored is not None and stored.epoch > assigned.epoch:
         return None  # the volume is in use, but coordinators restored from a backup do not know it yet
     if assigned.deleted:
@@ -79,8 +79,8 @@ def next_action(assigned: AssignedVolume, stored: StoredVolume | None, *, in_use
 def observation(
     assigned: AssignedVolume | None, stored: StoredVolume | None, *, error: str
 ) -> VolumeObservation | None:
-    """The report on a volume that is assigned, stored or both; None while it is being created. `error`: the error of
-    the last action on the volume."""
+    """Returns the report on a volume that is assigned, stored or both; None while it is being created. `error`: the
+    error of the last action on the volume."""
     known = assigned or stored
     assert known is not None
     deleted = assigned is not None and assigned.deleted
@@ -117,30 +117,31 @@ def observation(
 
 
 def stale(assignment: Assignment, epochs: Mapping[str, int]) -> VolumeAttachment | None:
-    """An attachment that has been superseded. `epochs`: the newest epoch that the node has seen, by uid."""
-    return next((each for each in assignment.volumes if each.epoch < epochs.get(each.uid, 0)), None)
+    """Returns an attachment that has been superseded, or None. `epochs`: the newest epoch that the node has seen, by
+    uid."""
+    return next((volume for volume in assignment.volumes if volume.epoch < epochs.get(volume.uid, 0)), None)
 
 
 def older_writer(attachment: VolumeAttachment, replicas: Iterable[ReplicaState]) -> str:
-    """The id of a replica that may still write the volume under an older epoch; empty: there is none."""
+    """Returns the id of a replica that may still write the volume under an older epoch; empty if there is none."""
     for state in replicas:
         if state.assignment is None:  # the replica was found after a restart, so its volumes are unknown
             if state.sandbox is not SandboxStage.GONE:
                 return state.replica_id
         elif may_run(state) and any(
-            each.uid == attachment.uid and each.epoch < attachment.epoch for each in state.assignment.volumes
+            volume.uid == attachment.uid and volume.epoch < attachment.epoch for volume in state.assignment.volumes
         ):
             return state.replica_id
     return ""
 
 
 def in_use(assigned: AssignedVolume, replicas: Iterable[ReplicaState]) -> bool:
-    """Whether a replica may be using the volume, under any epoch."""
+    """Returns whether a replica may be using the volume, under any epoch."""
     return bool(older_writer(VolumeAttachment(uid=assigned.uid, epoch=2**63), replicas))
 
 
 def unusable(name: str, assigned: AssignedVolume | None, stored: StoredVolume | None, *, error: str) -> tuple[str, str]:
-    """Why the volume cannot be mounted or copied now, as a reason and a message; empty: it can."""
+    """Returns why the volume cannot be mounted or copied now, as a reason and a message; both are empty if it can."""
     if assigned is None or assigned.deleted:
         return VOLUME_MISSING, f"volume {name} is not assigned to this node"
     if stored is not None and stored.error:
@@ -159,7 +160,7 @@ def unusable(name: str, assigned: AssignedVolume | None, stored: StoredVolume | 
 def task_obstacle(
     task: VolumeTask, assigned: AssignedVolume | None, stored: StoredVolume | None, *, written: bool, error: str
 ) -> str:
-    """Why a task must wait; empty if it need not. `written`: a replica or `cp` may be writing the volume.
+    """Returns why a task must wait; empty if it need not. `written`: a replica or `cp` may be writing the volume.
     Raises FailedPrecondition if the task must not run."""
     reason, message = unusable(assigned.name if assigned else task.volume_uid, assigned, stored, error=error)
     if reason == VOLUME_CREATING and not error:
@@ -183,6 +184,7 @@ def task_obstacle(
 
 
 def may_run(state: ReplicaState) -> bool:
+    """Returns whether a container of the replica is running, or may be because its state is uncertain."""
     if state.sandbox is SandboxStage.GONE:
         return False
     # A failed start may have taken effect anyway; the next observation shows whether it did.

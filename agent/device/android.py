@@ -27,7 +27,8 @@ _BY_DEFAULT_ROUTE: Final = ("192.0.2.1", 9)  # reserved for documentation
 
 
 def _property(system: System, name: str) -> str:
-    """Returns "" if it is unset or cannot be read. The libraries of Termux would break Android's own program."""
+    """Returns an Android system property, or "" if it is unset or unreadable. It drops Termux's libraries, which would
+    break getprop."""
     program = str(system.path(_GETPROP)) if system.exists(_GETPROP) else shutil.which("getprop") or _GETPROP
     try:
         clean = ("env", "-u", "LD_LIBRARY_PATH", "-u", "LD_PRELOAD")
@@ -45,7 +46,7 @@ def time_zone(system: System) -> zoneinfo.ZoneInfo | None:
 
 
 def is_screen_on(system: System) -> bool | None:
-    """Returns None if this Android does not publish the state. An always-on display counts as off. Blocks."""
+    """Returns whether the screen is on, or None if Android does not say. An always-on display counts as off. Blocks."""
     return _SCREEN_IS_ON.get(_property(system, "debug.tracing.screen_state"))
 
 

@@ -17,15 +17,14 @@ from cloudless.host.files import write_atomic
 
 
 def _own_groups(system: System, controller: str) -> list[str]:
-    """The directories of this process's cgroups for a controller, innermost first. A limit on any ancestor also
-    applies."""
+    """Returns the directories of this process's cgroups for a controller, innermost first; each one's limit applies."""
     mounts = [line.split(" ") for line in system.read("/proc/mounts").splitlines()]
     for line in system.read("/proc/self/cgroup").splitlines():
         _, names, path = line.split(":", 2)
         if controller in names.split(","):
-            targets = [m[1] for m in mounts if m[2] == "cgroup" and controller in m[3].split(",")]
+            targets = [row[1] for row in mounts if row[2] == "cgroup" and controller in row[3].split(",")]
         elif names == "":
-            targets = [m[1] for m in mounts if m[2] == "cgroup2"]
+            targets = [row[1] for row in mounts if row[2] == "cgroup2"]
         else:
             continue
         for target in targets:
@@ -37,7 +36,7 @@ def _own_groups(system: System, controller: str) -> list[str]:
 
 
 def cpu_millis(system: System) -> int:
-    """CPUs that may be used: affinity, and the tightest quota of the cgroups that the agent runs in."""
+    """Returns the usable CPU in millicores: the least of the affinity and the quotas of the agent's cgroups."""
     found = system.affinity_cpus * 1000
     for group in _own_groups(system, "cpu"):
         quota, _, period = system.read(f"{group}/cpu.max").partition(" ")
@@ -50,7 +49,7 @@ def cpu_millis(system: System) -> int:
 
 
 def meminfo(system: System) -> dict[str, int]:
-    """/proc/meminfo in bytes."""
+    """Returns the values of /proc/meminfo in bytes, by name."""
     found = {}
     for line in system.read("/proc/meminfo").splitlines():
         name, _, value = line.partition(":")
@@ -71,7 +70,7 @@ def require_meminfo(system: System) -> None:
 
 
 def memory_limit(system: System) -> tuple[int, str]:
-    """The tightest memory limit in bytes, and its cgroup. Without a limit, the device's memory."""
+    """Returns the tightest memory limit in bytes and its cgroup, or the device's memory if there is no limit."""
     found, where = meminfo(system).get("MemTotal", 0), ""
     for group in _own_groups(system, "memory"):
         limit = system.number(f"{group}/memory.max") or system.number(f"{group}/memory.limit_in_bytes")
@@ -88,8 +87,10 @@ def pids_max(system: System) -> int:
 
 
 def storage_free(system: System, data_dir: Path) -> int:
-    """The bytes that were free for the agent's user on the data directory's file system at the first call. The offered
-    capacity must not shrink as workloads fill it, so the value is saved in the directory, per file system."""
+    """Returns the bytes that were free for the agent's user on the data directory's file system at the first call.
+
+    The offered capacity must not shrink as workloads fill it, so the value is saved in the directory, per file system.
+    """
     place = nearest_existing(data_dir)
     stat = system.statvfs(place)
     device, free = place.stat().st_dev, int(stat.f_bavail * stat.f_frsize)
@@ -109,8 +110,10 @@ def storage_used(stat: os.statvfs_result) -> int:
 
 
 def offered(system: System, owner: OwnerConfig, data_dir: Path) -> ResourceAmounts:
-    """Capacity after the owner's limits. An owner can offer less than the device has, never more. `storage_bytes` is
-    the initial free space. `egress_bps` is the speed of the default route's link, or 0 if unknown."""
+    """Returns the capacity after the owner's limits, which can offer less than the device has, never more.
+
+    `storage_bytes` is the initial free space. `egress_bps` is the speed of the default route's link, or 0 if unknown.
+    """
     share = min(1.0, max(0.0, owner.share))
     cpu, memory = cpu_millis(system), memory_limit(system)[0]
     return ResourceAmounts(

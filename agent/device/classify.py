@@ -54,11 +54,13 @@ def _dmi(system: System) -> str:
 
 
 def is_personal_guest(system: System) -> bool:
-    """Whether this is a virtual machine on someone's own computer, which sleeps with its host."""
+    """Returns whether this is a virtual machine on someone's own computer, which sleeps with its host."""
     dmi, cpus = _dmi(system), system.read("/proc/cpuinfo")
     if any(word in dmi for word in _PERSONAL_HYPERVISORS) or (system.arch == "arm64" and _VMWARE_ON_A_MAC in dmi):
         return True
-    if any(map(system.exists, _PERSONAL_GUEST_FILES)) or any(w in system.kernel.lower() for w in _PERSONAL_KERNELS):
+    if any(map(system.exists, _PERSONAL_GUEST_FILES)) or any(
+        word in system.kernel.lower() for word in _PERSONAL_KERNELS
+    ):
         return True
     return is_virtual(system) and _APPLE_CPU.search(cpus) is not None
 

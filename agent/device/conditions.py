@@ -16,8 +16,9 @@ _UNANSWERED_MAX = 4  # after this many consecutive failures, the last reading is
 
 
 class Conditions:
-    """Event loop only. `power` and `metered` are as of the last `refresh`. In a guest with a `host_report_file`, they
-    are those of the host, and `host` has its other reports. A link of unknown kind counts as metered."""
+    """Tracks the device's power source and whether its link is metered. Event loop only. `power` and `metered` are as
+    of the last `refresh`. In a guest with a `host_report_file`, they are those of the host, and `host` has its other
+    reports. A link of unknown kind counts as metered."""
 
     def __init__(self, system: System, clock: Clock, *, host_report_file: Path = Path()) -> None:
         self.system = system
@@ -42,7 +43,7 @@ class Conditions:
 
     @property
     def due_ms(self) -> int:
-        """When `refresh` may next find a change without a report of the host, on the monotonic clock."""
+        """Returns when `refresh` may next find a change without a report of the host, on the monotonic clock."""
         now_ms = self._clock.monotonic_ms()
         if self.host is None:
             return self._read_at_ms + _INTERVAL_MS
@@ -71,12 +72,13 @@ class Conditions:
         return power.read(self.system, had_battery=self._had_battery)
 
     def heat_margin(self) -> float | None:
-        """As `heat.margin`. It blocks on the sensors, so call it in a thread."""
+        """Returns the degrees Celsius left to the nearest limit, as `heat.margin` does. It blocks, so call it in a
+        thread."""
         return heat.margin(self.system, self.power)
 
     def shortcomings(self) -> list[str]:
         """Returns what the owner of a guest should be warned of."""
-        return [found.detail for found in guest.shortcomings(self.system, has_host_reports=self.host is not None)]
+        return [feature.detail for feature in guest.shortcomings(self.system, has_host_reports=self.host is not None)]
 
     async def start(self) -> None:
         """Asks the system's programs for the first time, so that the first verdict rests on their answers."""
@@ -93,6 +95,7 @@ class Conditions:
             await self._ask()
 
     async def _ask(self) -> None:
+        """Updates the battery's state from Termux on a phone, and the link's metering from NetworkManager."""
         if self.is_phone:
             program = power.termux_program(self.system)  # its owner may install or remove it at any time
             reported = await asyncio.to_thread(power.ask_termux, program) if program else None

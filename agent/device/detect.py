@@ -68,9 +68,11 @@ def detect(
     system: System | None = None,
     clock: Clock | None = None,
 ) -> DeviceInfo:
-    """The device's current description. `runtimes`: the result of each runtime's `describe`. Blocks, so call it in a
-    thread. The first call takes up to 0.4 s, later calls 0.15 s less; querying Android's battery takes up to 5 s.
-    Raises InvalidArgument for an unknown device class."""
+    """Returns the device's current description. `runtimes` are the results of each runtime's `describe`.
+
+    It blocks, so call it in a thread. The first call takes up to 0.4 s, later calls 0.15 s less; querying Android's
+    battery takes up to 5 s. Raises InvalidArgument for an unknown device class.
+    """
     system = system or System.here(config.power_supply_dir)
     clock = clock or SystemClock()
     has_host_reports = config.host_report_file != Path()
@@ -97,13 +99,15 @@ def detect(
         runtimes=tuple(info for info, _ in runtimes),
         features=features.combined(
             (features.consent(allow_privileged=config.owner.allow_privileged),),
-            (Feature(DEDICATED_FEATURE, True, "an admin's grant is enough for host access"),) * config.owner.dedicated,
+            (Feature(DEDICATED_FEATURE, True, "an admin's grant is enough for host access"),)
+            if config.owner.dedicated
+            else (),
             features.device_features(system),
             guest.shortcomings(system, has_host_reports=has_host_reports),
             (Feature(authority.FEATURE, available=True), Feature(FREEZE_FEATURE, available=True)),
             (Feature(PLATFORM_FEATURE, True, python_platform()), Feature(VERSIONS_FEATURE, True, _versions())),
             (Feature(platforms.FEATURE, True, str(platform_of_machine(system.machine))),),
-            *(found for _, found in runtimes),
+            *(group for _, group in runtimes),
         ),
         addresses=network.addresses(system, bridge=config.runtime.bridge),
         spec_schema=SPEC_SCHEMA,

@@ -12,6 +12,7 @@ _CONTROLLERS = ("cpu", "memory", "pids")
 
 
 def _probed(system: System) -> list[Feature]:
+    """Returns the seccomp, landlock and userns features, as the kernel probe finds them."""
     names = ("seccomp", "landlock", "userns")
     try:
         findings = system.probe()
@@ -21,6 +22,7 @@ def _probed(system: System) -> list[Feature]:
 
 
 def _modules(system: System) -> list[Feature]:
+    """Returns the AppArmor and SELinux features."""
     active = system.read("/sys/kernel/security/lsm").split(",")
     apparmor = system.read("/sys/module/apparmor/parameters/enabled").upper() == "Y"
     if apparmor and "apparmor" in active:
@@ -70,7 +72,7 @@ def _devices(system: System) -> list[Feature]:
 
 
 def consent(*, allow_privileged: bool) -> Feature:
-    """Whether the owner allows privileged workloads on this device."""
+    """Returns the feature that says whether the owner allows privileged workloads on this device."""
     if allow_privileged:
         return Feature(PRIVILEGED_FEATURE, True, "allowed by the device's owner")
     return Feature(PRIVILEGED_FEATURE, False, "not allowed by the device's owner (allow_privileged)")
@@ -82,8 +84,7 @@ def device_features(system: System) -> tuple[Feature, ...]:
 
 
 def combined(*groups: tuple[Feature, ...]) -> tuple[Feature, ...]:
-    """One feature for each name, sorted. A feature that is unavailable in any group is unavailable, with that
-    reason."""
+    """Merges the groups into one feature per name, sorted. One that any group has as unavailable stays so."""
     found: dict[str, Feature] = {}
     for group in groups:
         for feature in group:

@@ -31,12 +31,12 @@ class GpuScanner:
 
     def __init__(self, directories: Sequence[str], system: System) -> None:
         self.devices: tuple[CdiDevice, ...] = ()
-        self._directories = [Path(each) for each in directories]
+        self._directories = [Path(name) for name in directories]
         self._system = system
         self._read: list[tuple[Path, int, int]] | None = []  # the files' stamps; None: the driver must be asked again
 
     def scan(self) -> bool:
-        """Returns whether `devices` changed. Blocks."""
+        """Reads the CDI devices again if their files have changed, and returns whether `devices` changed. Blocks."""
         if (stamps := self._stamps()) == self._read:
             return False
         from cloudless.agent.runtime.containerd.oci.cdi_inventory import inventory, model_text
@@ -45,18 +45,19 @@ class GpuScanner:
         found = inventory(self._directories, problems)
         for problem in problems:
             log.warning("cdi.skipped", cause=problem)
-        nvidia = _ask_nvidia() if any(kind_of(each.name) == _NVIDIA for each in found) else {}
+        nvidia = _ask_nvidia() if any(kind_of(device.name) == _NVIDIA for device in found) else {}
         self._read = None if nvidia is None else stamps
         described = []
-        for each in found:
-            model, size = self._of_driver(each, nvidia or {})
+        for device in found:
+            model, size = self._of_driver(device, nvidia or {})
             described.append(
-                replace(each, model=each.model or model_text(model), memory_bytes=each.memory_bytes or size)
+                replace(device, model=device.model or model_text(model), memory_bytes=device.memory_bytes or size)
             )
         before, self.devices = self.devices, tuple(described)
         return before != self.devices
 
     def _stamps(self) -> list[tuple[Path, int, int]]:
+        """Returns the path, change time and size of each CDI file."""
         found = []
         for path in (
             directory / name for directory in self._directories for name in sorted(glob.glob("*", root_dir=directory))
@@ -67,6 +68,7 @@ class GpuScanner:
         return found
 
     def _of_driver(self, device: CdiDevice, nvidia: Mapping[str, tuple[str, int]]) -> tuple[str, int]:
+        """Returns a device's model and memory size as its driver reports them, or "" and 0."""
         if device.name in nvidia:
             return nvidia[device.name]
         for file in device.files:
@@ -77,7 +79,8 @@ class GpuScanner:
 
 
 def _ask_nvidia() -> dict[str, tuple[str, int]] | None:
-    """Model and memory by CDI name; None if the driver does not answer, as early in a boot."""
+    """Returns each NVIDIA GPU's model and memory by CDI name, or None if the driver does not answer, as early in a
+    boot."""
     if (program := shutil.which("nvidia-smi")) is None:
         return {}
     try:

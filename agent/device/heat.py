@@ -16,18 +16,21 @@ _ZONES: Final = "/sys/class/thermal"
 
 
 def margin(system: System, reported: power.Power) -> float | None:
-    """The fewest degrees Celsius that any sensor has left to its limit; None without a sensor."""
+    """Returns the fewest degrees Celsius that any sensor has left to its limit, or None without a sensor."""
     cells = [tenths / 10 for path in power.batteries(system) if (tenths := system.number(f"{path}/temp")) is not None]
     cells += [] if reported.battery_celsius is None else [reported.battery_celsius]
-    return min((*(BATTERY_MAX_C - each for each in cells), *_zones(system)), default=None)
+    return min((*(BATTERY_MAX_C - celsius for celsius in cells), *_zones(system)), default=None)
 
 
 def _zones(system: System) -> Iterator[float]:
+    """Yields the degrees Celsius that each thermal zone has left to its lowest limit."""
     for zone in (f"{_ZONES}/{name}" for name in system.names(_ZONES) if name.startswith("thermal_zone")):
         limits = [_CHIP_MAX_C] if system.read(f"{zone}/type") == "x86_pkg_temp" else []
-        for name in (each for each in system.names(zone) if each.startswith("trip_point_") and each.endswith("_type")):
+        for name in (
+            entry for entry in system.names(zone) if entry.startswith("trip_point_") and entry.endswith("_type")
+        ):
             kind, at = system.read(f"{zone}/{name}"), system.number(f"{zone}/{name.removesuffix('type')}temp") or 0
             if kind in ("passive", "hot", "critical") and at // 1000 in _PLAUSIBLE_C:
-                limits.append(at / 1000 - _BELOW_CRITICAL_C * (kind == "critical"))
+                limits.append(at / 1000 - (_BELOW_CRITICAL_C if kind == "critical" else 0))
         if limits and (now := system.number(f"{zone}/temp")) is not None and now < _PLAUSIBLE_C.stop * 1000:
             yield min(limits) - now / 1000

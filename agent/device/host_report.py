@@ -15,7 +15,7 @@ _SIZE_MAX: Final = 4096
 
 
 class HostReport(msgspec.Struct, rename="camel", frozen=True):
-    """None means that the host does not know a value. `busy_percent` leaves out the guest's own use of the CPUs."""
+    """Holds one report. None means that the host does not know. `busy_percent` leaves out the guest's own CPU use."""
 
     version: Literal[1]
     power: Literal["mains", "battery", "unknown"]
@@ -28,6 +28,7 @@ class HostReport(msgspec.Struct, rename="camel", frozen=True):
 
     @property
     def zone(self) -> tzinfo | None:
+        """Returns the host's time zone, or else its UTC offset as a zone, or None."""
         try:
             return zoneinfo.ZoneInfo(self.time_zone) if self.time_zone else self._offset()
         except (KeyError, ValueError, OSError):

@@ -27,7 +27,7 @@ def classify(iops: float) -> str:
 
 
 def measure(directory: Path, *, budget_s: float = _BUDGET_S) -> float:
-    """Writes per second. If one write exceeds the budget, no second one is started. Raises OSError."""
+    """Measures the directory's writes per second. If one write exceeds the budget, no second starts. Raises OSError."""
     path = directory / f".iops-{os.getpid()}"
     flags = os.O_RDWR | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC
     block = mmap.mmap(-1, _BLOCK)  # page-aligned, as O_DIRECT requires
@@ -60,8 +60,10 @@ def measure(directory: Path, *, budget_s: float = _BUDGET_S) -> float:
 
 
 def iops_class(directory: Path, *, now_ms: int) -> str:
-    """low (< 100), medium (< 500), high (< 3000) or premium. Reuses a measurement of the same file system for a week.
-    "" if the directory cannot be written."""
+    """Returns the directory's IOPS class: low (< 100), medium (< 500), high (< 3000) or premium.
+
+    It reuses a measurement of the same file system for a week. Returns "" if the directory cannot be written.
+    """
     cache = directory / "iops.json"
     try:
         directory.mkdir(mode=0o700, parents=True, exist_ok=True)

@@ -23,18 +23,18 @@ _ZERO = "00000000"
 
 
 def _ipv4_routes(system: System) -> list[list[str]]:
-    """The rows of /proc/net/route: link, destination, gateway, three counters, metric and mask."""
+    """Returns the rows of /proc/net/route: link, destination, gateway, three counters, metric and mask."""
     rows = map(str.split, system.read("/proc/net/route").splitlines()[1:])
     return [fields for fields in rows if len(fields) > 7]
 
 
 def _address(number: str) -> str:
-    """The kernel prints an address as a hexadecimal number in host byte order."""
+    """Converts an IPv4 address from the kernel's hexadecimal number, in host byte order, to dotted form."""
     return socket.inet_ntoa(struct.pack("=I", int(number, 16)))
 
 
 def default_interface(system: System) -> str:
-    """The interface of the default route with the least metric, IPv4 before IPv6; "" without one."""
+    """Returns the interface of the default route with the least metric, IPv4 before IPv6; "" without one."""
     found = [(int(fields[6]), fields[0]) for fields in _ipv4_routes(system) if fields[1] == fields[7] == _ZERO]
     if not found:
         for fields in map(str.split, system.read("/proc/net/ipv6_route").splitlines()):
@@ -44,8 +44,10 @@ def default_interface(system: System) -> str:
 
 
 def addresses(system: System, *, bridge: str = "") -> tuple[str, ...]:
-    """The device's addresses that others may reach. Excludes loopback, link-local addresses, and the addresses of
-    `bridge` and of a gateway's tunnel. IPv4 comes first, starting with those on the default router's network."""
+    """Returns the device's addresses that others may reach: IPv4 first, starting with the default router's network.
+
+    It excludes loopback, link-local addresses, and the addresses of `bridge` and of a gateway's tunnel.
+    """
     inside = (*_networks(system, bridge), *_networks(system, access_link(bridge)))
     found: list[ipaddress.IPv4Address | ipaddress.IPv6Address] = []
     leaf = ""
@@ -66,11 +68,11 @@ def addresses(system: System, *, bridge: str = "") -> tuple[str, ...]:
     }
     gateway = router(system)
     uplink = [net for _, net, direct in routes(system) if direct and gateway and ipaddress.ip_address(gateway) in net]
-    return tuple(str(a) for a in sorted(usable, key=lambda a: (a.version, not any(a in n for n in uplink), int(a))))
+    return tuple(str(ip) for ip in sorted(usable, key=lambda a: (a.version, not any(a in n for n in uplink), int(a))))
 
 
 def routes(system: System) -> list[tuple[str, ipaddress.IPv4Network, bool]]:
-    """The IPv4 routes of the main table: link, network, and whether it is directly connected."""
+    """Returns the IPv4 routes of the main table: link, network, and whether it is directly connected."""
     return [
         (fields[0], ipaddress.IPv4Network((_address(fields[1]), _address(fields[7]))), fields[2] == _ZERO)
         for fields in _ipv4_routes(system)
@@ -78,19 +80,19 @@ def routes(system: System) -> list[tuple[str, ipaddress.IPv4Network, bool]]:
 
 
 def router(system: System) -> str:
-    """The gateway of the IPv4 default route with the lowest metric; empty if there is none."""
+    """Returns the gateway of the IPv4 default route with the lowest metric, or "" if there is none."""
     defaults = (fields for fields in _ipv4_routes(system) if fields[1] == fields[7] == _ZERO != fields[2])
     return min(((int(fields[6]), _address(fields[2])) for fields in defaults), default=(0, ""))[1]
 
 
 def _networks(system: System, link: str) -> list[ipaddress.IPv4Network]:
-    """The networks directly connected to a link. The kernel's address table does not name links."""
+    """Returns the networks directly connected to a link. The kernel's address table does not name links."""
     return [network for behind, network, directly in routes(system) if directly and behind == link]
 
 
 def source_address(hosts: Sequence[str]) -> str:
-    """The source address that this device would use for the first of `hosts` (host:port) that is a routable IP address;
-    empty if there is none. Nothing is sent."""
+    """Returns the source address that this device would use for the first of `hosts` (host:port) that is a routable IP
+    address, or "" if there is none. Nothing is sent."""
     for host in hosts:
         name, _, port = host.rpartition(":")
         name = name.strip("[]")
@@ -129,8 +131,8 @@ def networkmanager_program() -> str:
 
 
 def is_metered_in_networkmanager(interface: str) -> bool:
-    """Whether NetworkManager considers the link metered, which covers phone hotspots and the owner's setting. False
-    without NetworkManager."""
+    """Returns whether NetworkManager, if present, considers the link metered, as for a hotspot or the owner's
+    setting."""
     program = networkmanager_program()
     if not program or not interface:
         return False

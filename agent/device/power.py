@@ -41,7 +41,7 @@ def _supplies(system: System, *kinds: str) -> list[str]:
 
 
 def batteries(system: System) -> list[str]:
-    """The batteries that are present and power the device itself."""
+    """Returns the sysfs paths of the batteries that are present and power the device itself."""
     return [path for path in _supplies(system, "Battery") if system.read(f"{path}/present") != "0"]
 
 
@@ -57,9 +57,12 @@ def _percent(system: System, path: str) -> int | None:
 
 
 def read(system: System, *, had_battery: bool = False) -> Power:
-    """A device without any power supply in sysfs has no battery: it is on mains power (boards, servers, VMs). Android
-    hides its supplies from programs, so there their absence means nothing. Nor does it where they are denied, or if
-    the device `had_battery` earlier."""
+    """Reads the power source and the battery's level from sysfs.
+
+    A device without any power supply there has no battery: it is on mains power (boards, servers, VMs). Android hides
+    its supplies from programs, so there their absence means nothing. Nor does it where they are denied, or if the
+    device `had_battery` earlier.
+    """
     cells = batteries(system) or _supplies(system, "UPS")
     known = [percent for path in cells if (percent := _percent(system, path)) is not None]
     level = max(0, min(100, sum(known) // len(known))) if known else NO_BATTERY
@@ -78,20 +81,22 @@ def read(system: System, *, had_battery: bool = False) -> Power:
 
 
 def is_android(system: System) -> bool:
-    """Whether this is Android. proot-distro replaces the kernel's release, so Termux's directory counts too."""
+    """Returns whether this is Android. proot-distro replaces the kernel's release, so Termux's directory counts too."""
     return system.exists("/system/build.prop") or system.exists(_TERMUX_BIN) or "android" in system.kernel.lower()
 
 
 def termux_program(system: System) -> str:
-    """The Termux:API battery command if sysfs shows no level; else empty. Inside proot, Termux's directory exists but
-    is not always in PATH."""
+    """Returns the path of the Termux:API battery command if sysfs shows no level, or else an empty string.
+
+    Inside proot, Termux's directory exists but is not always in PATH.
+    """
     if not is_android(system) or read(system).battery_percent != NO_BATTERY:
         return ""
     return shutil.which(_TERMUX_COMMAND) or shutil.which(_TERMUX_COMMAND, path=system.path(_TERMUX_BIN)) or ""
 
 
 def ask_termux(program: str) -> Power | None:
-    """The battery as Android reports it; None without a usable answer within TERMUX_TIMEOUT_S."""
+    """Returns the battery as Android reports it, or None without a usable answer within TERMUX_TIMEOUT_S."""
     try:
         status = json.loads(_output(program))
     except (OSError, subprocess.TimeoutExpired, ValueError):
@@ -107,7 +112,10 @@ def ask_termux(program: str) -> Power | None:
 
 
 def _termux_percent(status: dict[str, object]) -> int:
-    """The app omits `percentage` where the device lacks that property, and writes -1 for an unknown level or scale."""
+    """Returns the battery's level from Termux's status, or NO_BATTERY.
+
+    The app omits `percentage` where the device lacks that property, and writes -1 for an unknown level or scale.
+    """
     if status.get("present") is False:
         return NO_BATTERY
     for level, scale in ((status.get("percentage"), 100), (status.get("level"), status.get("scale"))):
@@ -117,8 +125,11 @@ def _termux_percent(status: dict[str, object]) -> int:
 
 
 def _output(program: str) -> bytes:
-    """Without the Termux:API app, a child of the script waits forever. It is in another process group, so the whole
-    tree is killed: Android stops an app that accumulates processes."""
+    """Runs the Termux program and returns its stdout. On a timeout, it kills the whole process tree and raises.
+
+    Without the Termux:API app, a child of the script waits forever, in another process group. Android stops an app that
+    accumulates processes.
+    """
     with subprocess.Popen(
         [program], stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL
     ) as run:

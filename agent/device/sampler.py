@@ -21,7 +21,7 @@ class UsageSampler:
         self._last_cpu = self._cpu()
 
     def _cpu(self) -> tuple[int, int, int]:
-        """(busy ticks, all ticks, CPUs) since boot, from /proc/stat. User time already includes guest time."""
+        """Returns (busy ticks, all ticks, CPUs) since boot, from /proc/stat. User time already includes guest time."""
         busy = total = cpus = 0
         for line in self._system.read("/proc/stat").splitlines():
             if line.startswith("cpu "):
@@ -33,6 +33,7 @@ class UsageSampler:
         return busy, total, max(1, cpus)
 
     def _cpu_millis(self) -> int:
+        """Returns the CPU usage since the previous call, in millicores."""
         busy, total, cpus = self._cpu()
         last_busy, last_total, _ = self._last_cpu
         self._last_cpu = (busy, total, cpus)
@@ -40,7 +41,7 @@ class UsageSampler:
         return max(0, (busy - last_busy) * 1000 * cpus // elapsed) if elapsed > 0 else 0
 
     def memory(self) -> tuple[int, int]:
-        """(unreclaimable bytes in use, without page cache; total bytes available to this agent)."""
+        """Returns the unreclaimable bytes in use, without page cache, and the total bytes available to this agent."""
         if self._memory_group:
             current = self._system.number(f"{self._memory_group}/memory.current")
             if current is None:
@@ -55,8 +56,10 @@ class UsageSampler:
         return used, self._memory_total
 
     def memory_stall_percent(self) -> float:
-        """Share of the last 10 s in which all tasks waited for memory (PSI: Documentation/accounting/psi.rst); 0 if the
-        kernel has no PSI."""
+        """Returns the percentage of the last 10 s in which all tasks waited for memory, or 0 if the kernel has no PSI.
+
+        See Documentation/accounting/psi.rst.
+        """
         place = f"{self._memory_group}/memory.pressure" if self._memory_group else "/proc/pressure/memory"
         for line in self._system.read(place).splitlines():
             kind, _, figures = line.partition(" avg10=")
@@ -66,8 +69,10 @@ class UsageSampler:
         return 0.0
 
     def sample(self) -> NodeUsage:
-        """CPU usage since the previous sample, and current values for the rest. Takes well under a millisecond. Power
-        and link are read at most every 5 s."""
+        """Returns the CPU usage since the previous sample, and current values for the rest.
+
+        It takes well under a millisecond. Power and link are read at most every 5 s.
+        """
         self._conditions.refresh()
         stat = self._system.statvfs(nearest_existing(self._data_dir))
         return NodeUsage(

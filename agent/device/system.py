@@ -40,7 +40,7 @@ class System:
 
     @classmethod
     def here(cls, supplies: Path | None = None) -> System:
-        """This device. `supplies`: a non-default directory of its power supplies."""
+        """Returns the System of this device. `supplies` is a non-default directory of its power supplies."""
         uname = platform.uname()
         return cls(
             root=Path("/"),
@@ -57,12 +57,12 @@ class System:
 
     @classmethod
     def of_replicas(cls) -> System:
-        """This device, with the network that holds the replicas' bridge. It differs only on a rootless node."""
+        """Returns this device's System with the network of the replicas' bridge. It differs only on a rootless node."""
         return replace(cls.here(), elsewhere={})
 
     @property
     def arch(self) -> str:
-        """amd64, arm64 or arm; for other machines, uname's name."""
+        """Returns amd64, arm64 or arm; for other machines, uname's name."""
         return _ARCHITECTURES.get(self.machine.lower(), self.machine.lower())
 
     def path(self, path: str) -> Path:
@@ -72,25 +72,25 @@ class System:
         return self.root / path.lstrip("/")
 
     def exists(self, path: str) -> bool:
-        """Also False if the path may not be examined, like much of /dev and /sys on Android."""
+        """Returns whether the path exists; False if it may not be examined, like much of /dev and /sys on Android."""
         return os.path.exists(self.path(path))
 
     def read(self, path: str) -> str:
-        """The text without its trailing newline (or NUL, in device trees); "" if it cannot be read."""
+        """Returns a file's text without its trailing newline (or NUL, in device trees), or "" if it cannot be read."""
         try:
             return self.path(path).read_bytes().decode(errors="replace").rstrip("\n\0")
         except OSError:
             return ""
 
     def number(self, path: str) -> int | None:
-        """None if the file holds no number, such as `max`."""
+        """Returns the integer in a file, or None if it holds none, such as `max`."""
         try:
             return int(self.read(path))
         except ValueError:
             return None
 
     def names(self, path: str) -> list[str]:
-        """A directory's entries, sorted; empty if it does not exist."""
+        """Returns a directory's entries, sorted, or none if it does not exist."""
         try:
             return sorted(os.listdir(self.path(path)))
         except OSError:

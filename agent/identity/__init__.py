@@ -1,4 +1,4 @@
-"""The node's certificate: enrollment with a join token, and renewal.
+"""Manages the node's certificate: enrollment with a join token, and renewal.
 
 May import: `state`.
 """

@@ -44,7 +44,7 @@ def identity_directory(config: AgentConfig) -> Path:
 
 
 def node_name(config: AgentConfig) -> str:
-    """The configured name, or the host name as a DNS label. Raises InvalidArgument with reason `BadSetting`."""
+    """Returns the configured name, or the host name as a DNS label. Raises InvalidArgument with reason `BadSetting`."""
     name = config.node_name or re.sub(r"[^a-z0-9-]+", "-", socket.gethostname().split(".")[0].lower()).strip("-")
     if not is_dns_label(name):
         raise InvalidArgument(
@@ -58,7 +58,8 @@ def node_name(config: AgentConfig) -> str:
 async def obtain(
     config: AgentConfig, clock: Clock, *, jitter: Callable[[], float]
 ) -> tuple[Credentials, tuple[str, ...]]:
-    """The node's credentials and the addresses that came with them. Enrolls with the join token if none are stored.
+    """Returns the node's credentials and the addresses that came with them. Enrolls with the join token if none are
+    stored.
 
     A node with credentials but no known address enrolls again if it has a token. For the same key, the coordinator
     repeats its answer without using up the token. Retries while no coordinator answers. Raises TokenRefused and
@@ -105,7 +106,7 @@ async def obtain(
 
 
 def load_addresses(directory: Path, name: str = ADDRESSES_FILE) -> tuple[str, ...]:
-    """The addresses that came with the credentials; none if the file is gone or damaged."""
+    """Reads the addresses that came with the credentials; none if the file is gone or damaged."""
     path = directory / name
     try:
         addresses = json.loads(path.read_bytes())
@@ -120,7 +121,7 @@ def load_addresses(directory: Path, name: str = ADDRESSES_FILE) -> tuple[str, ..
 
 
 def has_token(config: AgentConfig) -> bool:
-    """Whether the join token file exists."""
+    """Returns whether the join token file exists."""
     return config.join_token_file != Path() and config.join_token_file.exists()
 
 
@@ -130,7 +131,7 @@ def log_not_renewed(error: CloudlessError) -> None:
 
 
 def read_token(config: AgentConfig) -> str:
-    """The join token. Raises InvalidArgument (BadSetting) if the file cannot be read."""
+    """Reads the join token. Raises InvalidArgument (BadSetting) if the file cannot be read."""
     try:
         return config.join_token_file.read_text().strip()
     except OSError as error:
@@ -142,8 +143,9 @@ def read_token(config: AgentConfig) -> str:
 async def _enroll(
     config: AgentConfig, *, jitter: Callable[[], float], patient: bool = True, known: Credentials | None = None
 ) -> tuple[Credentials, tuple[str, ...]]:
-    """`patient`: retry while no coordinator answers, instead of raising. `known`: the expired credentials, whose trust
-    bundle identifies the journal."""
+    """Enrolls with the join token, then saves and returns the credentials and addresses. `patient`: retry while no
+    coordinator answers, instead of raising. `known`: the expired credentials, whose trust bundle identifies the
+    journal."""
     # Imported late: these are large, and needed only for enrollment.
     from cloudless.identity.enrollment import enroll
     from cloudless.identity.keys import ensure_private_key
@@ -182,10 +184,10 @@ async def _enroll(
 
 
 def _is_same_fabric(known: Credentials, fresh: Credentials) -> bool:
-    """Whether the new chain leads to a root that was trusted before, as it does after a CA rotation."""
+    """Returns whether the new chain leads to a root that was trusted before, as it does after a CA rotation."""
     from cryptography import x509
 
     from cloudless.identity.certificates import is_issued_by
 
     roots = x509.load_pem_x509_certificates(known.bundle_pem)
-    return any(is_issued_by(each, root) for each in x509.load_pem_x509_certificates(fresh.chain_pem) for root in roots)
+    return any(is_issued_by(cert, root) for cert in x509.load_pem_x509_certificates(fresh.chain_pem) for root in roots)

@@ -79,7 +79,8 @@ class Readmission:
         self._refused = ""  # the token that was refused
 
     async def ask(self, credentials: Credentials, csr_der: bytes) -> tuple[bytes, int]:
-        """A new certificate chain (PEM) and its expiry (wall clock ms). Raises as `readmit` does."""
+        """Requests a new certificate, and returns its chain (PEM) and expiry (wall clock ms). Raises as `readmit`
+        does."""
         from cloudless.identity.enrollment import enroll, readmit
         from cloudless.identity.keys import load_key_pem
         from cloudless.identity.tokens import peek
@@ -110,8 +111,8 @@ async def renewed(
     ask: Callable[[bytes], Renewing],
     readmission: Readmission,
 ) -> tuple[bytes, int]:
-    """A new certificate chain (PEM) and its expiry. Uses `ask` on the session, or `readmission` if the old certificate
-    has expired and cannot open one. Raises the coordinator's error."""
+    """Returns a new certificate chain (PEM) and its expiry. Uses `ask` on the session, or `readmission` if the old
+    certificate has expired and cannot open one. Raises the coordinator's error."""
     try:
         chain_pem, expires_at_ms, entrances = await ask(csr_der)
     except (Unauthenticated, Unavailable):

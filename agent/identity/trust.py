@@ -28,7 +28,7 @@ log = structlog.get_logger(__name__)
 
 
 class TrustFollower:
-    """`on_removed` is called each time a coordinator answers that the node is not a member."""
+    """Follows CA rotations. `on_removed` is called each time a coordinator answers that the node is not a member."""
 
     def __init__(self, tunnel: SkewTunnel, *, on_removed: Callable[[], None]) -> None:
         self._tunnel, self._on_removed = tunnel, on_removed
@@ -37,6 +37,7 @@ class TrustFollower:
         self._announced = asyncio.Event()
 
     def learn(self, step: int) -> None:
+        """Notes a rotation step that a coordinator announced."""
         if step > self._step:
             self._step = step
             self._announced.set()
@@ -50,7 +51,7 @@ class TrustFollower:
         until_disconnected: Callable[[], Awaitable[None]],
         jitter: Callable[[], float],
     ) -> None:
-        """Runs until cancelled."""
+        """Refreshes the credentials after each announced step, and repeatedly while disconnected, until cancelled."""
         backoff = Backoff(first_s=LOOK_INTERVAL_S, max_s=60.0)
         while True:
             try:
@@ -69,6 +70,7 @@ class TrustFollower:
                 await first_of(self._announced.wait, until_disconnected)
 
     async def _follow(self, renewer: Renewer, addresses: Sequence[str]) -> bool:
+        """Asks the coordinators in turn for current credentials and adopts them. Returns whether it did."""
         from cloudless.identity.trust import REFUSALS
 
         for address in addresses:  # sequentially, so that a stopping agent waits for at most one call
@@ -93,6 +95,7 @@ class TrustFollower:
         from cloudless.identity.trust import follow
 
         async def attempt() -> Credentials:
+            """Asks the coordinator for current credentials once."""
             target = await self._tunnel.route(address, anonymous=True)
             return await asyncio.to_thread(follow, credentials, [target], timeout_s=_CALL_TIMEOUT_S)
 

@@ -34,7 +34,8 @@ log = structlog.get_logger(__name__)
 
 
 class SkewTunnel:
-    """Event loop only. It is used from `notice` until a coordinator's certificate is valid by the device's clock."""
+    """Adds TLS to gRPC connections while the clock is wrong: from `notice` until a coordinator's certificate is valid
+    by the device's clock. Use it only on the event loop."""
 
     def __init__(self, directory: Path, credentials: Callable[[], Credentials], clock: Clock) -> None:
         self._directory, self._credentials, self._clock = directory, credentials, clock
@@ -46,7 +47,7 @@ class SkewTunnel:
         self._connections = TaskSet()
 
     def notice(self, error: CloudlessError) -> bool:
-        """Call with the error of a call to a coordinator. Returns whether the clock caused it."""
+        """Returns whether the clock caused this error of a call to a coordinator, and if so turns the tunnel on."""
         if error.reason != "CoordinatorCertificateInvalid":
             return False
         if not self._needed:
@@ -55,7 +56,8 @@ class SkewTunnel:
         return True
 
     async def route(self, address: str, *, anonymous: bool = False) -> str:
-        """The target of a channel to the coordinator at host:port. Raises Unavailable."""
+        """Returns the channel target for the coordinator at host:port: that address, or a tunnel's socket. Raises
+        Unavailable."""
         host_network.reach([address])
         if not self._needed:
             return address
@@ -117,7 +119,8 @@ class SkewTunnel:
 
 
 async def _copy(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-    """Closing the writer also ends the copy in the other direction."""
+    """Copies bytes until the end of the stream. It then closes the writer, which also ends the copy in the other
+    direction."""
     with contextlib.closing(writer), contextlib.suppress(OSError):
         while data := await reader.read(_CHUNK_BYTES):
             writer.write(data)

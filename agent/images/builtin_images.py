@@ -42,8 +42,8 @@ with deferred("tarfile"):  # every agent asks `why_unavailable`, and few build t
 
 @dataclass(frozen=True, slots=True)
 class Program:
-    """`package` is the one that the image runs. `own_packages` are the others below `cloudless` that it imports.
-    Without a package, the image is for users' scripts, and has a shell with its tools."""
+    """Describes a built-in image. `package` is the one that the image runs. `own_packages` are the others below
+    `cloudless` that it imports. Without a package, the image is for users' scripts, and has a shell with its tools."""
 
     image: str
     feature: str
@@ -123,7 +123,8 @@ def why_unavailable(program: Program) -> str:
 
 @dataclass(eq=False)
 class BuiltinImage:
-    """`import_archive` imports an archive; `target` gives the digest that a name stands for, or "" if there is none."""
+    """Assembles and imports one built-in image on demand. `import_archive` imports an archive; `target` gives the
+    digest that a name stands for, or "" if there is none."""
 
     program: Program
     spool: Path
@@ -157,7 +158,7 @@ class BuiltinImage:
 
 
 def write_archive(program: Program, path: Path, architecture: str) -> None:
-    """Fills an existing file, in the format of `docker save`."""
+    """Writes the program's image into an existing file, in the format of `docker save`."""
     with path.open("r+b") as file, tempfile.TemporaryFile(dir=path.parent) as layer:
         _write_layer(layer, contents(program), for_scripts=not program.package)
         size = layer.tell()
@@ -177,7 +178,7 @@ def write_archive(program: Program, path: Path, architecture: str) -> None:
 
 
 def contents(program: Program) -> dict[str, Path]:
-    """The files of this machine, by their paths in the image."""
+    """Returns the files of this machine that go into the image, by their paths in it."""
     library = f"python/{sys.platlibdir}/{Path(sysconfig.get_path('stdlib')).name}"
     own = Path(cloudless.__file__).parent
     files = {"python/bin/python3": Path(sys.executable).resolve()}
@@ -186,10 +187,10 @@ def contents(program: Program) -> dict[str, Path]:
         return bool(_UNUSED_STDLIB.fullmatch(name) and (program.package or not _WANTED_BY_SCRIPTS.fullmatch(name)))
 
     files |= _tree(Path(sysconfig.get_path("stdlib")), library, is_unused)
-    for extensions in (Path(each) for each in sys.path if each.endswith("lib-dynload")):
+    for extensions in (Path(entry) for entry in sys.path if entry.endswith("lib-dynload")):
         files |= _tree(extensions, f"{library}/lib-dynload", is_unused)
     if program.package:
-        files |= {f"python/packages/cloudless/{each.name}": each for each in own.glob("*.py")}
+        files |= {f"python/packages/cloudless/{module.name}": module for module in own.glob("*.py")}
         for package in (program.package, *program.own_packages):
             files |= _tree(own / package, f"python/packages/cloudless/{package}")
     else:
@@ -200,11 +201,11 @@ def contents(program: Program) -> dict[str, Path]:
         found_tools = ((name, shutil.which(name, path=f"/usr/bin:{os.defpath}")) for name in _TOOLS.split())
         files |= {f"bin/{name}": Path(path).resolve() for name, path in found_tools if path}
     for distribution in _with_requirements(program.distributions):
-        for each in distribution.files or ():
-            unused = ".." in each.parts or any(map(_NEVER_LOADED.fullmatch, each.parts))
-            if not unused and (found := Path(each.locate())).is_file():
-                files[f"python/packages/{each}"] = found
-    objects = [found for name, found in files.items() if name.endswith((".so", "bin/python3")) or name[:4] == "bin/"]
+        for file in distribution.files or ():
+            unused = ".." in file.parts or any(map(_NEVER_LOADED.fullmatch, file.parts))
+            if not unused and (found := Path(file.locate())).is_file():
+                files[f"python/packages/{file}"] = found
+    objects = [source for name, source in files.items() if name.endswith((".so", "bin/python3")) or name[:4] == "bin/"]
     files |= _shared_libraries(objects, () if program.package else _WHEEL_LIBRARIES)
     if bundle := ssl.get_default_verify_paths().cafile or _system_bundle():
         files["etc/ssl/cert.pem"] = Path(bundle)
@@ -217,17 +218,18 @@ def _system_bundle() -> str:
 
 
 def _tree(root: Path, target: str, is_unused: Callable[[str], bool] = lambda _: False) -> Iterator[tuple[str, Path]]:
-    for each in root.iterdir() if root.is_dir() else ():
-        if _NEVER_LOADED.fullmatch(each.name) or is_unused(each.name):
+    for child in root.iterdir() if root.is_dir() else ():
+        if _NEVER_LOADED.fullmatch(child.name) or is_unused(child.name):
             continue
-        if each.is_dir():
-            yield from _tree(each, f"{target}/{each.name}", is_unused)
-        elif each.is_file():
-            yield f"{target}/{each.name}", each
+        if child.is_dir():
+            yield from _tree(child, f"{target}/{child.name}", is_unused)
+        elif child.is_file():
+            yield f"{target}/{child.name}", child
 
 
 def _with_requirements(names: Sequence[str]) -> Iterator[metadata.Distribution]:
-    """Skips requirements that are not installed: they are for other platforms."""
+    """Yields these distributions and all that they require. It skips those that are not installed, which are for other
+    platforms."""
     todo, seen = list(names), set(names)
     while todo:
         try:
@@ -242,7 +244,8 @@ def _with_requirements(names: Sequence[str]) -> Iterator[metadata.Distribution]:
 
 
 def _shared_libraries(objects: Sequence[Path], more: Sequence[str]) -> dict[str, Path]:
-    """The loader keeps its path, because programs refer to it. ldd fails for a static object: it has no libraries."""
+    """Returns the libraries that ldd finds for the objects, and `more`, by their paths in the image. The loader keeps
+    its path, because programs refer to it. ldd fails for a static object, which has no libraries."""
     found: dict[str, Path] = {}
     for start in range(0, len(objects), _LISTED_AT_ONCE):
         command = ["ldd", *map(str, objects[start : start + _LISTED_AT_ONCE])]

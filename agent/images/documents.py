@@ -32,7 +32,7 @@ class BadDocument(ValueError):
 
 @dataclass(frozen=True, slots=True)
 class Platform:
-    """As OCI names it: `amd64`, `arm64`, `arm` with variant `v7`."""
+    """Names a platform as OCI does: `amd64`, `arm64`, `arm` with variant `v7`."""
 
     architecture: str
     os: str = "linux"
@@ -44,14 +44,14 @@ class Platform:
 
 @dataclass(frozen=True, slots=True)
 class ImageManifest:
-    """An image's parsed config and layer digests, independent of how they are stored."""
+    """Holds an image's parsed config and layer digests, independent of how they are stored."""
 
     config: Mapping[str, Any]
     diff_ids: tuple[str, ...]  # digests of the unpacked layers, lowest first
 
 
 def parse_document(data: bytes) -> Mapping[str, Any]:
-    """A JSON object. Raises BadDocument."""
+    """Parses a JSON object. Raises BadDocument."""
     try:
         document = json.loads(data)
     except (ValueError, RecursionError):
@@ -62,7 +62,7 @@ def parse_document(data: bytes) -> Mapping[str, Any]:
 
 
 def parse_manifest(document: Mapping[str, object]) -> tuple[Mapping[str, Any], tuple[Mapping[str, Any], ...]]:
-    """The config and layer descriptors of a manifest, checked. Raises BadDocument."""
+    """Returns the validated config and layer descriptors of a manifest. Raises BadDocument."""
     layers = document.get("layers")
     if not isinstance(layers, list) or len(layers) > LAYERS_MAX:
         raise BadDocument("a manifest has no layer list, or too many layers")
@@ -70,7 +70,7 @@ def parse_manifest(document: Mapping[str, object]) -> tuple[Mapping[str, Any], t
 
 
 def parse_config(data: bytes) -> ImageManifest:
-    """An image's config document with its layers' digests, checked. Raises BadDocument."""
+    """Parses an image's config document, and validates its layers' digests. Raises BadDocument."""
     document = parse_document(data)
     rootfs = document.get("rootfs")
     diff_ids = rootfs.get("diff_ids") if isinstance(rootfs, dict) else None
@@ -98,7 +98,7 @@ def check_descriptor(value: object) -> Mapping[str, Any]:
 
 
 def choose_platform(manifests: object, platform: Platform) -> list[Mapping[str, object]]:
-    """The descriptors of an index that this platform can run, the best first. Raises BadDocument."""
+    """Returns the descriptors of an index that this platform can run, the best first. Raises BadDocument."""
     if not isinstance(manifests, list):
         raise BadDocument("an index has no manifests")
     ranked: list[tuple[int, Mapping[str, Any]]] = []

@@ -19,7 +19,8 @@ AskHeld: TypeAlias = Callable[[Sequence[str]], Awaitable[Sequence[str]]]
 @runtime_checkable
 class KnowsOrigins(Protocol):
     async def was_pulled(self, reference: str) -> bool:
-        """False if the image was imported, is absent, or is of unknown origin."""
+        """Returns whether the image came from a registry; False if it was imported, is absent, or is of unknown
+        origin."""
         ...
 
 
@@ -28,11 +29,14 @@ async def was_pulled(runtime: object, reference: str) -> bool:
 
 
 async def irreplaceable(runtime: Runtime, ask: AskHeld) -> frozenset[str]:
-    """Those that a kept revision or a workflow needs. If no coordinator answers, any of them may be needed."""
-    held: Sequence[str] = [each.reference for each in await runtime.images()]
+    """Returns the built or imported images that a kept revision or a workflow needs. If no coordinator answers, any of
+    them may be needed."""
+    held: Sequence[str] = [image.reference for image in await runtime.images()]
     try:
         held = await ask(held)
     except CloudlessError as error:
         log.info("image.holds_unknown", cause=error.message)
     # A built image is pulled from other nodes, which may leave.
-    return frozenset([e for e in held if e.startswith(f"{BUILT_REGISTRY}/") or not await was_pulled(runtime, e)])
+    return frozenset(
+        [name for name in held if name.startswith(f"{BUILT_REGISTRY}/") or not await was_pulled(runtime, name)]
+    )

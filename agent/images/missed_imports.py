@@ -24,15 +24,16 @@ _BUILT_IN: Final = "builtin.cloudless.invalid/"
 
 @dataclass(frozen=True, slots=True)
 class MissedImports:
-    """Event loop only."""
+    """Brings this node's imported images up to date. Event loop only."""
 
     store: Store
     pulls: Pulls
     neighbours: Neighbours
 
     async def fetch(self, name: str, *, tell: Tell) -> str:
-        """Call for a name that is absent or imported here. Returns a note for users; empty if nothing was missed, or no
-        coordinator answers. Raises CloudlessError if the name was imported and this node cannot get that image."""
+        """Fetches the latest import of a name that is absent or imported here. Returns a note for users, or "" if
+        nothing was missed or no coordinator answers. Raises CloudlessError if the name was imported and this node
+        cannot get that image."""
         own = await self.store.manifest_digest(name) if await self.store.present(name) else ""
         latest = await self._latest(name, timeout_s=_ASK_IF_PRESENT_S if own else _ASK_S)
         if own and own not in latest.superseded:  # an image that the coordinator does not know of may be the newer one
@@ -63,6 +64,7 @@ class MissedImports:
         )
 
     async def _latest(self, name: str, *, timeout_s: float) -> pb.GetImportedImageResponse:
+        """Asks the coordinator for the latest import of a name. The answer is empty if that fails."""
         if self.neighbours.imported is not None and not name.startswith(_BUILT_IN):
             with contextlib.suppress(CloudlessError, TimeoutError):
                 async with asyncio.timeout(timeout_s):

@@ -48,8 +48,9 @@ UNKNOWN: Final = ""  # the sender of data left by an earlier attempt
 
 
 class Neighbours:
-    """Event loop only. `dial` opens a stream on the session's connection, and raises Unavailable if there is none.
-    `imported` asks what was imported under a name. Without them, no other node is asked."""
+    """Fetches blobs from other nodes, and remembers those to avoid. Event loop only. `dial` opens a stream on the
+    session's connection, and raises Unavailable if there is none. `imported` asks what was imported under a name.
+    Without them, no other node is asked."""
 
     def __init__(
         self,
@@ -68,11 +69,11 @@ class Neighbours:
 
     @property
     def reachable(self) -> bool:
-        """Whether other nodes can be asked at all."""
+        """Returns whether other nodes can be asked at all."""
         return self.dial is not None
 
     async def document(self, reference: Reference, digest: str, progress: Progress) -> bytes | None:
-        """A small blob, verified; None if no other node provides it."""
+        """Fetches and verifies a small blob. Returns None if no other node provides it."""
         transfer = Transfer(self, reference, digest=digest, size=None, progress=progress)
         while True:
             data = bytearray()
@@ -99,8 +100,8 @@ class Neighbours:
 
 @dataclass(eq=False)
 class Transfer:
-    """The transfer of one blob, from one node after another until it is complete. `size` None: unknown, but at
-    most the size limit of a document."""
+    """Transfers one blob, from one node after another until it is complete. `size` is None if it is unknown; the size
+    limit of a document then applies."""
 
     neighbours: Neighbours
     reference: Reference
@@ -115,7 +116,7 @@ class Transfer:
         self._altered_by = ""  # a node that sent wrong data, to be reported
 
     async def pieces(self, offset: int) -> AsyncGenerator[bytes, None]:
-        """The bytes from `offset`, in chunks of at most 1 MiB. Raises FailedPrecondition: `NoNeighbour`, or
+        """Yields the bytes from `offset`, in chunks of at most 1 MiB. Raises FailedPrecondition: `NoNeighbour`, or
         `DigestMismatch` for an oversized document. Call `refuse` after `DigestMismatch`, and if the digest turns out
         wrong."""
         if offset == 0:
@@ -174,7 +175,8 @@ class Transfer:
             self._altered_by = senders[0]
 
     async def _open(self, offset: int) -> Stream:
-        """A stream whose next message is data. Raises FailedPrecondition(NoNeighbour)."""
+        """Opens a stream whose next message is data, and waits while the nodes are busy. Raises FailedPrecondition
+        (NoNeighbour)."""
         waited_s, backoff = 0.0, Backoff(first_s=1.0, max_s=8.0)
         while True:
             stream = None
@@ -237,6 +239,7 @@ class Transfer:
                     raise Unavailable("it is too slow", reason=_BROKEN)
 
     def _fail(self, cause: str) -> None:
+        """Excludes the current sender from this transfer. Raises FailedPrecondition once too many have failed."""
         node = self._senders[-1]
         log.info("image.neighbour_failed", blob=self.digest, from_node=node, cause=cause)
         self._failed.add(node)

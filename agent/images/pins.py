@@ -55,10 +55,11 @@ class OriginStore(Store, Protocol):
 
 @runtime_checkable
 class PinsTags(Protocol):
-    """A runtime whose image tags can be pinned to digests. Both methods raise CloudlessError."""
+    """Describes a runtime whose image tags can be pinned to digests. Both methods raise CloudlessError."""
 
     async def resolve_tag(self, reference: str, *, cached: bool, secrets: PullSecrets | None) -> str:
-        """The digest for all platforms, from the local images or else from the registry. Empty if it is imported."""
+        """Returns the tag's digest for all platforms, from the local images or else from the registry; "" if it is
+        imported."""
         ...
 
     async def pull_digest(self, reference: str, digest: str, *, tell: Tell, secrets: PullSecrets | None) -> None:
@@ -67,6 +68,7 @@ class PinsTags(Protocol):
 
 
 def pinning(runtime: object) -> PinsTags:
+    """Returns the runtime if it can pin tags. Raises FailedPrecondition otherwise."""
     if not isinstance(runtime, PinsTags):
         raise FailedPrecondition("this node has no runtime that stores images", reason="RuntimeUnavailable")
     return runtime
@@ -74,7 +76,8 @@ def pinning(runtime: object) -> PinsTags:
 
 @dataclass(frozen=True, slots=True)
 class Pins:
-    """`digest` is what the container's tag is pinned to; empty: it is not pinned yet. Event loop only."""
+    """Prepares and resolves images with pinned tags. `digest` is what a container's tag is pinned to, or "" if it is
+    not pinned yet. Event loop only."""
 
     store: OriginStore
     manager: ImageManager
@@ -90,7 +93,8 @@ class Pins:
         demands: Sequence[SignatureDemand] = (),
         ran: str = "",
     ) -> str:
-        """Like `ImageManager.prepare`. The pull policy applies only while there is no digest."""
+        """Ensures that the image is present and signed, like `ImageManager.prepare`. The pull policy applies only while
+        there is no digest."""
         if not await self._applies(container, digest):
             by_policy = partial(self.manager.prepare, container, tell=tell, secrets=secrets, demands=demands, ran=ran)
             return await self._unpinned(container, by_policy, tell)
@@ -104,7 +108,8 @@ class Pins:
         return note
 
     async def _unpinned(self, container: Container, by_policy: Callable[[], Awaitable[str]], tell: Tell) -> str:
-        """Ends as on a node that got the latest import: with `Always`, a registry's answer counts before that."""
+        """Prepares an unpinned image with the same result as on a node that got the latest import. With `Always`, a
+        registry's answer takes precedence."""
         name = container.image
         present = await self.store.present(name)
         if present and await self.store.origin(name) is not Origin.IMPORTED:
@@ -132,21 +137,21 @@ class Pins:
         return await by_policy() or note
 
     async def local_name(self, container: Container, digest: str) -> str:
-        """The name of the stored image to start."""
+        """Returns the name of the stored image to start."""
         if await self._applies(container, digest) and await self.store.target(_by_digest(container.image, digest)):
             return _by_digest(container.image, digest)
         return container.image
 
     async def to_report(self, name: str, target: str, digest: str) -> str:
-        """The digest to report for a container that runs `target` of the stored image `name`. Empty if the image is
-        this node's own: the coordinator would replace the replica for deviating, again and again."""
+        """Returns the digest to report for a container that runs `target` of the stored image `name`. Returns "" if the
+        image is this node's own: the coordinator would keep replacing the replica for deviating."""
         if target == digest:
             return target
         origin = await self.store.origin(name)
         return target if origin is Origin.PULLED or (origin is Origin.UNKNOWN and not digest) else ""
 
     async def resolve(self, name: str, *, cached: bool, secrets: PullSecrets | None) -> str:
-        """The tag's digest here or at its registry; empty if it is imported. Raises CloudlessError."""
+        """Returns the tag's digest here or at its registry, or "" if it is imported. Raises CloudlessError."""
         if await self.store.origin(name) is Origin.IMPORTED:
             return ""
         if cached:
@@ -179,6 +184,8 @@ class Pins:
             await self.store.move_tag(name, to=_by_digest(name, digest))
 
     async def _applies(self, container: Container, digest: str) -> bool:
+        """Returns whether the pinned digest decides the container's image. It does not for an imported one, unless the
+        policy is `Always`."""
         if not digest or not is_pinnable(container):
             return False
         always = pull_policy(container) is ImagePullPolicy.ALWAYS

@@ -14,19 +14,20 @@ from cloudless.errors import FailedPrecondition
 @runtime_checkable
 class ChecksPlatforms(Protocol):
     async def check_platform(self, name: str, digest: str, *, cached: bool, secrets: PullSecrets | None) -> None:
-        """See `Pins.check_platform`."""
+        """Checks that the image has this node's platform; see `Pins.check_platform`."""
         ...
 
 
 def checking(runtime: object) -> ChecksPlatforms:
+    """Returns the runtime if it can check platforms. Raises FailedPrecondition otherwise."""
     if not isinstance(runtime, ChecksPlatforms):
         raise FailedPrecondition("this node has no runtime that stores images", reason="RuntimeUnavailable")
     return runtime
 
 
 async def check_at_registry(registry: Registry, reference: Reference, platform: Platform) -> None:
-    """It downloads at most the first document, which a later pull finds cached. Raises FailedPrecondition
-    (PlatformMissing), and the errors of `Registry.manifest`."""
+    """Checks that the registry has the image for this platform. It downloads no layer, and a later pull finds the first
+    document cached. Raises FailedPrecondition (PlatformMissing), and the errors of `Registry.manifest`."""
     try:
         document = parse_document((await registry.manifest(reference, fail_fast=True)).data)
         if "manifests" in document:

@@ -15,7 +15,7 @@ _SENDERS_SHOWN: Final = 3
 
 @dataclass(slots=True)
 class Progress:
-    """The progress of one pull. `layers` counts the layers that are complete or were already present."""
+    """Tracks the progress of one pull. `layers_done` counts the layers that are complete or were already present."""
 
     step: str = "Contacting the registry"
     layers_total: int = 0
@@ -46,7 +46,7 @@ class Progress:
         return min(100, 100 * max(0, self.bytes_done) // self.bytes_total) if self.bytes_total else 0
 
     def __str__(self) -> str:
-        """`Pulling layer 3 of 5, 45 %`, `... from node laptop`; `Unpacking layer 4 of 5`."""
+        """Returns a text such as `Pulling layer 3 of 5, 45 %, from node laptop` or `Unpacking layer 4 of 5`."""
         if self.step:
             return self.step
         if self.layers_done < self.layers_total:

@@ -44,18 +44,18 @@ _UNREACHABLE_MAX: Final = 256
 
 
 class Store(Protocol):
-    """The node's local images."""
+    """Describes the store of the node's local images."""
 
     async def present(self, reference: str) -> bool:
-        """Whether the image is complete and unpacked."""
+        """Returns whether the image is complete and unpacked."""
         ...
 
     async def target(self, reference: str) -> str:
-        """The digest that the name points to locally: the index's digest, if the image has an index."""
+        """Returns the digest that the name points to locally: the index's digest, if the image has an index."""
         ...
 
     async def manifest_digest(self, reference: str) -> str:
-        """The digest of the manifest for this platform."""
+        """Returns the digest of the manifest for this platform."""
         ...
 
 
@@ -153,7 +153,7 @@ class ImageManager:
             raise FailedPrecondition(error.message, reason=error.reason, remedy=error.remedy) from None
 
     async def _is_current(self, reference: Reference, text: str) -> bool:
-        """Whether the cached image is the one that the registry resolves the name to. Raises Unavailable."""
+        """Returns whether the cached image is the one that the registry resolves the name to. Raises Unavailable."""
         here = await self.store.target(text)
         if reference.digest:
             return here == reference.digest

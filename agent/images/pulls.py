@@ -79,7 +79,7 @@ class _RunningPull:
     refusal: CloudlessError | None = None  # why the pull was aborted while callers waited
 
     def error(self) -> BaseException | None:
-        """The error of a finished pull; None if it succeeded."""
+        """Returns the error of a finished pull, or None if it succeeded."""
         if not self.task.cancelled():
             return self.task.exception()
         return self.refusal or Internal("the pull was cancelled", reason="PullCancelled")
@@ -95,8 +95,8 @@ class _Failed:
 
 @dataclass(slots=True)
 class _ReportSchedule:
-    """The schedule of progress reports: an early first report, the next after `every_s`, then at growing intervals up
-    to `most_s`."""
+    """Schedules progress reports: an early first one, the next after `every_s`, then at growing intervals up to
+    `most_s`."""
 
     every_s: float
     most_s: float
@@ -113,7 +113,8 @@ def _transient_pause_s(failures: int) -> float:
 
 
 class Pulls:
-    """Event loop only. `pull` does the work; `now_s` is monotonic."""
+    """Shares and limits running pulls, and tracks their backoff. `pull` does the work; `now_s` is monotonic. Event loop
+    only."""
 
     def __init__(
         self,
@@ -140,8 +141,8 @@ class Pulls:
         await self.refuse(None)
 
     async def refuse(self, why: CloudlessError | None) -> bool:
-        """Like `close`, but waiters get this error and the next attempt backs off. Returns whether any pull was
-        running."""
+        """Cancels every pull like `close`, but waiters get this error and the next attempt backs off. Returns whether
+        any pull was running."""
         running = list(self._running.values())
         for flight in running:
             flight.refusal = why
@@ -155,7 +156,7 @@ class Pulls:
             failed.until_s = min(failed.until_s, self._now_s())
 
     def note_replica(self, replica_id: str, name: str) -> None:
-        """A new replica gets one attempt without the long backoff: its deploy may follow a fix at the registry."""
+        """Shortens the long backoff once for a new replica, because its deploy may follow a fix at the registry."""
         if (replica_id, name) in self._replicas:
             return
         if len(self._replicas) >= _REPLICAS_KEPT:
@@ -171,7 +172,7 @@ class Pulls:
         except InvalidArgument:  # such a name was never pulled
             return []
         repository = (wanted.registry, wanted.repository)
-        return [failed for each, failed in self._failed.items() if (each.registry, each.repository) == repository]
+        return [failed for pulled, failed in self._failed.items() if (pulled.registry, pulled.repository) == repository]
 
     async def get(
         self, reference: Reference, *, tell: Tell, every_s: float = NEXT_REPORT_S, backs_off: bool = True
@@ -224,7 +225,8 @@ class Pulls:
                 await asyncio.sleep(min(left_s, _POLL_S))
 
     async def _has_new_credentials(self, reference: Reference, failed: _Failed) -> bool:
-        """Some registries hide a private image behind "not found". Each comparison may be a call to a coordinator."""
+        """Returns whether the credentials have changed since a denial or a "not found", behind which some registries
+        hide a private image. Comparisons are rate-limited, since each may call a coordinator."""
         now_s = self._now_s()
         if failed.error.reason not in (UNAUTHORIZED, NOT_FOUND) or now_s < failed.check_at_s:
             return False
@@ -238,6 +240,7 @@ class Pulls:
         return flight.task.result()
 
     def _finished(self, reference: Reference, flight: _RunningPull, _: object) -> None:
+        """Records the end of a pull: clears its backoff after a success, or extends it after a failure."""
         if self._running.get(reference) is flight:
             del self._running[reference]
         if flight.task.cancelled():

@@ -23,22 +23,22 @@ _DIGEST = re.compile(r"sha256:[0-9a-f]{64}")
 
 @dataclass(frozen=True, slots=True)
 class PullSecrets:
-    """The secrets that a workload names for its images. Workloads that name the same secrets have the same rights."""
+    """Names the secrets of a workload for its images. Workloads that name the same secrets have the same rights."""
 
     namespace: str
     names: tuple[str, ...]
 
     @classmethod
     def of(cls, namespace: str, spec: WorkloadSpec) -> PullSecrets | None:
-        """None: the workload names none."""
+        """Returns the pull secrets of a workload, or None if it names none."""
         names = tuple(reference.name for reference in spec.image_pull_secrets)
         return cls(namespace, names) if names else None
 
 
 @dataclass(frozen=True, slots=True)
 class Reference:
-    """`registry` is as users write it (`docker.io`, `ghcr.io`, `registry.lan:5000`). With a digest, the tag is only
-    informational. `secrets`: the caller's pull secrets; None: the node pulls for itself."""
+    """Names an image. `registry` is as users write it (`docker.io`, `ghcr.io`, `registry.lan:5000`). With a digest, the
+    tag is only informational. `secrets`: the caller's pull secrets; None: the node pulls for itself."""
 
     registry: str
     repository: str
@@ -50,12 +50,12 @@ class Reference:
 
     @property
     def host(self) -> str:
-        """The host of the registry's API."""
+        """Returns the host of the registry's API."""
         return _DOCKER_HUB_HOST if self.registry == DOCKER_HUB else self.registry
 
     @property
     def wanted(self) -> str:
-        """The digest, or else the tag."""
+        """Returns the digest, or else the tag."""
         return self.digest or self.tag
 
     @property
@@ -63,20 +63,21 @@ class Reference:
         return str(self).partition("@")[0] if self.moves_tag else str(self)
 
     def __str__(self) -> str:
-        """The full name."""
+        """Returns the full name."""
         tag = f":{self.tag}" if self.tag else ""
         return f"{self.registry}/{self.repository}{tag}" + (f"@{self.digest}" if self.digest else "")
 
 
 def names_registry(text: str) -> bool:
-    """Whether the name begins with a registry."""
+    """Returns whether the name begins with a registry."""
     head, slash, _ = text.partition("@")[0].partition("/")
     return bool(slash) and ("." in head or ":" in head or head == "localhost" or head != head.lower())
 
 
 def parse(text: str) -> Reference:
-    """`nginx` is `docker.io/library/nginx:latest`, as users of Docker expect. The first part names a registry if it has
-    a dot or a port, or is `localhost`. Raises InvalidArgument(reason="BadReference")."""
+    """Parses an image name, with Docker's defaults. `nginx` is `docker.io/library/nginx:latest`, as users of Docker
+    expect. The first part names a registry if it has a dot or a port, or is `localhost`. Raises
+    InvalidArgument(reason="BadReference")."""
     if len(text) > _LENGTH_MAX:
         raise _bad(text, f"it is longer than {_LENGTH_MAX} characters")
     name, at, digest = text.partition("@")
@@ -105,8 +106,8 @@ def _bad(text: str, why: str) -> InvalidArgument:
 
 
 def reference_candidates(reference: str) -> tuple[str, ...]:
-    """The names under which an image may be stored: as written, in full (`docker.io/library/x:latest`), and short. For
-    `latest` also without the tag, as imported archives may be named."""
+    """Returns the names under which an image may be stored: as written, in full (`docker.io/library/x:latest`), and
+    short. For `latest` it also returns them without the tag, as imported archives may be named."""
     name, at, digest = reference.partition("@")
     head, slash, rest = name.partition("/")
     registry = head if slash and ("." in head or ":" in head or head == "localhost") else ""

@@ -15,14 +15,16 @@ TRIED_MAX: Final = 8  # the most entries tried in an index, which may hold other
 
 
 def candidates(manifests: object, platform: Platform, *, name: str) -> Sequence[Mapping[str, Any]]:
-    """The descriptors that may match, best first. An entry without a platform can be checked only by its content. Never
-    empty. Raises BadDocument, or FailedPrecondition(PlatformMissing) with the available platforms."""
+    """Returns the descriptors that may match, best first, and at least one. An entry without a platform can be checked
+    only by its content. Raises BadDocument, or FailedPrecondition (PlatformMissing) with the available platforms."""
     found = choose_platform(manifests, platform)
     if found:
         return found[:TRIED_MAX]
     assert isinstance(manifests, list)
     known = [entry.get("platform") for entry in manifests]
-    offered = sorted({_platform_name(p) for p in known if isinstance(p, dict) and p.get("os") != "unknown"})
+    offered = sorted(
+        {_platform_name(stated) for stated in known if isinstance(stated, dict) and stated.get("os") != "unknown"}
+    )
     raise FailedPrecondition(
         f"{name} has no image for {platform}; it has {', '.join(offered[:_SHOWN_MAX]) or 'none at all'}",
         reason=PLATFORM_MISSING,

@@ -33,7 +33,7 @@ SIGNATURE_BYTES_MAX: Final = 2**10  # enough for an 8,192-bit RSA key
 
 @dataclass(frozen=True, slots=True)
 class Signed:
-    """A document and its unverified signature."""
+    """Holds a document and its unverified signature."""
 
     payload: bytes
     signature: bytes
@@ -41,7 +41,7 @@ class Signed:
 
 @dataclass(frozen=True, slots=True)
 class Claim:
-    """The image that a signed document claims to cover. `reference` is its name as the signer knew it."""
+    """Names the image that a signed document claims to cover. `reference` is its name as the signer knew it."""
 
     digest: str
     reference: str
@@ -52,7 +52,7 @@ def tag_of(digest: str) -> str:
 
 
 def parse_layers(document: Mapping[str, Any]) -> list[tuple[str, int, bytes]]:
-    """Digest and size of each document that a manifest of signatures lists, with its signature. Other layers are
+    """Returns the digest, size and signature of each document that a manifest of signatures lists. Other layers are
     skipped. Raises BadDocument."""
     layers = document.get("layers")
     if not isinstance(layers, list):
@@ -71,7 +71,7 @@ def parse_layers(document: Mapping[str, Any]) -> list[tuple[str, int, bytes]]:
 
 
 def parse_payload(data: bytes) -> Claim:
-    """Raises BadDocument."""
+    """Returns the image that a signed document claims to cover. Raises BadDocument."""
     critical = parse_document(data).get("critical")
     image = critical.get("image") if isinstance(critical, dict) else None
     identity = critical.get("identity") if isinstance(critical, dict) else None
@@ -86,21 +86,21 @@ def parse_payload(data: bytes) -> Claim:
 
 
 def why_not(signatures: Iterable[Signed], keys: Sequence[str], reference: Reference, digest: str) -> str:
-    """Why no signature by one of the keys covers this image; empty if one does."""
+    """Returns why no signature by one of the keys covers this image, or "" if one does."""
     why, known = "it has no signature", False
     for signed in signatures:
         if not any(is_by(key, signed.payload, signed.signature) for key in keys):
             why = why if known else "it is not signed by any of the trusted keys"
             continue
         # Parse the document only now that a trusted key is known to have signed it.
-        known, why = True, _other(signed.payload, reference, digest)
+        known, why = True, _why_other_image(signed.payload, reference, digest)
         if not why:
             return ""
     return why
 
 
-def _other(payload: bytes, reference: Reference, digest: str) -> str:
-    """Why the document does not refer to this image; empty if it does."""
+def _why_other_image(payload: bytes, reference: Reference, digest: str) -> str:
+    """Returns why the document does not refer to this image, or "" if it does."""
     try:
         claim = parse_payload(payload)
         named = references.parse(claim.reference)
@@ -121,23 +121,23 @@ def _other(payload: bytes, reference: Reference, digest: str) -> str:
 
 def encode(signatures: Sequence[Signed]) -> bytes:
     listed = [
-        {"payload": base64.b64encode(s.payload).decode(), "signature": base64.b64encode(s.signature).decode()}
-        for s in signatures[:SIGNATURES_MAX]
+        {"payload": base64.b64encode(signed.payload).decode(), "signature": base64.b64encode(signed.signature).decode()}
+        for signed in signatures[:SIGNATURES_MAX]
     ]
     return json.dumps({"signatures": listed}, separators=(",", ":")).encode()
 
 
 def decode(data: bytes) -> tuple[Signed, ...]:
-    """The inverse of `encode`. Raises BadDocument."""
+    """Parses signatures that `encode` has written. Raises BadDocument."""
     listed = parse_document(data).get("signatures")
-    if not isinstance(listed, list) or not all(isinstance(each, dict) for each in listed):
+    if not isinstance(listed, list) or not all(isinstance(entry, dict) for entry in listed):
         raise BadDocument("the cached signatures are malformed")
     return tuple(
         Signed(
-            _base64(each.get("payload"), PAYLOAD_BYTES_MAX),
-            _base64(each.get("signature"), SIGNATURE_BYTES_MAX),
+            _base64(entry.get("payload"), PAYLOAD_BYTES_MAX),
+            _base64(entry.get("signature"), SIGNATURE_BYTES_MAX),
         )
-        for each in listed[:SIGNATURES_MAX]
+        for entry in listed[:SIGNATURES_MAX]
     )
 
 

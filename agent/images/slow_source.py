@@ -9,7 +9,7 @@ WINDOW_BYTES: Final = 2**20
 
 
 class ThroughputMonitor:
-    """Less than 1 MiB in a minute is too slow. Times are monotonic."""
+    """Measures a sender's throughput. Less than 1 MiB in a minute is too slow. Times are monotonic."""
 
     def __init__(self, now_s: float) -> None:
         self._since_s = now_s

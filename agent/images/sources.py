@@ -26,14 +26,14 @@ _NO_ANSWER: Final = (UNAVAILABLE, MISMATCH)
 
 
 class Sources:
-    """Event loop only."""
+    """Fetches each part of an image from the first source that has it. Event loop only."""
 
     def __init__(self, registry: Registry, neighbours: Neighbours) -> None:
         self._registry = registry
         self._neighbours = neighbours
 
     async def manifest(self, reference: Reference, digest: str, progress: Progress) -> Document:
-        """The manifest or index with this digest; if `digest` is empty, for the reference's tag. Raises as
+        """Fetches the manifest or index with this digest, or for the reference's tag if `digest` is empty. Raises as
         `Registry.manifest` does."""
         return await self._either(
             reference,
@@ -44,7 +44,7 @@ class Sources:
         )
 
     async def small_blob(self, reference: Reference, digest: str, *, size: int, progress: Progress) -> bytes:
-        """A document that a manifest names, checked. Raises as `Registry.small_blob`."""
+        """Fetches and verifies a document that a manifest names. Raises as `Registry.small_blob` does."""
         if reference.imported and digest not in reference.imported:
             raise mismatch(f"the manifest {reference.digest} does not describe the archive that was imported")
         return await self._either(
@@ -66,7 +66,7 @@ class Sources:
         from_bytes: Callable[[bytes], T],
         progress: Progress,
     ) -> T:
-        """The argument of `ask` is `fail_fast`."""
+        """Fetches a document from the registry with `ask`, whose argument is `fail_fast`, or else from other nodes."""
         if reference.imported:
             if (data := await self._neighbours.document(reference, digest, progress)) is None:
                 raise FailedPrecondition("no node that has it is serving images", reason=NO_NEIGHBOUR)
@@ -100,8 +100,8 @@ class Sources:
 
 @dataclass(eq=False)
 class LayerSources:
-    """The sources of one layer. `pieces` reads from the current source; after a failure, `advance` moves to the
-    next."""
+    """Steps through the sources of one layer. `pieces` reads from the current source; after a failure, `advance` moves
+    to the next."""
 
     registry: Registry
     neighbours: Neighbours
@@ -137,7 +137,7 @@ class LayerSources:
         return MIRROR if host.mirrors else REGISTRY
 
     def pieces(self, offset: int) -> AsyncGenerator[bytes, None]:
-        """The bytes from `offset`, in chunks of at most 1 MiB."""
+        """Yields the bytes from `offset` from the current source, in chunks of at most 1 MiB."""
         host = self._steps[0]
         if host is _OTHER_NODES:
             return self._transfer.pieces(offset)
@@ -147,8 +147,8 @@ class LayerSources:
         )
 
     def advance(self, error: CloudlessError, *, continued: bool) -> bool:
-        """Whether there is a source to try after this failure. `continued`: the attempt resumed earlier data, which may
-        have been corrupt and is now discarded."""
+        """Moves on after a failure, and returns whether there is a source to try. `continued` means that the attempt
+        resumed earlier data, which may have been corrupt and is now discarded."""
         host = self._steps[0]
         if error.reason not in (*ELSEWHERE, NO_NEIGHBOUR):
             self._refused = None  # the source did not cause this failure
@@ -175,12 +175,12 @@ class LayerSources:
         self.progress.from_nodes |= self._transfer.senders
 
     def verdict(self, error: CloudlessError) -> CloudlessError:
-        """The error for a layer that no source provides: the registry's, if there is one."""
+        """Returns the error for a layer that no source provides: the registry's, if there is one."""
         if self._refused is None:
             return error
         return _also_not_on_nodes(self._refused) if self._asked_nodes else self._refused
 
 
 def _also_not_on_nodes(error: CloudlessError) -> CloudlessError:
-    """The registry's error, extended to say that other nodes were asked too."""
+    """Returns the registry's error, extended to say that other nodes were asked too."""
     return type(error)(f"{error.message}; no other node can provide it", reason=error.reason, remedy=error.remedy)

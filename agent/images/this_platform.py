@@ -1,4 +1,4 @@
-"""The platform whose images this device runs. Nothing is emulated."""
+"""Finds the platform whose images this machine runs. Nothing is emulated."""
 
 from __future__ import annotations
 

@@ -42,7 +42,7 @@ class SignatureStore(Protocol):
 
 
 class SignatureVerifier:
-    """Event loop only."""
+    """Verifies image signatures, and stores those that count. Event loop only."""
 
     def __init__(self, kept: SignatureStore, registry: Registry) -> None:
         self._kept = kept
@@ -74,7 +74,7 @@ class SignatureVerifier:
                 known = await self._fetch(reference, digest, demands, kept)
                 refusal = None
             if refusal is None:
-                good = [each for each in known if _counts(each, demands)]
+                good = [signed for signed in known if _counts(signed, demands)]
                 # keep the signatures that another workload's policy needed meanwhile
                 others = await self._kept.signatures(digest)
                 await self._kept.keep(digest, list(dict.fromkeys((*good, *others))))
@@ -130,8 +130,8 @@ class SignatureVerifier:
         return found
 
     async def _has_bundle(self, host: Host, reference: Reference, digest: str) -> bool:
-        """Whether the image is signed in cosign 3's default format, which does not cover the image's name. Used only to
-        improve the error message."""
+        """Returns whether the image is signed in cosign 3's default format, which does not cover the image's name. It
+        serves only to improve the error message."""
         for what in (f"referrers/{digest}", f"manifests/{digest.replace(':', '-')}"):
             try:
                 data = await self._registry.read(host, reference, what, accept=INDEX, limit=DOCUMENT_BYTES_MAX)
@@ -139,12 +139,14 @@ class SignatureVerifier:
             except (CloudlessError, BadDocument):
                 continue  # a registry without the referrers API uses the tag
             if isinstance(listed, list):
-                return any(isinstance(e, dict) and str(e.get("artifactType")).startswith(_BUNDLE) for e in listed)
+                return any(
+                    isinstance(entry, dict) and str(entry.get("artifactType")).startswith(_BUNDLE) for entry in listed
+                )
         return False
 
 
 def _counts(signed: Signed, demands: Sequence[SignatureDemand]) -> bool:
-    """Whether the signature is by a demanded key. Other signatures are not cached."""
+    """Returns whether the signature is by a demanded key. Other signatures are not cached."""
     return any(is_by(key, signed.payload, signed.signature) for demand in demands for key in demand.keys)
 
 
@@ -156,7 +158,8 @@ def _refusal(
     *,
     bundled: bool = False,
 ) -> FailedPrecondition | None:
-    """The error for the first unmet demand. `bundled`: the image is signed in another format."""
+    """Returns the error for the first unmet demand, or None. `bundled` means that the image is signed in another
+    format."""
     for demand in demands:
         why, flags = why_not(signatures, demand.keys, reference, digest), ""
         if why and bundled:

@@ -1,4 +1,5 @@
-"""The proxy's access log. HAProxy writes to a named pipe, and the agent moves its contents to a file in large pieces.
+"""Stores the proxy's access log. HAProxy writes to a named pipe, and the agent moves its contents to a file in large
+pieces.
 
 A slow or full disk therefore never delays a request. While no agent runs, the pipe holds about 7,000 lines, and HAProxy
 drops the rest. HAProxy could not share a file with its successor, because it clears O_APPEND.
@@ -31,7 +32,7 @@ def open_pipe(memory: Path) -> int:
 
 
 async def keep(memory: Path, directory: Path, *, bytes_max: int) -> None:
-    """Runs until cancelled. Raises OSError."""
+    """Moves the pipe's contents to the log file, which it rotates at `bytes_max`, until cancelled. Raises OSError."""
     pipe, readable, loop = open_pipe(memory), asyncio.Event(), asyncio.get_running_loop()
     try:
         while True:

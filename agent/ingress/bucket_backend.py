@@ -1,4 +1,4 @@
-"""The bucket of a route. Pure."""
+"""Describes the bucket of a route. Pure."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ class BucketBackend:
 
 
 def backend_of(entry: pb.IngressRoute) -> BucketBackend | None:
-    """Raises ValueError."""
+    """Returns a route's validated bucket, or None if it has none. Raises ValueError."""
     if not entry.HasField("bucket"):
         return None
     for violation in validate_bucket(IngressBucket(entry.bucket.name, entry.bucket.mode), "bucket"):

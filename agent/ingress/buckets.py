@@ -1,4 +1,4 @@
-"""Routes to buckets, which the node's own S3 gateway serves on loopback. Pure."""
+"""Connects routes to buckets, which the node's own S3 gateway serves on loopback. Pure."""
 
 from __future__ import annotations
 
@@ -11,6 +11,7 @@ from cloudless.resources.ingress.buckets import S3
 
 
 def connected(routing: Routing, *, address: str, token: str) -> Routing:
+    """Returns the routing with the gateway's address and token in each route to a bucket."""
     endpoints = {(route.namespace, route.host) for route in routing.routes if route.bucket and route.bucket.mode == S3}
 
     def connect(route: Route) -> Route:
@@ -24,11 +25,15 @@ def connected(routing: Routing, *, address: str, token: str) -> Routing:
 
 
 def unreachable(routing: Routing, cause: str) -> Routing:
-    return replace(routing, rejected={**routing.rejected, **{each.id: cause for each in routing.routes if each.bucket}})
+    """Returns the routing with each route to a bucket reported as rejected for this cause."""
+    return replace(
+        routing, rejected={**routing.rejected, **{route.id: cause for route in routing.routes if route.bucket}}
+    )
 
 
 def _domain(route: Route, endpoints: Set[tuple[str, str]]) -> str:
-    """A host names its bucket if it is a wildcard, or BUCKET.HOST beside an S3 endpoint at HOST."""
+    """Returns the domain below which the host names its bucket: that of a wildcard, or HOST for BUCKET.HOST beside an
+    S3 endpoint at HOST. Otherwise returns `NO_DOMAIN`."""
     assert route.bucket is not None
     if route.host.startswith("*."):
         return route.host[2:]
@@ -37,7 +42,8 @@ def _domain(route: Route, endpoints: Set[tuple[str, str]]) -> str:
 
 
 def lines(route: Route) -> Iterator[str]:
-    """They must follow the middlewares and checkers, which must neither see nor change the header."""
+    """Yields the line that sets the gateway's header. It must follow the middlewares and checkers, which must neither
+    see nor change it."""
     if to := route.bucket:
         fixed = f"{to.token} {to.mode} {route.namespace} {to.name} {to.domain}"
         yield f"http-request set-header {HEADER} '{fixed} %[var(txn.scheme)] %[src]'"

@@ -1,4 +1,4 @@
-"""The servers of the checkers of forward authentication. Pure."""
+"""Finds the servers of the checkers of forward authentication. Pure."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ def checker_endpoints(
     obstacle: Callable[[ServiceEndpoint, int], str],
     public: Mapping[str, Sequence[str]],
 ) -> dict[str, Endpoints]:
-    """Keyed by backend. `public`: the permitted addresses of outside names."""
+    """Returns each checker's endpoints, by backend. `public` has the permitted addresses of outside names."""
 
     def only_replicas(endpoint: ServiceEndpoint, port: int) -> str:
         return obstacle(endpoint, port) if endpoint.replica_id else "it must be a replica, not an external address"
@@ -28,32 +28,33 @@ def checker_endpoints(
     for checker in checkers:
         if checker.service:
             service = _service_of(checker, services)
-            each = Endpoints() if service is None else of_port(service, checker.port, distance, only_replicas)
+            servers = Endpoints() if service is None else of_port(service, checker.port, distance, only_replicas)
             lacks = "does not exist" if service is None else "has no ready replica, or lacks the port"
             if service is None and checker.guest:  # a guest does not learn which of the two
                 lacks += f", or does not list {checker.guest} in allowFrom"
-            cause = each.problem or f"service {checker.namespace}/{checker.service} {lacks}"
+            cause = servers.problem or f"service {checker.namespace}/{checker.service} {lacks}"
         else:
-            each = Endpoints({f"{address}:{checker.port}": 1 for address in public.get(checker.server_name, ())})
+            servers = Endpoints({f"{address}:{checker.port}": 1 for address in public.get(checker.server_name, ())})
             cause = f"{checker.server_name} has no public IPv4 address outside this node's networks; {NAME_A_SERVICE}"
-        problem = "" if each.weights else f"every request gets 503, because its checker is unavailable: {cause}"
-        found[checker.backend] = replace(each, sticky=False, wakes=False, problem=problem)
+        problem = "" if servers.weights else f"every request gets 503, because its checker is unavailable: {cause}"
+        found[checker.backend] = replace(servers, sticky=False, wakes=False, problem=problem)
     return found
 
 
 def _service_of(checker: Checker, services: Mapping[tuple[str, str], CatalogueService]) -> CatalogueService | None:
-    """By name, or else by an alias such as a container's name, if only one service has it."""
+    """Finds a checker's service by name, or else by an alias that only one service has, such as a container's name.
+    Returns None if it is missing or does not allow the guest."""
     service = services.get((checker.namespace, checker.service))
     if service is None:
-        near = (each for each in services.values() if each.namespace == checker.namespace)
-        if len(aliased := [each for each in near if checker.service in each.aliases]) != 1:
+        near = (other for other in services.values() if other.namespace == checker.namespace)
+        if len(aliased := [other for other in near if checker.service in other.aliases]) != 1:
             return None
         service = aliased[0]
     return service if not checker.guest or {checker.guest, EVERYBODY} & {*service.allow_from} else None
 
 
 def obstacles_of(routes: Iterable[Route], endpoints: Mapping[str, Endpoints]) -> dict[str, str]:
-    """Why a route cannot use its checker or its replicas, by route id."""
+    """Returns why a route cannot use its checker or its replicas, by route id."""
     found = {}
     for route in routes:
         keys = (route.id, route.check.checker.backend) if route.check and route.check.checker else (route.id,)

@@ -25,7 +25,7 @@ log = structlog.get_logger(__name__)
 
 
 def taken(scheme: str, listener: Listener) -> IngressClosedPort | None:
-    """None unless some program listens there, which may be the proxy itself."""
+    """Returns the closed port if some program listens there, which may be the proxy itself, and None otherwise."""
     for host in listener.hosts:
         with socket.socket(socket.AF_INET6 if ":" in host else socket.AF_INET) as probe:
             probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
@@ -42,8 +42,11 @@ def taken(scheme: str, listener: Listener) -> IngressClosedPort | None:
 
 
 def blocked(listeners: Mapping[str, Listener], settings: IngressConfig) -> tuple[IngressClosedPort, ...]:
-    """Judges the host's firewall by its rules, without a packet. Blocks for about 100 ms."""
-    ports = {scheme: each.port for scheme, each in listeners.items() if ip_address(each.hosts[0]).is_unspecified}
+    """Returns the ports that the host's firewall blocks, judged by its rules and without a packet. Blocks for about 100
+    ms."""
+    ports = {
+        scheme: listener.port for scheme, listener in listeners.items() if ip_address(listener.hosts[0]).is_unspecified
+    }
     # The clients of a node behind a proxy or a tunnel may all come from this machine.
     if not ports or settings.trusted_proxies or settings.proxy_protocol_from or os.geteuid() != 0:
         return ()
@@ -57,18 +60,19 @@ def blocked(listeners: Mapping[str, Listener], settings: IngressConfig) -> tuple
 def blocked_on(
     links: Sequence[str], ports: Mapping[str, int], tables: Sequence[Ruleset]
 ) -> Iterator[IngressClosedPort]:
-    """`links` start with the uplink. A port that is open on one of them, or to some clients, is as its owner wants."""
+    """Yields the ports that are certainly blocked on all `links`, which start with the uplink. A port that is open on
+    one of them, or to some clients, is as its owner wants."""
     for scheme, port in ports.items():
         verdicts = (diagnosis.blockages(tables, [diagnosis.public_flow(link, "tcp", port)]) for link in links)
-        certain = [[each for each in verdict if each.certain] for verdict in verdicts]
+        certain = [[blockage for blockage in verdict if blockage.certain] for verdict in verdicts]
         if certain and all(certain):
-            names = " and ".join(each.firewall for each in certain[0])
-            remedy = f"run there as root: {' && '.join(each.command for each in certain[0])}"
+            names = " and ".join(blockage.firewall for blockage in certain[0])
+            remedy = f"run there as root: {' && '.join(blockage.command for blockage in certain[0])}"
             yield IngressClosedPort(scheme, port, BLOCKED, f"its firewall ({names}) blocks it", remedy)
 
 
 def _outer_links() -> list[str]:
-    """The link of the default route, and the others that do not lead to containers."""
+    """Returns the link of the default route, and the others that do not lead to containers."""
     routed = [link for link, _, _ in sorted(routes(System.here()), key=lambda route: route[1].prefixlen)]
     with Netlink() as kernel:
         links = kernel.links()

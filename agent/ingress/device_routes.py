@@ -1,4 +1,4 @@
-"""Which devices may use a route of the gateway's proxy. Pure."""
+"""Decides which devices may use a route of the gateway's proxy. Pure."""
 
 from __future__ import annotations
 

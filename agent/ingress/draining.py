@@ -19,7 +19,7 @@ _REST_FACTOR: Final = 20  # with many routes and processes, reading takes a twen
 
 
 class DrainingProcesses:
-    """Event loop only."""
+    """Polls the replaced processes that still have clients. Event loop only."""
 
     def __init__(self, routes: metrics.RouteMetrics, requests: request_counts.RequestCounts) -> None:
         self._routes, self._requests = routes, requests
@@ -28,7 +28,8 @@ class DrainingProcesses:
         self._added = asyncio.Event()
 
     async def add(self, pid: int, connection: Predecessor) -> None:
-        """Returns when the process accepts no more connections and has been read. Takes over `connection`."""
+        """Starts to follow a replaced process, and takes over `connection`. Returns when the process accepts no more
+        connections and has been read."""
         with contextlib.suppress(OSError), contextlib.ExitStack() as stack:
             stack.callback(self._release, pid, connection)
             await connection.wait_for_handover()
@@ -61,7 +62,7 @@ class DrainingProcesses:
             self._release(pid, self._connections.pop(pid))
 
     async def _read(self, pid: int, connection: Predecessor) -> bool:
-        """False: the process has no clients left. Raises OSError."""
+        """Reads a process's counters if they have changed. Returns whether it still has clients. Raises OSError."""
         activity = await connection.activity()
         if activity != self._read_at.get(pid):  # a WebSocket may stay open for weeks
             self._read_at[pid] = activity

@@ -1,4 +1,5 @@
-"""The replicas that a route's requests go to, with the readiness, weights and locality of a virtual IP. Pure."""
+"""Selects the replicas that a route's requests go to, with the readiness, weights and locality of a virtual IP.
+Pure."""
 
 from __future__ import annotations
 
@@ -23,7 +24,7 @@ _QUIET_PORTS_MIN: Final = 4
 
 @dataclass(frozen=True, slots=True)
 class Endpoints:
-    """`weights`: by address:port. `problem`: why ready replicas are left out."""
+    """Holds a backend's servers. `weights` is by address:port, and `problem` is why ready replicas are left out."""
 
     weights: Mapping[str, int] = field(default_factory=dict)
     sticky: bool = False
@@ -41,7 +42,8 @@ def endpoints_of(
     distance: Distance,
     obstacle: Callable[[ServiceEndpoint, int], str],
 ) -> dict[str, Endpoints]:
-    """Keyed by route id. `obstacle` returns why this node cannot use an endpoint's port; empty if it can."""
+    """Returns each route's endpoints, by route id. `obstacle` returns why this node cannot use an endpoint's port, or
+    "" if it can."""
     shared: dict[tuple[str, str, str], Endpoints] = {}
     found = {}
     monitored: dict[tuple[str, str], list[str]] = {}  # the routes of each service
@@ -62,8 +64,8 @@ def endpoints_of(
 
 
 def _port_shares(routes: int) -> list[range]:
-    """HAProxy counts through the ports of each backend separately. Two requests that get the same one at once collide,
-    and the second is then sent again as ordinary traffic."""
+    """Divides the monitors' source ports among routes. HAProxy counts through the ports of each backend separately; two
+    requests that get the same one at once collide, and the second is then sent again as ordinary traffic."""
     size = max(len(QUIET_PORTS) // routes, _QUIET_PORTS_MIN)
     return [QUIET_PORTS[at : at + size] for at in range(0, len(QUIET_PORTS) - size + 1, size)]
 
@@ -74,8 +76,12 @@ def of_port(
     at = port_index(service.ports, port)
     if at is None:
         return Endpoints()
-    judged = [(each, obstacle(each, each.ports[at])) for each in service.endpoints if 0 < each.ports[at] < 2**16]
-    usable = dataclasses.replace(service, endpoints=tuple(each for each, problem in judged if not problem))
+    judged = [
+        (endpoint, obstacle(endpoint, endpoint.ports[at]))
+        for endpoint in service.endpoints
+        if 0 < endpoint.ports[at] < 2**16
+    ]
+    usable = dataclasses.replace(service, endpoints=tuple(endpoint for endpoint, problem in judged if not problem))
     turns = Counter(targets_of(usable, at, distance))
     most = max([_WEIGHT_MAX, *turns.values()])
     weights = {f"{host}:{number}": max(1, count * _WEIGHT_MAX // most) for (host, number), count in turns.items()}

@@ -1,4 +1,4 @@
-"""The proxy's listening addresses and its public addresses."""
+"""Resolves the proxy's listening addresses and its public addresses."""
 
 from __future__ import annotations
 
@@ -16,7 +16,8 @@ from cloudless.errors import FailedPrecondition
 
 @dataclass(frozen=True, slots=True)
 class Listener:
-    """`hosts`: IP addresses. `advertised`: host:port, where an empty host stands for the node's public address."""
+    """Describes a listening port. `hosts` are IP addresses. `advertised` has host:port entries, where an empty host
+    stands for the node's public address."""
 
     hosts: tuple[str, ...]
     port: int

@@ -21,15 +21,16 @@ _TAIL_LINES_MAX: Final = 100_000
 
 
 async def read(directory: Path, asked: AccessLogOpen) -> AsyncGenerator[bytes, None]:
-    """Whole lines, each with a timestamp as in the logs of containers."""
+    """Yields the ingress's whole lines, each with a timestamp as in the logs of containers."""
     own = re.escape(f"{asked.namespace}:{asked.ingress}:".encode())
     pattern = re.compile(rb"^(\S{23})\S* (\S+ %s.*\n)" % own, re.MULTILINE)
     since = f"{datetime.fromtimestamp(asked.since_ms / 1000, UTC):%Y-%m-%dT%H:%M:%S.%f}"[:23].encode()
     with contextlib.closing(_Cursor(directory)) as cursor:
 
         def more() -> list[bytes] | None:
+            """Returns the matching lines of the next piece, or None at the end of the log."""
             piece = cursor.piece()
-            return [b"%sZ %s" % found for found in pattern.findall(piece) if found[0] >= since] if piece else None
+            return [b"%sZ %s" % line for line in pattern.findall(piece) if line[0] >= since] if piece else None
 
         if asked.tail_lines >= 0:
             last: deque[bytes] = deque(maxlen=min(asked.tail_lines, _TAIL_LINES_MAX))
@@ -53,7 +54,7 @@ class _Cursor:
         self._rest = b""
 
     def piece(self) -> bytes:
-        """The next whole lines; empty at the end. Blocks."""
+        """Reads the next whole lines; empty at the end. Blocks."""
         while True:
             following = self._following()  # looked up first, so that the last read misses no appended line
             data = b"" if self._file is None else self._file.read(_PIECE_BYTES)
@@ -70,6 +71,7 @@ class _Cursor:
                         file.close()
 
     def _following(self) -> Path | None:
+        """Returns the file to read after the open one, or None if there is none."""
         found = None
         for path in reversed(self._paths):
             with contextlib.suppress(FileNotFoundError):

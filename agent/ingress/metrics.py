@@ -1,4 +1,5 @@
-"""Metrics by route, from HAProxy's counters. Each process has its own counters, so their increases are added here."""
+"""Collects metrics by route from HAProxy's counters. Each process has its own counters, so their increases are added
+here."""
 
 from __future__ import annotations
 
@@ -40,7 +41,7 @@ class _Process:
 
 
 class RouteMetrics:
-    """A collector for the agent's registry. Event loop only."""
+    """Collects the routes' metrics for the agent's registry. Event loop only."""
 
     def __init__(self) -> None:
         self._processes: dict[int, _Process] = {}  # by id: the current one, and replaced ones with connections
@@ -65,7 +66,7 @@ class RouteMetrics:
         process.values |= found
 
     def started(self, pid: int, routes: Iterable[Route]) -> None:
-        """Call when a process has taken over with these routes."""
+        """Starts to count for a process that has taken over with these routes."""
         labels = {route.backend: (route.namespace, route.ingress, route.host, route.path) for route in routes}
         self._current = self._processes[pid] = _Process({UNROUTED: _NO_ROUTE, **labels})
         self._totals = {key: self._totals.get(key, Tally()) for key in self._current.labels.values()}

@@ -53,7 +53,8 @@ _network: Final = functools.cache(IPv4Network)
 
 @dataclass(frozen=True, slots=True)
 class NodeContext:
-    """`services`: this node's view of the services. `meshed`: whether this node reaches other nodes' replicas."""
+    """Holds what the ingress needs from the rest of the agent. `services`: this node's view of the services. `meshed`:
+    whether this node reaches other nodes' replicas."""
 
     node_id: str
     fabric: str
@@ -70,7 +71,7 @@ class NodeContext:
 
 
 class IngressNode:
-    """Event loop only. `on_report` gets each changed report."""
+    """Runs the ingress role of a node. `on_report` gets each changed report. Event loop only."""
 
     def __init__(
         self, settings: IngressConfig, directory: Path, context: NodeContext, on_report: Callable[[IngressReport], None]
@@ -93,16 +94,19 @@ class IngressNode:
         self._firewall_due_s = 0.0
 
     def take(self, table: IngressTable) -> None:
+        """Accepts a new route table, and schedules its load."""
         self._table = table
         self._needs_load.set()
 
     def admit(self, devices: Devices | None) -> None:
+        """Accepts the gateway's private devices, and schedules a load if they have changed."""
         if devices != self._devices:
             self._devices = devices
             self._needs_load.set()
 
     async def run(self) -> None:
-        """Returns after removing the proxy when a route table disables it. Cancellation leaves the proxy running."""
+        """Serves the route table until one disables the proxy, which it then removes. Cancellation leaves the proxy
+        running."""
         fabric = self._context.fabric
         kept = await asyncio.to_thread(tables.load, memory.find(self._directory), fabric=fabric)
         if kept is None and self._table is None:
@@ -118,7 +122,7 @@ class IngressNode:
                     group.create_task(job()) for job in (self._follow_catalogue, self._watch, self._copy_access_log)
                 ]
                 helpers += [
-                    group.create_task(each.run()) for each in (self._public, self.proxy.draining, self._monitor)
+                    group.create_task(part.run()) for part in (self._public, self.proxy.draining, self._monitor)
                 ]
                 await self._follow_table()
                 for helper in helpers:
@@ -155,7 +159,7 @@ class IngressNode:
         if keep:
             await asyncio.to_thread(tables.save, table, self.proxy.memory(), fabric=fabric, secrets=True)
         routing = await asyncio.to_thread(checked, table)
-        self._public.want({each.server_name for each in routing.checkers if not each.service})
+        self._public.want({checker.server_name for checker in routing.checkers if not checker.service})
         routing = await self._with_buckets(routing)
         routing = private.admitting(routing, self._devices)
         force, self._force_reload = self._force_reload, False
@@ -220,7 +224,8 @@ class IngressNode:
                 self._report()
 
     def _catalogue_is_current(self) -> bool:
-        """The saved catalogue is written with a delay, so after an agent crash the proxy may have newer endpoints."""
+        """Returns False if the proxy has newer endpoints than the saved catalogue, as it may after an agent crash.
+        Otherwise records the catalogue's revision."""
         catalogue, root = self._context.catalogue, memory.find(self._directory)
         if root is not None:
             with contextlib.suppress(OSError, ValueError):
@@ -240,9 +245,11 @@ class IngressNode:
         found = checkers | endpoints_of(routing.routes, self._services, distance, self._obstacle)
         if (here := context.catalogue.nodes.get(context.node_id)) is not None and here.subnets:
             source = str(addresses.gateway(_network(here.subnets[0])).ip)
-            found |= {route: replace(each, source=source) for route, each in found.items() if each.wakes}
-        if failing := {each.backend for each in self._checks.failures}:  # a monitor must not be told that all is well
-            dead = (each.id for each in routing.routes if backend_of(each) in failing)
+            found |= {route: replace(servers, source=source) for route, servers in found.items() if servers.wakes}
+        if failing := {
+            failure.backend for failure in self._checks.failures
+        }:  # a monitor must not be told that all is well
+            dead = (served.id for served in routing.routes if backend_of(served) in failing)
             found |= {route: replace(found[route], asleep=False) for route in dead}
         return found
 
@@ -254,6 +261,7 @@ class IngressNode:
             self._report()
 
     def _obstacle(self, endpoint: ServiceEndpoint, port: int) -> str:
+        """Returns why this node's proxy cannot use an endpoint's port, or ""."""
         context = self._context
         if not context.catalogue.admits_process(endpoint, port):
             return f"a network policy closes port {port} to the proxy: allow the port with a rule that has no peers"
@@ -265,7 +273,7 @@ class IngressNode:
 
     def _is_inside(self, address: str) -> bool:
         catalogue, ip = self._context.catalogue, IPv4Address(address)
-        return any(ip in _network(each) for each in catalogue.networks())
+        return any(ip in _network(cidr) for cidr in catalogue.networks())
 
     async def _copy_access_log(self) -> None:
         while True:
@@ -275,6 +283,7 @@ class IngressNode:
             await asyncio.sleep(_POLL_INTERVAL_S)
 
     async def _watch(self) -> None:
+        """Polls for an exited proxy, a freed port and firewall changes, until cancelled."""
         while True:
             await asyncio.sleep(_POLL_INTERVAL_S)
             with contextlib.suppress(OSError):
@@ -288,10 +297,10 @@ class IngressNode:
                 self._report()
 
     def _has_free_port(self) -> bool:
-        return any(closed_ports.taken(closed.scheme, each) is None for each, closed in self.proxy.taken.items())
+        return any(closed_ports.taken(closed.scheme, listener) is None for listener, closed in self.proxy.taken.items())
 
     async def _check_firewall(self) -> bool:
-        """Whether the result has changed."""
+        """Rereads the firewall if that is due, and returns whether the blocked ports have changed."""
         if self.proxy.generation is None or time.monotonic() < self._firewall_due_s:
             return False
         before, self._firewall_due_s = self._blocked, time.monotonic() + _BLOCKED_PERIOD_S

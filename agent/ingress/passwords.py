@@ -25,8 +25,8 @@ _ROUNDS_DEFAULT: Final = 5_000
 
 @dataclass(frozen=True, slots=True)
 class Users:
-    """The (name, hash) pairs that crypt(3) checks, and the pairs in Apache's own formats. `problem`: why some were
-    omitted. Without any user, all requests are denied."""
+    """Holds the (name, hash) pairs that crypt(3) checks, and the pairs in Apache's own formats. `problem` is why some
+    were omitted. Without any user, all requests are denied."""
 
     crypt: tuple[tuple[str, str], ...] = field(default=(), repr=False)
     apache: tuple[tuple[str, str], ...] = field(default=(), repr=False)
@@ -37,7 +37,8 @@ class Users:
 
 
 def users_of(entries: Iterable[tuple[str, str]]) -> Users:
-    """The first entry of a name counts, as in Apache."""
+    """Sorts htpasswd entries by format, and omits invalid or too costly ones. The first entry of a name counts, as in
+    Apache."""
     crypt, apache, problems, seen, total = [], [], [], set(), 0
     for name, hashed in entries:
         if name in seen:
@@ -60,7 +61,8 @@ def users_of(entries: Iterable[tuple[str, str]]) -> Users:
 
 
 def within_budget(lists: Mapping[str, Users]) -> dict[str, Users]:
-    """Keyed by NAMESPACE/SECRET. A list that exceeds its namespace's budget gets no users. Equal lists count once."""
+    """Returns the lists, keyed by NAMESPACE/SECRET, with no users in each that exceeds its namespace's budget. Equal
+    lists count once."""
     found: dict[str, Users] = {}
     spent: Counter[str] = Counter()
     paid: set[tuple[str, Users]] = set()
@@ -77,6 +79,7 @@ def within_budget(lists: Mapping[str, Users]) -> dict[str, Users]:
 
 
 def _work(hashed: str) -> int | None:
+    """Returns the cost of checking a crypt(3) hash in bcrypt iterations, or None for another format."""
     if found := _BCRYPT.fullmatch(hashed):
         return 1 << int(found[1])
     if found := _SHA_CRYPT.fullmatch(hashed):

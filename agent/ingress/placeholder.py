@@ -1,4 +1,4 @@
-"""A self-signed certificate for the hosts that need HTTPS and have no certificate yet.
+"""Provides a self-signed certificate for the hosts that need HTTPS and have no certificate yet.
 
 Without it, a redirect would lead to a refused handshake. Serving plain HTTP instead would expose passwords.
 """
@@ -20,8 +20,8 @@ _NAME: Final = "No certificate yet: see cloudlessctl describe ingress"
 
 
 def with_placeholder(routing: Routing, directory: Path) -> Routing:
-    """Blocks. Raises OSError."""
-    certified = {host for each in routing.certificates for host in each.hosts}
+    """Returns the routing with the placeholder certificate for the hosts that need it. Blocks. Raises OSError."""
+    certified = {host for cert in routing.certificates for host in cert.hosts}
     wanted = {route.host for route in routing.routes if _needs_https(route)}
     hosts = tuple(sorted(host for host in wanted if certified.isdisjoint((host, wildcard_of(host), ""))))
     if not hosts:
@@ -33,12 +33,13 @@ def _needs_https(route: Route) -> bool:
     redirects = (step.redirect for step in route.middlewares if step.redirect is not None)
     return (
         route.redirect_to_https
-        or any((each.scheme or each.to).startswith("https") for each in redirects)
+        or any((redirect.scheme or redirect.to).startswith("https") for redirect in redirects)
         or not route.takes_scheme("http")
     )
 
 
 def _pem(file: Path) -> str:
+    """Returns the placeholder's certificate and key from the file, which it creates if needed."""
     with contextlib.suppress(FileNotFoundError):
         return file.read_text()
     from cryptography import x509

@@ -21,7 +21,8 @@ if TYPE_CHECKING:
 
 
 def admitting(routing: Routing, devices: Devices | None) -> Routing:
-    """`devices` is None unless this node is a gateway."""
+    """Returns the routing with the private devices that each route admits. `devices` is None unless this node is a
+    gateway."""
     if devices is None:
         return routing
     routes = (_admitting(route, devices.network, addresses_for(devices, route)) for route in routing.routes)
@@ -30,7 +31,7 @@ def admitting(routing: Routing, devices: Devices | None) -> Routing:
 
 def _admitting(route: Route, network: IPv4Network, allowed: tuple[str, ...]) -> Route:
     admitted = common((str(network),), route.devices_from or ALL) if route.private else ()
-    allow_from = (*route.allow_from, *(ip_network(each, strict=False) for each in admitted))
+    allow_from = (*route.allow_from, *(ip_network(cidr, strict=False) for cidr in admitted))
     return replace(route, allow_from=allow_from, device_network=str(network), devices=allowed)
 
 

@@ -48,7 +48,7 @@ class Generation:
 
 @dataclass(frozen=True, slots=True)
 class Activity:
-    """Changes whenever a request begins or ends in a process."""
+    """Holds counters that change whenever a request begins or ends in a process."""
 
     connections: int  # without those to the admin socket
     requests: int
@@ -56,7 +56,7 @@ class Activity:
 
 
 def program(name: str) -> Program:
-    """Blocks. Raises FailedPrecondition (ProxyMissing)."""
+    """Finds HAProxy and its version. Blocks. Raises FailedPrecondition (ProxyMissing)."""
     path = shutil.which(name) or shutil.which(name, path=_SYSTEM_PATH)
     remedy = "install the Debian or Ubuntu package on the node: apt-get install haproxy"
     if path is None:
@@ -79,12 +79,13 @@ def write(directory: Path, files: Mapping[str, str]) -> None:
 
 
 def check(haproxy: Program, directory: Path) -> str:
-    """Why HAProxy rejects the configuration in a directory; empty if it is valid. Blocks."""
+    """Returns why HAProxy rejects the configuration in a directory, or "" if it is valid. Blocks."""
     return _run([haproxy.path, "-c", "-f", MAIN_FILE], directory, log=2)
 
 
 def tuning(haproxy: Program) -> list[str]:
-    """A few large buffers fill a thread's cache of free memory. Without the shared cache, each request calls malloc."""
+    """Returns the option that turns on HAProxy's shared memory cache. Without it each request calls malloc, since a few
+    large buffers fill a thread's own cache."""
     return ["-dMglobal"] if haproxy.version >= (2, 6) else []
 
 
@@ -100,6 +101,7 @@ def launch(haproxy: Program, directory: Path, *, replaces: Generation | None, lo
 
 
 def _run(argv: Sequence[str], directory: Path, *, log: int) -> str:
+    """Runs HAProxy, and returns its first alert if it fails, or ""."""
     # The launch must survive a killed agent, so it writes to a file and has its own session.
     with (directory / "output").open("w+b") as output:
         try:
@@ -123,12 +125,12 @@ def _run(argv: Sequence[str], directory: Path, *, log: int) -> str:
 
 
 def generations(root: Path) -> list[Path]:
-    """The generations' directories, newest first."""
-    return sorted((each for each in root.iterdir() if each.name.isdigit()), key=lambda each: -int(each.name))
+    """Returns the generations' directories, newest first."""
+    return sorted((path for path in root.iterdir() if path.name.isdigit()), key=lambda path: -int(path.name))
 
 
 def running(root: Path) -> list[int]:
-    """The processes of all generations, the oldest generation first. Blocks."""
+    """Returns the process ids of all generations, the oldest generation first. Blocks."""
     found, ours = [], re.compile(rb"\0-D\0-f\0%s/(\d+)/" % re.escape(bytes(root)))
     for pid in filter(str.isdigit, os.listdir("/proc")):
         with contextlib.suppress(OSError):
@@ -140,7 +142,7 @@ def running(root: Path) -> list[int]:
 
 
 def stop(pids: Iterable[int]) -> None:
-    """Returns when the processes have exited. Blocks."""
+    """Kills the processes, and waits until they have exited. Blocks."""
     for pid in pids:
         with contextlib.suppress(ProcessLookupError):
             handle = linux.open_process(pid)
@@ -154,7 +156,7 @@ def stop(pids: Iterable[int]) -> None:
 
 
 async def adopt(directory: Path) -> Generation | None:
-    """None: no process accepts requests with this configuration. Raises TimeoutError."""
+    """Returns the generation that accepts requests with this configuration, or None. Raises TimeoutError."""
     try:
         found = re.search(r"^Pid: (\d+)", await ask(directory, ["show info"]), re.MULTILINE)
     except (ConnectionError, FileNotFoundError):
@@ -163,7 +165,7 @@ async def adopt(directory: Path) -> Generation | None:
 
 
 async def ask(directory: Path, commands: Sequence[str]) -> str:
-    """The answers of a generation's process. Raises OSError."""
+    """Sends commands to a generation's process, and returns its answers. Raises OSError."""
     answers = []
     for at in range(0, len(commands), _COMMANDS_PER_LINE):
         async with asyncio.timeout(_TIMEOUT_S):
@@ -175,7 +177,7 @@ async def ask(directory: Path, commands: Sequence[str]) -> str:
 
 
 class Predecessor:
-    """A connection to a process that is about to be replaced. The process stays alive until this is closed."""
+    """Holds a connection to a process that is about to be replaced, and so keeps it alive until `close`."""
 
     def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         self._reader, self._writer = reader, writer
@@ -183,7 +185,7 @@ class Predecessor:
 
     @classmethod
     async def open(cls, directory: Path) -> Predecessor:
-        """Raises OSError."""
+        """Connects to a generation's admin socket in interactive mode. Raises OSError."""
         made = cls(*await asyncio.open_unix_connection(directory / ADMIN_SOCKET, limit=_ANSWER_BYTES_MAX))
         try:
             await made.ask("prompt")
@@ -199,12 +201,12 @@ class Predecessor:
                 await asyncio.sleep(_POLL_S)
 
     async def activity(self) -> Activity:
-        """Raises OSError."""
+        """Reads the process's counts of connections, requests and tasks. Raises OSError."""
         info = dict(re.findall(r"^(\w+): (\d+)$", await self.ask("show info"), re.MULTILINE))
         return Activity(*(int(info.get(name, 0)) for name in ("CurrConns", "CumReq", "Tasks")))
 
     async def ask(self, command: str) -> str:
-        """Raises OSError."""
+        """Sends one command and returns its answer. Raises OSError."""
         try:
             async with self._turn, asyncio.timeout(_TIMEOUT_S):
                 self._writer.write(f"{command}\n".encode())

@@ -61,7 +61,8 @@ def remove(directory: Path) -> None:
 
 
 class Proxy:
-    """Event loop only. `steer` may be called during a `load`; neither may overlap with itself."""
+    """Controls the node's HAProxy. `steer` may be called during a `load`; neither may overlap with itself. Event loop
+    only."""
 
     def __init__(self, settings: IngressConfig, directory: Path, sockets: Sockets) -> None:
         self.sockets = sockets
@@ -84,14 +85,15 @@ class Proxy:
         self._switching = asyncio.Lock()
 
     def memory(self) -> Path:
-        """The in-memory directory for files that must not reach the disk. Raises FailedPrecondition, OSError."""
+        """Returns the in-memory directory for files that must not reach the disk. Raises FailedPrecondition or
+        OSError."""
         if problem := memory.problem():
             raise FailedPrecondition(f"cannot keep keys off the disk: {problem}", reason="ProxyFailed")
         self._directory.mkdir(mode=0o700, exist_ok=True)
         return memory.ensure(self._directory, other_user=False)
 
     async def exited(self) -> bool:
-        """True once after the process has exited unexpectedly. Raises TimeoutError."""
+        """Returns True once after the process has exited unexpectedly. Raises TimeoutError."""
         generation = self.generation
         if self._loading or generation is None or await processes.adopt(generation.directory) is not None:
             return False
@@ -138,29 +140,32 @@ class Proxy:
             raise _error(failure)
 
     async def steer(self, endpoints: Mapping[str, Endpoints]) -> bool:
-        """Gives the served routes these endpoints, by id. False: a `load` with `force` is needed. Raises OSError."""
+        """Gives the served routes these endpoints, by id. Returns False if a `load` with `force` is needed. Raises
+        OSError."""
         async with self._switching:
             if self.generation is None:
                 return True
             directory, fits = self.generation.directory, True
             wanted = {name: endpoints[route] for route, name in self._backends.items() if route in endpoints}
-            changed = {name: each for name, each in wanted.items() if self._steered.get(name) != each}
+            changed = {name: target for name, target in wanted.items() if self._steered.get(name) != target}
             asked = changed if len(changed) <= _BACKENDS_ASKED_MAX else ["-1"]
             answer = await processes.ask(directory, [f"show stat {name} 4 -1" for name in asked])
             present = defaultdict(list)
             for row in processes.rows(answer, _SERVER_COLUMNS):
                 present[row["pxname"]].append(row)
             orders, done = [], {}
-            for name, each in changed.items():
+            for name, target in changed.items():
                 self._steered.pop(name, None)
                 regular = [row for row in present[name] if row["svname"] != sleep.SERVER]
-                commands, enough = servers.commands(name, regular, each.weights)
+                commands, enough = servers.commands(name, regular, target.weights)
                 # First, so that no monitor reaches the virtual IP of a service that has just gone to sleep.
-                orders += [c for row in present[name] if row not in regular for c in sleep.commands(name, row, each)]
+                orders += [
+                    order for row in present[name] if row not in regular for order in sleep.commands(name, row, target)
+                ]
                 orders += commands
-                enough = enough and (not each.source or f"{name} {each.source}" in self._sticky)
-                if enough and (each.sticky, each.wakes) == (name in self._sticky, name + _WAKES in self._sticky):
-                    done[name] = each
+                enough = enough and (not target.source or f"{name} {target.source}" in self._sticky)
+                if enough and (target.sticky, target.wakes) == (name in self._sticky, name + _WAKES in self._sticky):
+                    done[name] = target
                 else:
                     fits = False
             await processes.ask(directory, orders)
@@ -174,20 +179,21 @@ class Proxy:
                     self.metrics.read(current.pid, await processes.ask(current.directory, [metrics.QUESTION]))
 
     async def stats(self, commands: Sequence[str]) -> tuple[int, str]:
-        """The id of the current process, and its answers. Raises OSError."""
+        """Sends commands to the current process, and returns its id and its answers. Raises OSError."""
         if (current := self.generation) is None:
             return 0, ""
         return current.pid, await processes.ask(current.directory, commands)
 
     def _askers(self) -> list[Callable[[str], Awaitable[str]]]:
-        """One for each process that may have clients."""
-        askers: list[Callable[[str], Awaitable[str]]] = [each.ask for each in self.draining.predecessors()]
+        """Returns a function that sends a command for each process that may have clients."""
+        askers: list[Callable[[str], Awaitable[str]]] = [old.ask for old in self.draining.predecessors()]
         if (generation := self.generation) is not None:
             askers.append(lambda command: processes.ask(generation.directory, [command]))
         return askers
 
     async def in_flight(self) -> dict[tuple[str, str], int]:
-        """See `RequestCounts.in_flight`. Raises OSError."""
+        """Returns the queued and running requests by namespace and service; see `RequestCounts.in_flight`. Raises
+        OSError."""
         async with self._switching:
             if (current := self.generation) is None:
                 return {}
@@ -195,7 +201,7 @@ class Proxy:
             return self._requests.in_flight(current.pid, answer)
 
     async def take_request_counts(self) -> dict[tuple[str, str, str], tuple[int, int]]:
-        """See `RequestCounts.take`."""
+        """Returns the requests and errors since the last call; see `RequestCounts.take`."""
         async with self._switching:
             with contextlib.suppress(OSError):
                 if (current := self.generation) is not None:
@@ -217,7 +223,7 @@ class Proxy:
 
     def _setup(self, root: Path, haproxy: Program) -> config.Setup:
         settings, found = self._settings, {}
-        hosts = tuple(split(each)[0] for each in settings.advertise)
+        hosts = tuple(split(entry)[0] for entry in settings.advertise)
         for scheme, address, advertise in (
             ("http", settings.listen, settings.advertise),
             ("https", settings.https_listen, settings.https_advertise or hosts),
@@ -243,21 +249,24 @@ class Proxy:
         )
 
     def _without_taken(self, wanted: dict[str, Listener]) -> dict[str, Listener]:
-        """One port serves while another program has the other. HAProxy cannot be left to find that out: it pauses the
-        listeners of its predecessor while it tries."""
+        """Returns the listeners without those whose port another program has, unless that is all of them. HAProxy
+        cannot be left to find that out: it pauses the listeners of its predecessor while it tries."""
         own = () if self.generation is None else self._ports or wanted
-        tried = {each: closed_ports.taken(scheme, each) for scheme, each in wanted.items() if scheme not in own}
-        taken = {each: closed for each, closed in tried.items() if closed is not None}
+        tried = {
+            listener: closed_ports.taken(scheme, listener) for scheme, listener in wanted.items() if scheme not in own
+        }
+        taken = {listener: closed for listener, closed in tried.items() if closed is not None}
         self.taken = taken if len(taken) < len(wanted) else {}
-        return {scheme: each for scheme, each in wanted.items() if each not in self.taken}
+        return {scheme: listener for scheme, listener in wanted.items() if listener not in self.taken}
 
     def _accepted(self, routing: Routing) -> Routing:
+        """Returns the routing with the routes that HAProxy refuses closed, and such certificates left out."""
         if not (refused := self._refused):
             return routing
         return dataclasses.replace(
             routing,
             routes=tuple(route.shut() if route in refused else route for route in routing.routes),
-            certificates=tuple(each for each in routing.certificates if each not in refused),
+            certificates=tuple(cert for cert in routing.certificates if cert not in refused),
             rejected={**routing.rejected, **{item.id: why for item, why in refused.items()}},
         )
 
@@ -270,7 +279,8 @@ class Proxy:
         *,
         force: bool,
     ) -> str:
-        """Returns the reason for a failure."""
+        """Starts a new generation unless the running one has this configuration. Returns the cause of a failure, or
+        ""."""
         began_s, root, old = time.monotonic(), setup.jail.parent, self.generation
         digest = await asyncio.to_thread(_digest, routing, setup)
         if old is not None and digest == self._digest and not force:
@@ -280,10 +290,10 @@ class Proxy:
             return ""
         earlier = processes.generations(root)
         directory = root / str(int(earlier[0].name) + 1 if earlier else 1)
-        ports = {scheme: each.port for scheme, each in setup.listeners.items()}
+        ports = {scheme: listener.port for scheme, listener in setup.listeners.items()}
         sticky = [route.backend for route in routing.routes if route.id in endpoints and endpoints[route.id].sticky]
-        sticky += [each.backend + _WAKES for each in routing.routes if endpoints.get(each.id, Endpoints()).wakes]
-        sources = ((each.backend, endpoints.get(each.id, Endpoints()).source) for each in routing.routes)
+        sticky += [route.backend + _WAKES for route in routing.routes if endpoints.get(route.id, Endpoints()).wakes]
+        sources = ((route.backend, endpoints.get(route.id, Endpoints()).source) for route in routing.routes)
         sticky += [f"{backend} {source}" for backend, source in sources if source]  # likewise needs a reload
         note = json.dumps({"version": _NOTE_VERSION, "digest": digest, "ports": ports, "sticky": sticky})
 
@@ -319,7 +329,7 @@ class Proxy:
     def _record_serving(self, routing: Routing, setup: config.Setup, endpoints: Mapping[str, Endpoints]) -> None:
         self.serving, self.listeners = routing, setup.listeners
         self._backends = {route.id: route.backend for route in routing.routes if not (route.closed or route.console)}
-        self._backends |= {each.backend: each.backend for each in routing.checkers}
+        self._backends |= {checker.backend: checker.backend for checker in routing.checkers}
         self._steered = {name: endpoints[route] for route, name in self._backends.items() if route in endpoints}
 
     def _start_counting(self, generation: Generation, routing: Routing, *, adopted: bool) -> None:
@@ -349,8 +359,9 @@ def _open_files(pid: int) -> int:
 
 
 def _refusal(haproxy: Program, items: Sequence[Route | Certificate], setup: config.Setup) -> str:
-    routes = tuple(each for each in items if isinstance(each, Route))
-    certificates = tuple(each for each in items if isinstance(each, Certificate))
+    """Returns why HAProxy rejects a configuration with only these items, or "". Blocks."""
+    routes = tuple(item for item in items if isinstance(item, Route))
+    certificates = tuple(item for item in items if isinstance(item, Certificate))
     directory = setup.jail.parent / "trial"
     try:
         processes.write(directory, config.files(Routing(routes, certificates), {}, setup))

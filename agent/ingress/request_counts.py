@@ -35,7 +35,8 @@ class RequestCounts:
         self._counts: dict[tuple[str, str, str], tuple[int, int]] = {}
 
     def started(self, pid: int, routes: Iterable[Route], *, adopted: bool) -> None:
-        """Call when a process serves these routes. The counters of an adopted one do not start at zero."""
+        """Starts to count for a process that serves these routes. The counters of an adopted one do not start at
+        zero."""
         services = {route.backend: (route.namespace, route.service) for route in routes}
         self._processes[pid] = _Process(services, None if adopted else {})
 
@@ -62,8 +63,8 @@ class RequestCounts:
                 self._add((*service, ""), -requests, -errors)
 
     def in_flight(self, pid: int, answer: str) -> dict[tuple[str, str], int]:
-        """The queued and running requests by namespace and service: those in this process's answer to `BACKENDS`,
-        and those of the other processes when they were last read."""
+        """Returns the queued and running requests by namespace and service: those in this process's answer to
+        `BACKENDS`, and those of the other processes when they were last read."""
         if pid in self._processes:
             self._processes[pid].count_in_flight(rows(answer, ("pxname", "svname", "scur")))
         found: Counter[tuple[str, str]] = Counter()
@@ -72,7 +73,8 @@ class RequestCounts:
         return dict(found)
 
     def take(self) -> dict[tuple[str, str, str], tuple[int, int]]:
-        """(requests, errors) since the last call, by namespace, service and endpoint; "": the proxy answered."""
+        """Returns and resets the (requests, errors) by namespace, service and endpoint. The endpoint is "" where the
+        proxy answered."""
         counts, self._counts = self._counts, {}
         return {key: (requests, max(errors, 0)) for key, (requests, errors) in counts.items() if requests > 0}
 

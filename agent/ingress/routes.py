@@ -86,7 +86,7 @@ class Route:
 
     @property
     def backend(self) -> str:
-        """The name of its HAProxy backend, which the access log shows."""
+        """Returns the name of its HAProxy backend, which the access log shows."""
         guarded = self.closed or self.check or self.users is not None or self.allow_from
         limited = self.deny_from or any(step.rate_limit or step.in_flight_limit for step in self.middlewares)
         digest = _digest(f"{self.id} {self.host} {self.path} {self.path_type}")
@@ -98,7 +98,7 @@ class Route:
 
     @property
     def is_ordered(self) -> bool:
-        """Whether the longest path alone cannot select among the routes of its host."""
+        """Returns whether the longest path alone cannot select among the routes of its host."""
         return bool(self.when or self.priority)
 
     @property
@@ -113,7 +113,8 @@ class Route:
         return all((scheme in test.values) != test.negate for test in self.when if test.type == "scheme")
 
     def shut(self) -> Route:
-        """Drops the conditions too, which may be what cannot be honoured."""
+        """Returns the route closed, without its options and without its conditions, which may be what cannot be
+        honoured."""
         return Route(
             self.id,
             self.namespace,
@@ -135,7 +136,8 @@ class Certificate:
 
 @dataclass(frozen=True, slots=True)
 class Routing:
-    """The served state. `challenges`: key authorizations by token. `rejected`: by route or certificate id."""
+    """Holds the served state. `challenges` has key authorizations by token, and `rejected` causes by route or
+    certificate id."""
 
     routes: tuple[Route, ...] = ()
     certificates: tuple[Certificate, ...] = ()
@@ -144,11 +146,13 @@ class Routing:
 
     @property
     def checkers(self) -> list[Checker]:
-        return list(dict.fromkeys(each.check.checker for each in self.routes if each.check and each.check.checker))
+        return list(dict.fromkeys(route.check.checker for route in self.routes if route.check and route.check.checker))
 
 
 def checked(table: pb.IngressTable) -> Routing:
-    lists = {each.id: users_of((user.name, user.password_hash) for user in each.users) for each in table.user_lists}
+    lists = {
+        listed.id: users_of((user.name, user.password_hash) for user in listed.users) for listed in table.user_lists
+    }
     lists = within_budget(lists)
     routes: dict[str, Route] = {}
     certificates, rejected = [], {}
@@ -175,18 +179,18 @@ def checked(table: pb.IngressTable) -> Routing:
         routes.setdefault(route.backend, route)
     for route, why in _conflicts(list(routes.values())):
         routes[route.backend], rejected[route.id] = replace(route.shut(), priority=0), why
-    for each in table.certificates:
-        chain, key = [found[0] for found in _CERTIFICATE.finditer(each.chain_pem)], _KEY.search(each.key_pem)
+    for cert in table.certificates:
+        chain, key = [block[0] for block in _CERTIFICATE.finditer(cert.chain_pem)], _KEY.search(cert.key_pem)
         if not chain or key is None:
-            rejected[each.id] = "the certificate or its key is not PEM without a passphrase"
-        elif not all(map(_HOST.fullmatch, each.hosts)):
-            rejected[each.id] = "one of its hosts is not valid"
-        elif each.hosts:
-            certificates.append(Certificate(each.id, tuple(each.hosts), "\n".join((*chain, key[0], ""))))
+            rejected[cert.id] = "the certificate or its key is not PEM without a passphrase"
+        elif not all(map(_HOST.fullmatch, cert.hosts)):
+            rejected[cert.id] = "one of its hosts is not valid"
+        elif cert.hosts:
+            certificates.append(Certificate(cert.id, tuple(cert.hosts), "\n".join((*chain, key[0], ""))))
     challenges = {
-        each.token: each.key_authorization
-        for each in table.challenges
-        if _TOKEN.fullmatch(each.token) and _TOKEN.fullmatch(each.key_authorization)
+        challenge.token: challenge.key_authorization
+        for challenge in table.challenges
+        if _TOKEN.fullmatch(challenge.token) and _TOKEN.fullmatch(challenge.key_authorization)
     }
     return Routing(tuple(routes.values()), tuple(certificates), challenges, rejected)
 
@@ -197,13 +201,17 @@ def _digest(text: str) -> str:
 
 
 def _monitors(table: pb.IngressTable) -> dict[tuple[str, str], IngressMonitors]:
-    """By ingress. Without a list that is not valid, monitors are merely traffic."""
-    found = {(each.namespace, each.ingress): from_proto(each.monitors, IngressMonitors) for each in table.exemptions}
-    return {key: each for key, each in found.items() if each != IngressMonitors() and not any(validate_monitors(each))}
+    """Returns the exempt monitors by ingress. An invalid list is left out, so its monitors are merely traffic."""
+    found = {
+        (entry.namespace, entry.ingress): from_proto(entry.monitors, IngressMonitors) for entry in table.exemptions
+    }
+    return {
+        key: value for key, value in found.items() if value != IngressMonitors() and not any(validate_monitors(value))
+    }
 
 
 def _conflicts(routes: Sequence[Route]) -> Iterator[tuple[Route, str]]:
-    """The routes that cannot be served beside the others, and why."""
+    """Yields the routes that cannot be served beside the others, and why."""
     decrypted = {route.host for route in routes if not route.passthrough and route.takes_scheme("https")}
     ordered = {route.host for route in routes if route.is_ordered}
     tried = Counter(route.namespace for route in routes if route.host in ordered)
@@ -224,19 +232,20 @@ def _require(violations: Iterable[Violation]) -> None:
 
 
 def _with_conditions(base: Route, entry: pb.IngressRoute) -> Route:
-    """Raises ValueError."""
-    when = tuple(from_proto(each, options.IngressCondition) for each in entry.when)
+    """Returns the route with the entry's validated conditions. Raises ValueError."""
+    when = tuple(from_proto(test, options.IngressCondition) for test in entry.when)
     _require(option_rules.validate_conditions(when, "when"))
     return replace(base, when=when) if when else base
 
 
 def _with_middlewares(base: Route, entry: pb.IngressRoute) -> Route:
-    """Also with the other options that `option_rules` covers. Raises ValueError."""
+    """Returns the route with the entry's middlewares, and the other options that `option_rules` covers. Raises
+    ValueError."""
     sticky, tls = entry.HasField("sticky_cookie"), entry.protocol == model.HTTPS
     route = replace(
         base,
         passthrough=entry.protocol == model.PASSTHROUGH,
-        middlewares=tuple(from_proto(each, options.IngressMiddleware) for each in entry.middlewares),
+        middlewares=tuple(from_proto(step, options.IngressMiddleware) for step in entry.middlewares),
         sticky_cookie=from_proto(entry.sticky_cookie, options.IngressStickyCookie) if sticky else None,
         backend_tls=from_proto(entry.backend_tls, options.IngressBackendTls) if tls else None,
         deny_from=tuple(entry.deny_from),
@@ -246,13 +255,15 @@ def _with_middlewares(base: Route, entry: pb.IngressRoute) -> Route:
     _require(option_rules.validate_networks(entry.devices_from, "devicesFrom"))
     if any(step.use for step in route.middlewares):
         raise ValueError("one of its middlewares is only a name")
-    if route.passthrough and (others := {each.name for each, _ in entry.ListFields()} - _PASSTHROUGH_FIELDS):
+    if route.passthrough and (
+        others := {descriptor.name for descriptor, _ in entry.ListFields()} - _PASSTHROUGH_FIELDS
+    ):
         raise ValueError(f"passthrough cannot honour {min(others)}")
     return route
 
 
 def _with_options(base: Route, entry: pb.IngressRoute, lists: Mapping[str, Users]) -> Route:
-    """Raises ValueError."""
+    """Returns the route with all of the entry's validated options. Raises ValueError."""
     known_type = entry.path_type in (model.EXACT, model.PREFIX, model.STRING_PREFIX)
     if not known_type or entry.protocol not in ("", *model.PROTOCOLS):
         raise ValueError("this agent does not know its path type or protocol: upgrade the agent")
@@ -262,8 +273,8 @@ def _with_options(base: Route, entry: pb.IngressRoute, lists: Mapping[str, Users
         raise ValueError("its body size or timeout is out of range")
     if entry.user_list and (entry.user_list not in lists or not _REALM.fullmatch(entry.realm)):
         raise ValueError("its users are missing, or its realm is not valid")
-    networks = tuple(ip_network(each, strict=False) for each in entry.allow_from)
-    if any("%" in each for each in entry.allow_from):  # Python takes any text as the zone of an IPv6 address
+    networks = tuple(ip_network(cidr, strict=False) for cidr in entry.allow_from)
+    if any("%" in cidr for cidr in entry.allow_from):  # Python takes any text as the zone of an IPv6 address
         raise ValueError("a network of its allow list has a zone")
     return replace(
         _with_middlewares(base, entry),

@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 
 
 def commands(backend: str, servers: Sequence[Mapping[str, str]], weights: Mapping[str, int]) -> tuple[list[str], bool]:
-    """`servers`: the backend's rows of `show stat`. Also returns False if a reload must follow the commands.
+    """Returns the commands for a backend whose `show stat` rows are `servers`, and False if a reload must follow them.
 
     A server that still has requests keeps its address: their connections would be reused for the new one.
     """

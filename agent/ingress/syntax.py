@@ -17,7 +17,7 @@ def word(text: str) -> str:
 
 
 def literal(text: str) -> str:
-    """As `word`, where HAProxy expects a format string."""
+    """Quotes a text like `word`, for a place where HAProxy expects a format string."""
     return word(text.replace("%", "%%")) or "%[str()]"
 
 
@@ -27,11 +27,12 @@ def text_acl(name: str, sample: str, texts: Iterable[str]) -> Iterator[str]:
 
 
 def network_acl(name: str, sample: str, networks: Iterable[str | IPv4Network | IPv6Network]) -> Iterator[str]:
-    """`sample`: an address as text. HAProxy would convert between the families, so that ::1 and 6to4 addresses match
-    IPv4 networks; each line therefore spoils the text of the other family."""
-    parsed = [ip_network(each, strict=False) for each in networks]
+    """Yields the ACL lines that match `sample`, an address as text, against the networks. HAProxy would convert between
+    the families, so that ::1 and 6to4 addresses match IPv4 networks; each line therefore spoils the text of the other
+    family."""
+    parsed = [ip_network(network, strict=False) for network in networks]
     for version, spoiler in ((4, "field(1,:)"), (6, r"regsub(^\\d+\\.,x)")):
-        texts = [str(each) for each in parsed if each.version == version]
+        texts = [str(network) for network in parsed if network.version == version]
         for at in range(0, len(texts), _NETWORKS_PER_LINE):
             yield f"acl {name} {sample},{spoiler} -m ip {' '.join(texts[at : at + _NETWORKS_PER_LINE])}"
 
@@ -41,11 +42,12 @@ def matches(sample: str, pattern: Pattern) -> str:
 
 
 def refuse_undecidable(sample: str, pattern: Pattern, condition: str = "") -> str:
-    """A search that was given up must not count as a mismatch: the match might have led to a protection."""
+    """Returns the rule that denies a request whose regex search was given up. That must not count as a mismatch: the
+    match might have led to a protection."""
     given_up = f"{{ {sample} -m found }} !{{ {sample} -m reg {word(pattern.decidable)} }}"
     return f"http-request deny deny_status 400 if {condition} {given_up}"
 
 
 def substituted(sample: str, regex: str, replacement: str) -> str:
-    """An expression for `set-var`. Neither text may have a single quote."""
+    """Returns a `set-var` expression that replaces a regex in the sample. Neither text may have a single quote."""
     return word(f"{sample},regsub('{regex}','{replacement}')")

@@ -23,7 +23,7 @@ _VERSION: Final = 1
 
 
 def save(table: IngressTable, directory: Path, *, fabric: str, secrets: bool) -> None:
-    """Blocks. Raises OSError."""
+    """Writes the table; without `secrets`, only its routes and exemptions. Blocks. Raises OSError."""
     public = IngressTable(
         revision=table.revision, enabled=table.enabled, routes=table.routes, exemptions=table.exemptions
     )
@@ -32,7 +32,8 @@ def save(table: IngressTable, directory: Path, *, fabric: str, secrets: bool) ->
 
 
 def with_sealed(public: IngressTable | None, sealed: IngressTable | None) -> IngressTable | None:
-    """A sealed copy that a power cut has left behind may admit more clients, so only its certificates are used."""
+    """Returns the newer of the two tables. An older sealed copy, as after a power cut, may admit more clients, so only
+    its certificates are used."""
     if public is None or sealed is None or sealed.revision >= public.revision:
         return public if sealed is None else sealed
     public.certificates.extend(sealed.certificates)

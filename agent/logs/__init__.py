@@ -1,4 +1,4 @@
-"""Container logs: reading, following, rotation, and retention after a replica is removed.
+"""Manages container logs: reading, following, rotation, and retention after a replica is removed.
 
 May import: `metrics` and `runtime_api`.
 """

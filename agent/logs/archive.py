@@ -14,7 +14,7 @@ DESTINATION: Final = "archive"
 
 
 class ArchiveSender:
-    """Event loop only. `append` calls `AppendLogs`."""
+    """Sends output to the log archive, on the event loop only. `append` calls `AppendLogs`."""
 
     def __init__(self, follower: LogFollower, append: Callable[[object], Awaitable[object]]) -> None:
         self._follower, self._append = follower, append
@@ -22,12 +22,13 @@ class ArchiveSender:
         self._changed = asyncio.Event()
 
     def learn(self, enabled: bool) -> None:
+        """Notes whether the coordinators want output to be archived."""
         if enabled != self._enabled:
             self._enabled = enabled
             self._changed.set()
 
     async def run(self) -> None:
-        """Runs until cancelled."""
+        """Delivers output while archiving is enabled, and discards its outbox while it is not, until cancelled."""
         await self._changed.wait()
         while True:
             self._changed.clear()

@@ -1,4 +1,4 @@
-"""The unit in which replica output leaves the node: consecutive lines of one container."""
+"""Defines the unit in which replica output leaves the node: consecutive lines of one container."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ class LogLine(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class LogChunk:
-    """`data` is one or more lines, each with its newline and with the replica's secrets masked. It may be invalid
+    """Holds one or more lines in `data`, each with its newline and with the replica's secrets masked. It may be invalid
     UTF-8.
 
     Line `i` has the time `time_ns + i`, which is accurate to about 0.1 s. A line keeps its time when it is delivered

@@ -1,4 +1,4 @@
-"""The request bodies of Loki's push API and of OTLP/HTTP."""
+"""Encodes the request bodies of Loki's push API and of OTLP/HTTP."""
 
 from __future__ import annotations
 
@@ -10,7 +10,8 @@ from cloudless.agent.logs.chunks import LogChunk, LogSource
 
 
 def loki(chunks: Sequence[LogChunk], node: str) -> bytes:
-    """JSON. Each container of a replica is a stream, because Loki refuses lines that are far behind their stream."""
+    """Encodes chunks as JSON for Loki. Each container of a replica is a stream, because Loki refuses lines that are far
+    behind their stream."""
     values: dict[LogSource, list[tuple[str, str]]] = {}
     for chunk in chunks:
         values.setdefault(chunk.source, []).extend((str(line.time_ns), _text(line.text)) for line in chunk.lines())
@@ -32,7 +33,7 @@ def loki(chunks: Sequence[LogChunk], node: str) -> bytes:
 
 
 def otlp(chunks: Sequence[LogChunk], node: str) -> bytes:
-    """Protobuf, which every receiver must accept. The attributes follow OpenTelemetry's semantic conventions."""
+    """Encodes chunks as OTLP Protobuf, which every receiver must accept, with OpenTelemetry's semantic conventions."""
     from opentelemetry.proto.collector.logs.v1.logs_service_pb2 import ExportLogsServiceRequest
 
     request, records = ExportLogsServiceRequest(), {}
@@ -54,7 +55,7 @@ def otlp(chunks: Sequence[LogChunk], node: str) -> bytes:
 
 
 def otlp_rejection(body: bytes) -> str:
-    """What a successful response reports as rejected; empty if nothing."""
+    """Returns what a successful response reports as rejected; empty if nothing."""
     from google.protobuf.message import DecodeError
     from opentelemetry.proto.collector.logs.v1.logs_service_pb2 import ExportLogsServiceResponse
 

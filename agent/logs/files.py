@@ -39,7 +39,7 @@ def base_of(path: Path) -> Path:
 
 
 def read_base(path: Path) -> int | None:
-    """The offset of this file's first byte in the whole log; None if it was not recorded."""
+    """Returns the offset of this file's first byte in the whole log; None if it was not recorded."""
     try:
         return int(base_of(path).read_text())
     except (OSError, ValueError):
@@ -54,7 +54,7 @@ def write_base(path: Path, base: int) -> None:
 
 @dataclass(frozen=True, slots=True)
 class LogIndex:
-    """The log's size over time. Sizes and times never decrease."""
+    """Records the log's size over time. Sizes and times never decrease."""
 
     sizes: tuple[int, ...] = ()
     times_ms: tuple[int, ...] = ()
@@ -88,19 +88,19 @@ class LogIndex:
         return cls(tuple(sizes), tuple(times))
 
     def time_ms(self, offset: int) -> int:
-        """The latest time at which the byte at `offset` can have been written; 0 if unknown."""
+        """Returns the latest time at which the byte at `offset` can have been written; 0 if unknown."""
         at = bisect_right(self.sizes, offset)
         return self.times_ms[at] if at < len(self.times_ms) else 0
 
     def offset_since(self, since_ms: int) -> int:
-        """The first offset whose time is `since_ms` or later."""
+        """Returns the first offset whose time is `since_ms` or later."""
         at = bisect_right(self.times_ms, since_ms - 1)
         return self.sizes[at - 1] if at else 0
 
 
 def tail_offset(file: int, *, end: int, lines: int) -> int:
-    """Where the last `lines` lines of the first `end` bytes begin, read backwards in blocks. A last line without
-    its newline counts as one."""
+    """Returns where the last `lines` lines of the first `end` bytes begin, reading backwards in blocks. A last line
+    without its newline counts as one."""
     if lines <= 0:
         return end
     found = 0
@@ -120,7 +120,7 @@ def tail_offset(file: int, *, end: int, lines: int) -> int:
 
 
 def count_lines(file: int, *, end: int) -> int:
-    """The number of lines in the first `end` bytes, including a last line without a newline."""
+    """Returns the number of lines in the first `end` bytes, including a last line without a newline."""
     count, position, last = 0, 0, b"\n"
     while position < end and (block := os.pread(file, min(READ_BYTES, end - position), position)):
         count += block.count(b"\n")
@@ -130,7 +130,7 @@ def count_lines(file: int, *, end: int) -> int:
 
 
 def line_start(file: int, offset: int, *, end: int) -> int:
-    """The offset of the first line that starts at or after `offset`."""
+    """Returns the offset of the first line that starts at or after `offset`."""
     if offset <= 0 or os.pread(file, 1, offset - 1) == b"\n":
         return max(0, min(offset, end))
     while offset < end and (block := os.pread(file, min(READ_BYTES, end - offset), offset)):
@@ -142,6 +142,6 @@ def line_start(file: int, offset: int, *, end: int) -> int:
 
 
 def stamp(line: bytes, time_ms: int) -> bytes:
-    """The line prefixed with its time in RFC 3339, as `docker logs --timestamps` writes it."""
+    """Returns the line prefixed with its time in RFC 3339, as `docker logs --timestamps` writes it."""
     when = datetime.fromtimestamp(time_ms / 1000, UTC)
     return when.strftime("%Y-%m-%dT%H:%M:%S.").encode() + b"%03dZ " % (time_ms % 1000) + line

@@ -53,7 +53,8 @@ class _Followed:
 
 @dataclass(eq=False)
 class LogFollower:
-    """Event loop only. `rate_bytes` is per second and container; `buffer_bytes` is per outbox.
+    """Follows replica logs, on the event loop only. `rate_bytes` is per second and container; `buffer_bytes` is per
+    outbox.
 
     An outbox exists from `open` to `close`, also across restarts of the agent,
     so a destination misses nothing while the agent waits to learn its settings.
@@ -89,7 +90,7 @@ class LogFollower:
         return list(self._outboxes.values())
 
     def open(self, destination: str) -> Outbox:
-        """The destination's outbox, which gets every line that is read from now on. Idempotent."""
+        """Returns the destination's outbox, which gets every line that is read from now on. Idempotent."""
         if destination not in self._outboxes:
             self._outboxes[destination] = Outbox(self.directory / destination, bytes_max=self.buffer_bytes)
             self._opened.set()
@@ -104,7 +105,7 @@ class LogFollower:
                 self._opened.clear()
 
     async def run(self, replicas: Callable[[], Mapping[str, Assignment]]) -> None:
-        """Runs until cancelled, and then writes a checkpoint."""
+        """Polls the logs while there is an outbox, until cancelled, and then writes a checkpoint."""
         try:
             while True:
                 await self._opened.wait()
@@ -114,11 +115,11 @@ class LogFollower:
             await self.checkpoint()
 
     async def poll(self, replicas: Mapping[str, Assignment]) -> None:
-        """One round of `run`."""
+        """Reads the new output of all replicas once, and writes a checkpoint if one is due."""
         paths: set[Path] = set()
         for assignment in replicas.values():
             paths.update(await self._read_replica(assignment, final=False))
-        self._followed = {path: each for path, each in self._followed.items() if path in paths}
+        self._followed = {path: followed for path, followed in self._followed.items() if path in paths}
         if self.clock.monotonic_ms() - self._saved_at_ms >= CHECKPOINT_MS:
             await self.checkpoint()
 
@@ -126,16 +127,18 @@ class LogFollower:
         self._started.setdefault(replica_id, set()).add(container)
 
     def can_mask(self, assignment: Assignment, container: str) -> bool:
-        """A reboot erases the secrets, so earlier output cannot be masked until its container runs again."""
+        """Returns whether the secrets in a container's output are known. A reboot erases them, so earlier output cannot
+        be masked until its container runs again."""
         if container in self._started.get(assignment.replica_id, ()) or not secret_names(assignment.spec):
             return True
         return not self.rebooted() and bool(_secrets_of(assignment.replica_id))
 
     async def removing(self, assignment: Assignment) -> None:
-        """Call before a sandbox is removed: afterwards, the replica's secrets are unknown."""
+        """Reads a replica's remaining output. Call it before the sandbox is removed: afterwards, its secrets are
+        unknown."""
         if self._outboxes:
             await self._read_replica(assignment, final=True)
-        if any(each.pending_lines for each in self._outboxes.values()):
+        if any(outbox.pending_lines for outbox in self._outboxes.values()):
             await self.checkpoint()
         self._started.pop(assignment.replica_id, None)
 
@@ -152,14 +155,14 @@ class LogFollower:
                 log.warning("log_shipping.checkpoint_failed", cause=str(error))
 
     def _save(self) -> None:
-        self._positions = {path: each for path, each in self._positions.items() if os.path.exists(path)}
+        self._positions = {path: position for path, position in self._positions.items() if os.path.exists(path)}
         write_private(self.directory / _POSITIONS, msgspec.json.encode(self._positions))
         self._saved = dict(self._positions)
 
     async def _read_replica(self, assignment: Assignment, *, final: bool) -> list[Path]:
         replica_id = assignment.replica_id
         try:
-            paths = {each.name: self.log_path(replica_id, each.name) for each in all_containers(assignment.spec)}
+            paths = {entry.name: self.log_path(replica_id, entry.name) for entry in all_containers(assignment.spec)}
         except CloudlessError:  # the replica has no sandbox
             return []
         secrets = _secrets_of(replica_id)
@@ -183,6 +186,7 @@ class LogFollower:
         return list(paths.values())
 
     def _state_of(self, path: Path) -> tuple[int, int] | None:
+        """Returns the log's rotations and size as the watcher saw them; None if it is unwatched or empty."""
         watched = self.watcher.find(path)
         return (watched.rotations, watched.size) if watched is not None and watched.size + watched.rotations else None
 
@@ -217,4 +221,4 @@ class LogFollower:
 
 
 def _secrets_of(replica_id: str) -> list[redaction.SecretValues]:
-    return [each for each in redaction.known(replica=replica_id) if each.replica]
+    return [secret for secret in redaction.known(replica=replica_id) if secret.replica]

@@ -24,7 +24,7 @@ _TIE_NS: Final = 1_000_000_000  # a time that is further behind the previous lin
 
 @dataclass(frozen=True, slots=True)
 class Position:
-    """Stored in the follower's checkpoint."""
+    """Records how far a log was read. It is stored in the follower's checkpoint."""
 
     offset: int = 0  # of the next byte, in the whole log
     attempt: int = 0
@@ -41,7 +41,7 @@ class Increment:
 
 @dataclass(slots=True)
 class _Raw:
-    """Unmasked output from `start` on. Both lists are sorted by the offset in the whole log."""
+    """Holds unmasked output from `start` on. Both lists are sorted by the offset in the whole log."""
 
     start: int = 0
     rotated_away: bool = False  # earlier output was wanted, and is no longer in the files
@@ -60,8 +60,8 @@ def read(
     flush: bool,
     mask: Callable[[str], str],
 ) -> Increment:
-    """The lines after `position`. If they cost more than `budget_bytes`, the oldest are replaced by a notice: the last
-    lines of a replica matter most.
+    """Returns the lines after `position`. If they cost more than `budget_bytes`, the oldest are replaced by a notice:
+    the last lines of a replica matter most.
 
     Only `size` bytes of the current file are read (None: all). `flush` also takes a last line without a newline.
     `mask` must keep the newlines. Raises OSError.
@@ -80,6 +80,7 @@ def read(
     attempt, last_ns = position.attempt, position.time_ns
 
     def add(text: bytes, time_ms: int, *, until: int, skipped_bytes: int = 0) -> None:
+        """Appends a chunk of `text`, with a time that is later than the previous line's."""
         nonlocal last_ns
         time_ns = time_ms * _NS_PER_MS
         if 0 <= last_ns - time_ns < _TIE_NS:
@@ -103,11 +104,11 @@ def read(
 
 
 def end_of_run(path: Path, attempt: int) -> bytes:
-    """The last lines of one run, unmasked, in at most `LINE_BYTES_MAX`. Raises OSError."""
+    """Returns the last lines of one run, unmasked, in at most `LINE_BYTES_MAX`. Raises OSError."""
     names = [name for name in (files.rotated(path), path) if name.exists()]
     runs = [((files.read_base(name) or 0) + run.offset, run.attempt) for name in names for run in run_index.read(name)]
-    start = min((offset for offset, each in runs if each == attempt), default=0)
-    end = min((offset for offset, each in runs if each > attempt), default=None)
+    start = min((offset for offset, number in runs if number == attempt), default=0)
+    end = min((offset for offset, number in runs if number > attempt), default=None)
     data = b""
     for name in reversed(names):
         base, size = files.read_base(name) or 0, name.stat().st_size
@@ -124,7 +125,7 @@ def _notice(skipped_bytes: int, raw: _Raw) -> bytes:
 
 
 def _read_raw(path: Path, offset: int, *, size: int | None, bytes_max: int) -> _Raw | None:
-    """At most the last `bytes_max` bytes after `offset`. None if there is no log."""
+    """Reads at most the last `bytes_max` bytes after `offset`. Returns None if there is no log."""
     with contextlib.ExitStack() as stack:
         try:
             current = stack.enter_context(path.open("rb", buffering=0))
@@ -156,7 +157,8 @@ def _read_raw(path: Path, offset: int, *, size: int | None, bytes_max: int) -> _
 
 
 def _finished(data: bytes) -> int:
-    """The length of the whole lines. An overlong rest counts up to its last white space, to keep secrets whole."""
+    """Returns the length of the whole lines. An overlong rest counts up to its last white space, to keep secrets
+    whole."""
     end = data.rfind(b"\n") + 1
     if len(data) - end < LINE_BYTES_MAX:
         return end
@@ -165,7 +167,8 @@ def _finished(data: bytes) -> int:
 
 
 def _affordable(data: bytes, end: int, budget_bytes: int, *, at_line: bool) -> int:
-    """The start of the last whole lines within the budget. A cut line may hold part of a secret, and is left out."""
+    """Returns the start of the last whole lines within the budget. A cut line may hold part of a secret, and is left
+    out."""
     begin = 0 if at_line else data.find(b"\n", 0, end) + 1 or end
     while begin < end and (cost := cost_of(data[begin:end])) > budget_bytes:
         cut = end - (end - begin) * budget_bytes // cost
@@ -174,7 +177,8 @@ def _affordable(data: bytes, end: int, budget_bytes: int, *, at_line: bool) -> i
 
 
 def _spans(raw: _Raw, begin: int, end: int) -> Iterator[tuple[int, int, int, int | None]]:
-    """Ranges of `raw.data` whose lines begin at one time and in one run, with that time and the attempt, if known."""
+    """Yields ranges of `raw.data` whose lines begin at one time and in one run, with that time and the attempt, if
+    known."""
     times, runs = iter(raw.times_ms), itertools.chain(raw.runs, [(raw.start + end, 0)])
     until, time_ms = next(times)
     run_at, next_attempt = next(runs)
@@ -191,8 +195,8 @@ def _spans(raw: _Raw, begin: int, end: int) -> Iterator[tuple[int, int, int, int
 
 
 def _parts(raw: bytes, masked: bytes) -> Iterator[tuple[bytes, int]]:
-    """`masked` in pieces of bounded size that end with a newline, each with the offset of its end in `raw`. Both have
-    the same number of lines."""
+    """Yields `masked` in pieces of bounded size that end with a newline, each with the offset of its end in `raw`. Both
+    have the same number of lines."""
     if masked != raw:
         end = 0
         for before, after in zip(_LINE.findall(raw), _LINE.findall(masked), strict=True):

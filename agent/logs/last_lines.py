@@ -34,7 +34,7 @@ _PENDING_MAX: Final = 1000
 
 
 class Replicas(Protocol):
-    """The supervisor, as used by the reporter."""
+    """Describes the supervisor, as the reporter uses it."""
 
     reports: StatusReports
 
@@ -42,17 +42,18 @@ class Replicas(Protocol):
 
 
 def failed_attempt(replica: ReplicaStatus, container: ContainerStatus) -> int | None:
-    """The container's latest ended run, if it failed. A run that was stopped for a rollout or a hold did not."""
+    """Returns the attempt number of the container's latest ended run if it failed, else None. A run that was stopped
+    for a rollout or a hold did not fail."""
     reason = container.last_reason
     crashed = reason in (ERROR, OOM_KILLED, LOST) or reason.endswith("Failed")  # a probe or a hook
     if not crashed and (replica.phase is not ReplicaPhase.FAILED or reason in ("", COMPLETED)):
         return None
-    return container.restart_count - (container.state == "running")
+    return container.restart_count - 1 if container.state == "running" else container.restart_count
 
 
 @dataclass(eq=False)
 class LastLinesReporter:
-    """Event loop only. `save` calls SaveLastLines."""
+    """Reports the last lines of failed runs, on the event loop only. `save` calls SaveLastLines."""
 
     follower: LogFollower
     _: KW_ONLY
@@ -68,7 +69,7 @@ class LastLinesReporter:
         self._failing = False
 
     async def run(self, replicas: Replicas) -> None:
-        """Runs until cancelled."""
+        """Captures and sends the last lines of each failed run, until cancelled."""
         self._replicas, version = replicas, 0
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(self._send())
@@ -76,13 +77,16 @@ class LastLinesReporter:
                 await replicas.reports.wait_beyond(version)
                 await asyncio.sleep(SETTLE_S)
                 changed, version = replicas.reports.since(version), replicas.reports.version
-                for each in changed:
-                    if (assignment := replicas.assignment(each.replica_id)) is not None and not each.gone:
-                        await self._capture(assignment, each.status)
-                self._read = {key: each for key, each in self._read.items() if replicas.assignment(key) is not None}
+                for report in changed:
+                    if (assignment := replicas.assignment(report.replica_id)) is not None and not report.gone:
+                        await self._capture(assignment, report.status)
+                self._read = {
+                    key: attempts for key, attempts in self._read.items() if replicas.assignment(key) is not None
+                }
 
     async def removing(self, assignment: Assignment) -> None:
-        """Call before the sandbox is removed: the coordinators take no lines of a replica that is gone."""
+        """Captures a replica's last lines and waits briefly until they are sent. Call it before the sandbox is removed:
+        the coordinators take no lines of a replica that is gone."""
         replica_id = assignment.replica_id
         if self._replicas is not None and (observed := self._replicas.reports.get(replica_id)) is not None:
             await self._capture(assignment, observed.status)
@@ -92,6 +96,7 @@ class LastLinesReporter:
             await wait_for_event(self._tried, _REMOVAL_WAIT_S)
 
     async def _capture(self, assignment: Assignment, status: ReplicaStatus) -> None:
+        """Queues the masked last lines of each container's newly failed run."""
         replica_id = assignment.replica_id
         for container in status.containers:
             name, attempt = container.name, failed_attempt(status, container)
@@ -131,7 +136,7 @@ class LastLinesReporter:
                 continue
             self._failing = False
             backoff.reset()
-            self._pending = {key: each for key, each in self._pending.items() if batch.get(key) is not each}
+            self._pending = {key: lines for key, lines in self._pending.items() if batch.get(key) is not lines}
             if not self._pending:
                 self._filled.clear()
                 self._tried.set()

@@ -10,16 +10,16 @@ from cloudless.workflow.engine.payloads.redaction import redact
 
 
 def patterns_of(assignment: Assignment | None) -> tuple[str, ...]:
-    """The `spec.redact` of the workflow whose step the replica runs."""
+    """Returns the `spec.redact` of the workflow whose step the replica runs."""
     return assignment.spec.step.redact if assignment and assignment.spec.step else ()
 
 
 def masker(assignment: Assignment, *, keep_lines: bool = False) -> Callable[[str], str]:
-    """For stored copies: it masks the replica's secrets and passwords, and then its patterns."""
+    """Returns a function for stored copies that masks the replica's secrets and passwords, and then its patterns."""
     mask = ReplicaMask(assignment.replica_id, assignment)
     return lambda text: mask.output(text, keep_lines=keep_lines)
 
 
 def redact_lines(data: bytes, patterns: Sequence[str], *, stamped: bool) -> bytes:
-    """Coordinators derive the positions of `stamped` lines from their sizes, so those do not change."""
+    """Masks the patterns in lines. `stamped` lines keep their sizes, from which coordinators derive their positions."""
     return redact(data.decode(errors="surrogateescape"), patterns, same_size=stamped).encode(errors="surrogateescape")

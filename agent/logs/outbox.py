@@ -57,7 +57,8 @@ class _Segment:
 
 
 class Outbox:
-    """Event loop only. The constructor blocks, to list what an earlier agent left."""
+    """Queues one destination's chunks, on the event loop only. The constructor blocks, to list what an earlier agent
+    left."""
 
     def __init__(self, directory: Path, *, bytes_max: int) -> None:
         self.name = directory.name
@@ -74,7 +75,7 @@ class Outbox:
 
     @property
     def pending_lines(self) -> int:
-        return sum(each.lines for each in self._segments)
+        return sum(segment.lines for segment in self._segments)
 
     async def put(self, chunks: Sequence[LogChunk]) -> None:
         for chunk in chunks:
@@ -90,16 +91,16 @@ class Outbox:
             with contextlib.suppress(OSError):  # the follower's checkpoint reports it
                 await self.persist()
             while self._memory_bytes() > _MEMORY_BYTES_MAX:
-                await self._drop(next(each for each in self._segments if not each.disk_bytes))
+                await self._drop(next(segment for segment in self._segments if not segment.disk_bytes))
 
     async def persist(self) -> None:
         """Makes everything that was put durable, within the size limit. Raises OSError."""
-        for segment in [each for each in self._segments if not each.disk_bytes]:
+        for segment in [queued for queued in self._segments if not queued.disk_bytes]:
             segment.sealed = True
             async with self._files:
                 if segment in self._segments and not segment.disk_bytes:
                     await run_to_completion(asyncio.to_thread(self._write, segment))
-            while sum(each.disk_bytes for each in self._segments) > self._bytes_max:
+            while sum(queued.disk_bytes for queued in self._segments) > self._bytes_max:
                 await self._drop(self._segments[0])
         self._changed()
 
@@ -185,12 +186,13 @@ class Outbox:
             self._changed()
 
     def _memory_bytes(self) -> int:
-        return sum(each.cost_bytes for each in self._segments if not each.disk_bytes)
+        return sum(segment.cost_bytes for segment in self._segments if not segment.disk_bytes)
 
     def _changed(self) -> None:
+        """Updates the events that wake `deliver`, and the buffer's metric, after the segments changed."""
         for event, count in ((self._filled, 1), (self._full, 2)):
             event.set() if len(self._segments) >= count else event.clear()
-        metrics.LOG_BUFFER_BYTES.labels(self.name).set(sum(each.disk_bytes for each in self._segments))
+        metrics.LOG_BUFFER_BYTES.labels(self.name).set(sum(segment.disk_bytes for segment in self._segments))
 
     def _write(self, segment: _Segment) -> None:
         data = zlib.compress(msgspec.msgpack.encode(segment.chunks), 3)
@@ -204,6 +206,7 @@ class Outbox:
 
 
 def _stored(directory: Path) -> list[_Segment]:
+    """Returns the segments in the directory, and deletes the files that an interrupted write left."""
     segments = []
     with contextlib.suppress(OSError):  # on a full disk, the queue stays in memory
         make_private_directory(directory)
@@ -217,4 +220,5 @@ def _stored(directory: Path) -> list[_Segment]:
 
 
 def _blocks(size_bytes: int) -> int:
+    """Rounds a size in bytes up to whole disk blocks, at least one."""
     return max(1, -(-size_bytes // _BLOCK_BYTES)) * _BLOCK_BYTES

@@ -64,7 +64,7 @@ class Pusher:
             await client.aclose()
 
     async def send(self, chunks: Sequence[LogChunk], *, timeout_s: float = TIMEOUT_S) -> None:
-        """Implements `outbox.Send`."""
+        """Posts one batch of chunks, as `outbox.Send` requires. Raises InvalidArgument if the lines are rejected."""
         import httpx
 
         body = await asyncio.to_thread(lambda: gzip.compress(self.protocol.encode(chunks, self._node), 3))
@@ -95,10 +95,14 @@ class Pusher:
         return f"check log_shipping.{self.protocol.name}_url, and that the server runs"
 
     def _judge(self, response: httpx.Response, answer: bytes, credentials: list[str]) -> None:
+        """Checks the response. Raises InvalidArgument if it rejects the lines, and Unavailable for any other
+        failure."""
+
         def shown(text: str) -> str:  # a server may quote the request
+            """Returns the server's text for a message: without credentials, on one line, and truncated."""
             secrets = redaction.SecretValues(value.rpartition(" ")[2].encode() for value in credentials)
             text = redaction.redact(text, [secrets])
-            return " ".join("".join(c if c.isprintable() else " " for c in text).split())[:300]
+            return " ".join("".join(char if char.isprintable() else " " for char in text).split())[:300]
 
         status = response.status_code
         is_page = response.headers.get("Content-Type", "").startswith("text/html")  # a login page, or a proxy's error
@@ -162,14 +166,16 @@ def pushers(config: LogShippingConfig, node: str) -> list[Pusher]:
 
 
 def failing(outboxes: Sequence[Outbox]) -> tuple[str, ...]:
-    """Only names: a cause quotes the URL, and more users can see a node's problems than its settings."""
-    return tuple(each.name for each in outboxes if each.failure and each.name in (LOKI.name, OTLP.name))
+    """Returns the names of the failing push destinations. It omits causes, which quote the URL: more users can see a
+    node's problems than its settings."""
+    return tuple(outbox.name for outbox in outboxes if outbox.failure and outbox.name in (LOKI.name, OTLP.name))
 
 
 async def run(follower: LogFollower, configured: Sequence[Pusher]) -> None:
-    """Runs until cancelled. Start it before the follower, so that a new destination gets the existing output."""
-    outboxes = {each: follower.open(each.protocol.name) for each in configured}
-    for protocol in {LOKI, OTLP} - {each.protocol for each in configured}:
+    """Delivers output to the configured destinations, until cancelled. Start it before the follower, so that a new
+    destination gets the existing output."""
+    outboxes = {target: follower.open(target.protocol.name) for target in configured}
+    for protocol in {LOKI, OTLP} - {target.protocol for target in configured}:
         await follower.close(protocol.name)
     try:
         async with asyncio.TaskGroup() as tasks:

@@ -22,7 +22,7 @@ _UNWATCHED_CHECK_S: Final = 0.25
 
 @dataclass(slots=True)
 class _Segment:
-    """The unread range of one open file."""
+    """Holds the unread range of one open file."""
 
     file: int
     position: int
@@ -36,8 +36,9 @@ class _Segment:
 
 @dataclass(eq=False)
 class LogReader:
-    """`tail_lines` -1: all lines. `since_ms` 0: from the start. `previous`: only the previous run's output, which
-    cannot be followed. `from_position`: resume at an earlier reader's position, overriding the other options.
+    """Reads one container's log. `tail_lines` -1: all lines. `since_ms` 0: from the start. `previous`: only the
+    previous run's output, which cannot be followed. `from_position`: resume at an earlier reader's position, overriding
+    the other options.
 
     Use as an async context manager, and iterate `chunks` once. `chunks` never raises FileNotFoundError: a log that does
     not exist yet is empty.
@@ -141,6 +142,7 @@ class LogReader:
         return found
 
     def _base(self, found: list[_Segment]) -> None:
+        """Sets each segment's `base`, the offset of its file in the whole log."""
         if not found:
             return
         found[-1].base = files.read_base(self.path) or 0
@@ -162,7 +164,7 @@ class LogReader:
 
     def _note_position(self) -> None:
         """Sets `position` from the first file that is not fully read."""
-        segment = next((s for s in self._segments if s.position < s.end), self._segments[-1])
+        segment = next((part for part in self._segments if part.position < part.end), self._segments[-1])
         self.position = segment.base + segment.position - len(self._pending) + 1
 
     def _skip(self, found: list[_Segment]) -> None:
@@ -233,7 +235,8 @@ class LogReader:
             self._segments.pop(0).close()
 
     def _read_batch(self, segment: _Segment) -> bytes | None:
-        """One block's whole lines, ready to send; a trailing partial line is buffered. None if the file has shrunk."""
+        """Reads one block and returns its whole lines, buffering a trailing partial one; None if the file has
+        shrunk."""
         size = min(_CHUNK_BYTES, segment.end - segment.position)
         start = segment.position
         block = os.pread(segment.file, size, start)

@@ -13,7 +13,7 @@ from cloudless.errors import CloudlessError
 
 
 class LogRecorder:
-    """Event loop only; files are touched in threads."""
+    """Marks and retains container logs, on the event loop only. Files are touched in threads."""
 
     def __init__(self, runtime: Runtime, kept: RetainedLogs, follower: LogFollower | None = None) -> None:
         self._runtime = runtime
@@ -21,23 +21,24 @@ class LogRecorder:
         self._follower = follower
 
     async def starting(self, replica_id: str, container: str, attempt: int) -> None:
-        """Call before an attempt starts. Idempotent."""
+        """Marks in the log where an attempt begins. Call it before the attempt starts. Idempotent."""
         await asyncio.to_thread(run_index.mark, self._runtime.log_path(replica_id, container), attempt)
 
     def started(self, replica_id: str, container: str) -> None:
-        """Call once a container runs, and the runtime therefore has its secrets."""
+        """Tells the follower that a container runs, and that the runtime therefore has its secrets."""
         if self._follower is not None:
             self._follower.started(replica_id, container)
 
     async def removing(self, replica_id: str, assignment: Assignment | None) -> None:
-        """Call before a sandbox is removed, even a partly removed one. Idempotent."""
+        """Ships and retains a replica's logs. Call it before its sandbox is removed, even a partly removed one.
+        Idempotent."""
         if assignment is None:
             return
         if self._follower is not None:
             await self._follower.removing(assignment)
         containers = (*assignment.spec.containers, *assignment.spec.init_containers)  # the first is the default
         try:
-            paths = {c.name: self._runtime.log_path(replica_id, c.name) for c in containers}
+            paths = {container.name: self._runtime.log_path(replica_id, container.name) for container in containers}
         except CloudlessError:  # the sandbox is already gone
             return
         await asyncio.to_thread(
@@ -51,7 +52,7 @@ class LogRecorder:
         )
 
     async def find(self, replica_id: str) -> RetainedLog | None:
-        """The retained logs of a removed replica."""
+        """Returns the retained logs of a removed replica, or None."""
         return await asyncio.to_thread(self.kept.find, replica_id)
 
     async def prune(self, *, interval_s: float = 600.0) -> None:

@@ -30,7 +30,7 @@ _BLOCK_BYTES: Final = 4096  # files take whole blocks, which dominate the size o
 
 @dataclass(frozen=True, slots=True)
 class RetainedLog:
-    """`containers` in the order of the manifest."""
+    """Describes a replica's retained logs. `containers` are in the order of the manifest."""
 
     namespace: str
     workload: str
@@ -40,7 +40,7 @@ class RetainedLog:
 
 
 class RetainedLogs:
-    """`bytes_max` or `hours` 0: nothing is kept."""
+    """Keeps the logs of removed replicas; nothing if `bytes_max` or `hours` is 0."""
 
     def __init__(self, folder: Path, *, bytes_max: int, hours: int) -> None:
         self._folder = folder
@@ -133,12 +133,13 @@ def now_ms() -> int:
 
 
 def _files(path: Path) -> Sequence[Path]:
+    """Returns the paths of a log, its rotated copy, and the sidecars of both."""
     old = rotated(path)
-    return tuple(file for each in (path, old) for file in (each, index_of(each), runs_of(each), base_of(each)))
+    return tuple(file for name in (path, old) for file in (name, index_of(name), runs_of(name), base_of(name)))
 
 
 def _size(folder: Path) -> int:
-    """The approximate disk usage."""
+    """Returns the directory's approximate disk usage."""
     try:
         with os.scandir(folder) as found:
             sizes = [entry.stat(follow_symlinks=False).st_size for entry in found]
@@ -148,6 +149,7 @@ def _size(folder: Path) -> int:
 
 
 def _about(folder: Path) -> RetainedLog | None:
+    """Reads the `about` file of a replica's directory; None if it is missing or damaged."""
     try:
         values = json.loads((folder / _ABOUT).read_text())
         return RetainedLog(

@@ -21,8 +21,8 @@ _BLOCK_BYTES: Final = 2**20  # also what is kept of a flood
 
 
 def rotate(path: Path, *, max_bytes: int, flooding: bool) -> bool:
-    """Returns whether output was dropped, which is `flooding` of the next call. On a full disk the log is still
-    truncated, so that its writer cannot stop the node. Raises OSError."""
+    """Rotates a log, and returns whether output was dropped, which is `flooding` of the next call. On a full disk the
+    log is still truncated, so that its writer cannot stop the node. Raises OSError."""
     with open(path, "r+b", buffering=0) as source:
         rotation = _Rotation(path, source.fileno())
         size, kept_bytes = rotation.size(), max(2 * max_bytes, _BLOCK_BYTES)
@@ -78,6 +78,7 @@ class _Rotation:
         return start + cut
 
     def _catch_up(self, copy: BinaryIO, offset: int, stop: int) -> int | None:
+        """Copies the log from `offset` to its end, and returns that end; None if the writer has passed `stop`."""
         while block := os.pread(self._source, _BLOCK_BYTES, offset):
             if (offset := offset + len(block)) > stop:
                 return None
@@ -99,7 +100,7 @@ class _Rotation:
         if dropped := start - (self._published or 0):
             known = files.LogIndex.read(self._target)
             entries = ((size - dropped, time_ms) for size, time_ms in zip(known.sizes, known.times_ms, strict=True))
-            index.write_bytes(b"".join(files.INDEX_ENTRY.pack(*each) for each in entries if each[0] > 0))
+            index.write_bytes(b"".join(files.INDEX_ENTRY.pack(*entry) for entry in entries if entry[0] > 0))
             run_index.shift(self._target, dropped)
         os.replace(self.temporary, self._target)
         files.write_base(self._target, self._base + start)

@@ -30,8 +30,8 @@ def runs_of(log: Path) -> Path:
 
 
 def mark(log: Path, attempt: int) -> None:
-    """Call before an attempt starts; marking the last attempt again has no effect. Write errors are ignored, so that
-    they do not prevent the start."""
+    """Records the log's size at the start of an attempt, so call it before that starts. Marking the last attempt again
+    has no effect. Write errors are ignored, so that they do not prevent the start."""
     with contextlib.suppress(OSError):
         known = read(log)
         if known and known[-1].attempt >= attempt:
@@ -46,7 +46,7 @@ def mark(log: Path, attempt: int) -> None:
 
 
 def read(log: Path) -> list[Run]:
-    """In order; a torn or damaged tail is left out."""
+    """Returns the log's recorded runs in order, without a torn or damaged tail."""
     try:
         with open(runs_of(log), "rb") as file:
             file.seek(0, os.SEEK_END)
@@ -63,7 +63,7 @@ def read(log: Path) -> list[Run]:
 
 
 def rotate(log: Path, rotated: Path) -> None:
-    """Call after the log's content has moved to `rotated`, and the log is empty again."""
+    """Moves the run index to `rotated`. Call it after the log's content has moved there, and the log is empty again."""
     try:
         os.replace(runs_of(log), runs_of(rotated))
     except FileNotFoundError:
@@ -71,14 +71,14 @@ def rotate(log: Path, rotated: Path) -> None:
 
 
 def shift(log: Path, dropped_bytes: int) -> None:
-    """Call after the log has lost so many bytes at its start."""
+    """Lowers the recorded offsets after the log has lost so many bytes at its start."""
     if runs := read(log):
         runs_of(log).write_bytes(b"".join(_ENTRY.pack(run.attempt, max(0, run.offset - dropped_bytes)) for run in runs))
 
 
 def previous(files: list[Path], sizes: list[int]) -> list[tuple[int, int]]:
-    """The previous run's (start, end) range in each file of one log, oldest file first. Raises FailedPrecondition
-    (`NoPreviousRun`; `PreviousRunForgotten` if it is no longer retained)."""
+    """Returns the previous run's (start, end) range in each file of one log, oldest file first. Raises
+    FailedPrecondition (`NoPreviousRun`; `PreviousRunForgotten` if it is no longer retained)."""
     begun: list[tuple[int, int]] = []  # absolute offset, attempt
     base = 0
     for file, size in zip(files, sizes, strict=True):

@@ -28,7 +28,7 @@ _POLL_INTERVAL_S: Final = 1.0
 
 @dataclass(slots=True)
 class WatchedLog:
-    """The state of one log. Readers may keep it after the log is no longer watched."""
+    """Holds the state of one log. Readers may keep it after the log is no longer watched."""
 
     path: Path
     size: int = 0  # the log's size at the last index entry
@@ -45,7 +45,7 @@ class WatchedLog:
 
 
 class LogWatcher:
-    """Event loop only. `max_bytes` 0: never rotates. Files are touched in threads."""
+    """Watches and rotates logs, on the event loop only. `max_bytes` 0: never rotates. Files are touched in threads."""
 
     def __init__(self, *, max_bytes: int) -> None:
         self._max_bytes = max_bytes
@@ -58,7 +58,7 @@ class LogWatcher:
     def watch(self, paths: Iterable[Path]) -> None:
         """Watches exactly these logs from now on; a file need not exist yet."""
         wanted = set(paths)
-        for path in [p for p in self._watched if p not in wanted]:
+        for path in [known for known in self._watched if known not in wanted]:
             gone = self._watched.pop(path)
             self._unwatch(gone)
             gone.notify()
@@ -67,7 +67,7 @@ class LogWatcher:
         self._wake.set()
 
     def find(self, path: Path) -> WatchedLog | None:
-        """The log, if it is watched. To follow it: get `changed`, read, then wait on that event."""
+        """Returns the log if it is watched, else None. To follow it: get `changed`, read, then wait on that event."""
         return self._watched.get(path)
 
     async def run(self) -> None:
@@ -110,13 +110,14 @@ class LogWatcher:
             held.notify()
 
     def _due(self) -> list[WatchedLog]:
+        """Returns the logs that may have changed, and adds inotify watches for those that lack one."""
         if self._inotify is None:
             return list(self._watched.values())
         overflow, watches, ended = self._inotify.drain()
         for watch in ended:  # the file was removed; a new file may replace it
             if (held := self._by_watch.pop(watch, None)) is not None:
                 held.watch = -1
-        due = {id(h): h for h in (self._by_watch.get(w) for w in watches) if h is not None}
+        due = {id(found): found for found in (self._by_watch.get(number) for number in watches) if found is not None}
         for held in self._watched.values():
             if overflow or held.watch < 0 or not held.inode:
                 due[id(held)] = held
@@ -131,7 +132,7 @@ class LogWatcher:
             self._inotify.remove(held.watch)
 
     def _note(self, due: list[WatchedLog]) -> list[WatchedLog]:
-        """In a thread: one index entry for each log that grew."""
+        """Appends an index entry for each log that grew, and returns those logs. Call it in a thread."""
         grown = []
         for held in due:
             try:

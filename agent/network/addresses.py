@@ -24,7 +24,7 @@ LINK_GROUP: Final = 0xC10D
 
 
 def parse_subnet(text: str) -> IPv4Network:
-    """The subnet of a node's bridge. Raises InvalidArgument(reason="BadSetting")."""
+    """Parses the subnet of a node's bridge. Raises InvalidArgument(reason="BadSetting")."""
     try:
         network = IPv4Network(text)
     except ValueError as error:
@@ -37,24 +37,24 @@ def parse_subnet(text: str) -> IPv4Network:
 
 
 def mesh_link(bridge: str) -> str:
-    """The name of the overlay device, derived from the name of the agent's bridge."""
+    """Returns the name of the overlay device, derived from the name of the agent's bridge."""
     name = f"{bridge}-m"
     return name if len(name) <= _LINK_NAME_MAX else "cm" + hashlib.sha256(bridge.encode()).hexdigest()[:12]
 
 
 def access_link(bridge: str) -> str:
-    """The name of a gateway's WireGuard link."""
+    """Returns the name of a gateway's WireGuard link."""
     name = f"{bridge}-w"
     return name if len(name) <= _LINK_NAME_MAX else "cw" + hashlib.sha256(bridge.encode()).hexdigest()[:12]
 
 
 def hardware_address(bridge: str) -> bytes:
-    """A fixed MAC address for the bridge. Otherwise it would change as replicas are added and removed."""
+    """Returns a fixed MAC address for the bridge. Otherwise it would change as replicas are added and removed."""
     return b"\x02" + hashlib.sha256(bridge.encode()).digest()[:5]
 
 
 def gateway(network: IPv4Network) -> IPv4Interface:
-    """The bridge's own address: the first of the subnet."""
+    """Returns the bridge's own address: the first of the subnet."""
     return IPv4Interface((network.network_address + 1, network.prefixlen))
 
 
@@ -63,7 +63,7 @@ def capacity(network: IPv4Network) -> int:
 
 
 def choose(network: IPv4Network, replica_id: str, *, taken: Collection[IPv4Address]) -> IPv4Address:
-    """A free address for a replica. Raises ResourceExhausted(reason="NoAddress")."""
+    """Returns a free address for a replica. Raises ResourceExhausted(reason="NoAddress")."""
     size = capacity(network)
     start = int.from_bytes(hashlib.sha256(replica_id.encode()).digest()[:8], "big") % size
     for step in range(size):
@@ -76,8 +76,8 @@ def choose(network: IPv4Network, replica_id: str, *, taken: Collection[IPv4Addre
 
 
 class AddressAllocator:
-    """The addresses in use. Not persisted: `restore` rebuilds it from the running replicas. New addresses come from
-    `network`; existing addresses survive a change of `network`."""
+    """Tracks the addresses in use, in memory only: `restore` rebuilds it from the running replicas. New addresses come
+    from `network`; existing addresses survive a change of `network`."""
 
     def __init__(self, network: IPv4Network | None) -> None:
         self.network = network  # None: this node has no subnet yet
@@ -88,7 +88,8 @@ class AddressAllocator:
         self._by_replica = dict(known)
 
     def allocate(self, replica_id: str) -> IPv4Address:
-        """The replica's address, allocated on the first call. Raises ResourceExhausted or Unavailable (`NoSubnet`)."""
+        """Returns the replica's address, allocated on the first call. Raises ResourceExhausted or Unavailable
+        (`NoSubnet`)."""
         if replica_id not in self._by_replica:
             if self.network is None:
                 raise Unavailable("this node has no subnet for its replicas yet", reason="NoSubnet")

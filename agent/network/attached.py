@@ -11,7 +11,7 @@ from cloudless.core.spec import Egress
 
 @dataclass(frozen=True, slots=True)
 class NameServers:
-    """A replica's own upstream DNS servers, and the file of its network namespace."""
+    """Holds a replica's own upstream DNS servers, and the file of its network namespace."""
 
     addresses: tuple[str, ...]
     namespace: Path
@@ -19,7 +19,7 @@ class NameServers:
 
 @dataclass(frozen=True, slots=True)
 class AttachedReplica:
-    """A replica of this node, and the name of its link on the bridge."""
+    """Describes a replica of this node, and the name of its link on the bridge."""
 
     link: str
     address: IPv4Address

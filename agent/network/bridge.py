@@ -64,7 +64,7 @@ _TABLES_RETRY_S = 10.0
 
 
 class ReplicaNetworks:
-    """All replica networks of one agent. Event loop only; the system calls run in threads."""
+    """Manages all replica networks of one agent. Event loop only; the system calls run in threads."""
 
     def __init__(
         self,
@@ -75,9 +75,9 @@ class ReplicaNetworks:
         subnets: Subnets | None = None,
         isolation: Isolation | None = None,
     ) -> None:
-        """`directory` holds the namespace files. Addresses come from `subnets`, or from `subnet` if `subnets` is not
-        given. `isolation` is kept informed of the local replicas; if None, they are isolated without knowledge of other
-        nodes. Raises InvalidArgument for a bad bridge or subnet."""
+        """Prepares the networks, which `start` creates. `directory` holds the namespace files. Addresses come from
+        `subnets`, or from `subnet` if `subnets` is not given. `isolation` is kept informed of the local replicas; if
+        None, they are isolated without knowledge of other nodes. Raises InvalidArgument for a bad bridge or subnet."""
         if not 0 < len(bridge) <= _BRIDGE_NAME_MAX or not all(char.isalnum() or char in "._-" for char in bridge):
             raise InvalidArgument(
                 f"runtime.bridge: {bridge!r} is not a link name of at most {_BRIDGE_NAME_MAX} characters",
@@ -97,7 +97,7 @@ class ReplicaNetworks:
 
     @property
     def network(self) -> IPv4Network:
-        """The subnet for new replicas."""
+        """Returns the subnet for new replicas."""
         assert self._allocator.network is not None, "no subnet was given yet"
         return self._allocator.network
 
@@ -109,7 +109,7 @@ class ReplicaNetworks:
         return self._directory / replica_id
 
     def exists(self, replica_id: str) -> bool:
-        """Whether the replica's network namespace exists. It does not survive a reboot."""
+        """Returns whether the replica's network namespace exists. It does not survive a reboot."""
         return namespaces.exists(self.namespace_path(replica_id))
 
     def reserve(self, replica_id: str) -> IPv4Address:
@@ -266,6 +266,7 @@ class ReplicaNetworks:
         self._ports.chunk_port = self._subnets.chunk_port
 
     async def _take_subnets(self) -> None:
+        """Applies changed subnets to the allocator, the bridge and the port table."""
         before = self._ports.table()
         self._note_subnets()
         if self._ports.table() != before:
@@ -309,7 +310,7 @@ class ReplicaNetworks:
     async def _restore_tables(self, *, force: bool) -> None:
         """Rewrites the missing tables, or all of them with `force`."""
         existing = netfilter.tables()
-        if force or any(f"{each.name} {ports.table_name(self.bridge)}" not in existing for each in self._families):
+        if force or any(f"{family.name} {ports.table_name(self.bridge)}" not in existing for family in self._families):
             log.warning("network.tables_lost", bridge=self.bridge)
             await self._table.write()
         if self.isolation.is_lost(existing) or force:
@@ -355,11 +356,13 @@ class ReplicaNetworks:
                     kernel.set_master(link.index, master=bridge.index)
 
     def _set(self, family: str, name: str, value: str) -> None:
+        """Sets a sysctl of the bridge, unless it has that value already."""
         setting = Path(f"/proc/sys/net/{family}/conf/{self.bridge}/{name}")
         if setting.read_text().strip() != value:  # a hardened service may only read it
             setting.write_text(value)
 
     def _make(self, replica_id: str, address: IPv4Address, egress_bps: int = 0, users: Path | None = None) -> None:
+        """Creates whatever is missing of a replica's namespace, veth pair, addresses and egress limit. Blocks."""
         path, outer = self.namespace_path(replica_id), self._link_name(replica_id)
         with Netlink() as kernel:
             link, bridge = kernel.link(outer), kernel.link(self.bridge)
@@ -388,6 +391,7 @@ class ReplicaNetworks:
             shaping.limit(outer, self._shaper_name(replica_id), bits_per_second=egress_bps)
 
     def _connect(self, kernel: Netlink, outer: str, path: Path, *, bridge: int, address: IPv4Address) -> None:
+        """Creates the veth pair that connects a replica's network namespace to the bridge."""
         with opened(path) as handle:
             kernel.add_veth(
                 outer,
@@ -400,6 +404,7 @@ class ReplicaNetworks:
             )
 
     def _configure(self, address: IPv4Address) -> None:
+        """Sets the addresses and routes inside a replica's network namespace."""
         with Netlink() as kernel:
             inner = kernel.link(_INNER)
             if inner is None:
@@ -462,13 +467,13 @@ class ReplicaNetworks:
             self._directory.rmdir()
 
     def _shaper_name(self, replica_id: str) -> str:
-        """The name of the device that limits the replica's egress, if it has a limit."""
+        """Returns the name of the device that limits the replica's egress, if it has a limit."""
         return "ce" + self._link_name(replica_id)[2:]
 
     def _resident(
         self, replica_id: str, address: IPv4Address, owner: str, egress: Egress | None, nameservers: tuple[str, ...]
     ) -> AttachedReplica:
-        upstream = tuple(each for each in nameservers if each != DOCKER_RESOLVER)
+        upstream = tuple(server for server in nameservers if server != DOCKER_RESOLVER)
         path = self.namespace_path(replica_id)
         servers = NameServers(upstream, path) if upstream else None
         return AttachedReplica(self._link_name(replica_id), address, owner.partition("/")[0], egress, servers, path)

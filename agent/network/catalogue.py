@@ -35,7 +35,7 @@ _SAVE_INTERVAL_S: Final = 5.0  # batches a rollout's hundreds of changes into on
 
 
 class CatalogueCache:
-    """Event loop only. `changed` is set on every change; its consumer clears it."""
+    """Caches the service catalog. Event loop only. `changed` is set on every change; its consumer clears it."""
 
     def __init__(self, path: Path, *, fabric: str, node_id: str = "") -> None:
         self.services: dict[tuple[str, str], CatalogueService] = {}
@@ -84,50 +84,61 @@ class CatalogueCache:
             self._stored.append(parts, urgent=self._vital() != before)
 
     def _vital(self) -> object:
-        """What a power cut must not undo: the policies, the services whose connections wait, and the apps and static
-        addresses of this node's replicas."""
-        held = {key for key, each in self.services.items() if each.holds_connections}
-        return dict(self.policies), held, {each.id: each.app for each in self._own() if each.app}, self.redirects()
+        """Returns the state that a power cut must not undo: the policies, the services whose connections wait, and the
+        apps and static addresses of this node's replicas."""
+        held = {key for key, service in self.services.items() if service.holds_connections}
+        return (
+            dict(self.policies),
+            held,
+            {replica.id: replica.app for replica in self._own() if replica.app},
+            self.redirects(),
+        )
 
     def _own(self) -> tuple[CatalogueReplica, ...]:
+        """Returns this node's replicas in the catalog."""
         return self.nodes[self._node_id].members if self._node_id in self.nodes else ()
 
     def redirects(self) -> dict[str, dict[str, str]]:
-        """For this node's replicas by id, where each static address leads; empty: nowhere at present."""
+        """Returns, by id of this node's replicas, where each static address routes to; "" if nowhere at present."""
         return {
-            each.id: {
-                address: _destination(self.services.get((each.namespace, name)))
-                for address, name in each.static_addresses.items()
+            replica.id: {
+                address: _destination(self.services.get((replica.namespace, name)))
+                for address, name in replica.static_addresses.items()
                 if is_reachable(address)
             }
-            for each in self._own()
-            if each.static_addresses
+            for replica in self._own()
+            if replica.static_addresses
         }
 
     def networks(self) -> set[str]:
-        """The fabric's networks: the virtual IP range and the subnets of all nodes. They may overlap."""
-        return {self.network, self.replicas, *(each for node in self.nodes.values() for each in node.subnets)} - {""}
+        """Returns the fabric's networks: the virtual IP range and the subnets of all nodes. They may overlap."""
+        return {self.network, self.replicas, *(subnet for node in self.nodes.values() for subnet in node.subnets)} - {
+            ""
+        }
 
     def restrictions(self) -> Policies:
+        """Returns the network policies, together with the replicas that they can select."""
         if not self.policies:
             return Policies()
-        return Policies(tuple(self.policies.values()), [each for node in self.nodes.values() for each in node.members])
+        members = [member for node in self.nodes.values() for member in node.members]
+        return Policies(tuple(self.policies.values()), members)
 
     def apps(self) -> AppReplicas:
         if self._apps is None:
-            members = (each for node in self.nodes.values() for each in node.members)
+            members = (member for node in self.nodes.values() for member in node.members)
             self._apps = AppReplicas(self.services.values(), members)
         return self._apps
 
     def admits_process(self, endpoint: ServiceEndpoint, port: int) -> bool:
-        """Whether policies leave a TCP port of an endpoint open to clients without an address of their own."""
+        """Returns whether policies leave a TCP port of an endpoint open to clients without an address of their own."""
         if not self.policies or not endpoint.replica_id or endpoint.relayed:  # a coordinator checks each tunnel
             return True
         members = self.nodes[endpoint.node_id].members if endpoint.node_id in self.nodes else ()
-        member = next((each for each in members if each.id == endpoint.replica_id), None)
+        member = next((replica for replica in members if replica.id == endpoint.replica_id), None)
         return member is not None and admits_anyone(self.policies.values(), member, port)
 
     def _put(self, parts: Sequence[session_pb2.Catalogue]) -> None:
+        """Applies the parts of a full catalog or a delta, and announces the change."""
         self._apps = None
         if parts[0].full:
             self.services.clear()
@@ -149,7 +160,7 @@ class CatalogueCache:
             for message in part.services:
                 service = from_proto(message, CatalogueService)
                 self.services[service.key] = _sanitized_service(service)
-                self.relayed[service.key] = tuple(each for each in service.endpoints if each.relayed)
+                self.relayed[service.key] = tuple(endpoint for endpoint in service.endpoints if endpoint.relayed)
                 if not self.relayed[service.key]:
                     del self.relayed[service.key]
             _put_nodes(self._listed, part.nodes)
@@ -168,10 +179,10 @@ class CatalogueCache:
         for key, service in self.services.items():
             whole = dataclasses.replace(service, endpoints=(*service.endpoints, *self.relayed.get(key, ())))
             message.services.append(to_proto(whole, service_pb2.CatalogueService))
-        message.nodes.extend(to_proto(each, service_pb2.CatalogueNode) for each in self.nodes.values())
-        for (namespace, name), each in self.policies.items():
+        message.nodes.extend(to_proto(node, service_pb2.CatalogueNode) for node in self.nodes.values())
+        for (namespace, name), policy in self.policies.items():
             message.policies.add(
-                namespace=namespace, name=name, spec=to_proto(each.spec, service_pb2.NetworkPolicySpec)
+                namespace=namespace, name=name, spec=to_proto(policy.spec, service_pb2.NetworkPolicySpec)
             )
         return message
 
@@ -185,38 +196,39 @@ def _put_nodes(nodes: dict[str, CatalogueNode], entries: Sequence[service_pb2.Ca
 
 
 def _destination(service: CatalogueService | None) -> str:
+    """Returns the service's virtual IP, or else its first endpoint's address, or ""."""
     if service is None:
         return ""
-    return service.virtual_ip or next((each.address for each in service.endpoints), "")
+    return service.virtual_ip or next((endpoint.address for endpoint in service.endpoints), "")
 
 
 def _sanitized_service(service: CatalogueService) -> CatalogueService:
-    """The service without invalid addresses and namespaces. The coordinators validate them too, but here these values
-    become firewall rules."""
+    """Returns the service without invalid addresses and namespaces. The coordinators validate them too, but here these
+    values become firewall rules."""
     if any(port.node_address and parse_address(port.node_address) is None for port in service.ports):
         closed = (dataclasses.replace(port, node_port=0) if port.node_address else port for port in service.ports)
         service = dataclasses.replace(service, ports=tuple(closed), bound_node_ports=())
     return dataclasses.replace(
         service,
         virtual_ip=service.virtual_ip if is_reachable(service.virtual_ip) else "",
-        endpoints=tuple(each for each in service.endpoints if is_reachable(each.address)),
-        allow_from=tuple(each for each in service.allow_from if each == EVERYBODY or is_dns_label(each)),
+        endpoints=tuple(endpoint for endpoint in service.endpoints if is_reachable(endpoint.address)),
+        allow_from=tuple(name for name in service.allow_from if name == EVERYBODY or is_dns_label(name)),
     )
 
 
 def _sanitized_node(node: CatalogueNode) -> CatalogueNode:
-    """Like `_sanitized_service`, for a node."""
+    """Returns the node without invalid addresses, subnets and namespaces."""
     replicas = {
         address: namespace
         for address, namespace in node.replicas.items()
         if is_reachable(address) and is_dns_label(namespace)
     }
-    members = tuple(each for each in node.members if not each.address or is_reachable(each.address))
+    members = tuple(member for member in node.members if not member.address or is_reachable(member.address))
     return dataclasses.replace(node, subnets=tuple(filter(_network, node.subnets)), replicas=replicas, members=members)
 
 
 def _network(text: str) -> str:
-    """The normalized network; empty if it cannot be parsed, as may happen with a newer coordinator."""
+    """Returns the normalized network; empty if it cannot be parsed, as may happen with a newer coordinator."""
     try:
         return str(IPv4Network(text))
     except ValueError:

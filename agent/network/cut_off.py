@@ -16,7 +16,7 @@ _RECHECK_S: Final = 1.0
 async def evict_cut_off(
     subnets: Subnets, addresses: Callable[[], Mapping[str, IPv4Address]], evict: Callable[[str, str, str], bool]
 ) -> None:
-    """`addresses` are by replica. Runs until cancelled."""
+    """Evicts each replica whose subnet is cut off, until cancelled. `addresses` are by replica."""
     changed = asyncio.Event()
     subnets.watch(changed.set)
     while True:

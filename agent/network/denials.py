@@ -24,7 +24,7 @@ _NAMED_MAX: Final = 5  # per replica and check, so that a network scan does not 
 
 
 async def watch(isolation: Isolation, tell: Callable[[EgressDenial], None]) -> None:
-    """`tell` reports a denial to the coordinators, best effort. Runs until cancelled."""
+    """Counts and logs new egress denials until cancelled. `tell` reports one to the coordinators, best effort."""
     known: Mapping[Denial, int] = {}
     while True:
         await asyncio.sleep(_EVERY_S)
@@ -47,13 +47,13 @@ async def watch(isolation: Isolation, tell: Callable[[EgressDenial], None]) -> N
 
 
 def more(known: Mapping[Denial, int], found: Mapping[Denial, int]) -> int:
-    """The number of packets denied between two readings."""
+    """Returns the number of packets denied between two readings."""
     grown = ((times, known.get(denial, 0)) for denial, times in found.items())
     return sum(times - before if times >= before else times for times, before in grown)  # a lower count means a reset
 
 
 def fresh(known: Mapping[Denial, int], found: Mapping[Denial, int]) -> Mapping[str, list[str]]:
-    """The newly denied destinations, by source address."""
+    """Returns the newly denied destinations, by source address."""
     places: defaultdict[str, list[str]] = defaultdict(list)
     for source, target, protocol, port in sorted(found.keys() - known.keys()):
         places[source].append(f"{endpoint(target, port)}/{protocol}")

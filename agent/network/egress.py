@@ -43,9 +43,10 @@ def leaving(
     family: Family = IPV4,
     s3: Collection[tuple[str, int]] = (),
 ) -> Table:
-    """The egress table. `held`: the rules of each restricted replica, by address; others are unrestricted. `inside`:
-    the fabric's networks; empty if unknown. Packets that may be for the fabric are then dropped, so that a retry can
-    succeed. `named`: the addresses of each rule's `host`. `s3`: address and port of this node's S3 gateway."""
+    """Builds the egress table. `held`: the rules of each restricted replica, by address; others are unrestricted.
+    `inside`: the fabric's networks; empty if unknown. Packets that may be for the fabric are then dropped, so that a
+    retry can succeed. `named`: the addresses of each rule's `host`. `s3`: address and port of this node's S3
+    gateway."""
     here, ip, kind = f'"{bridge}"', family.name, family.address_type
     fabric = ", ".join(map(family.address, inside))
     chains = {
@@ -75,14 +76,14 @@ def leaving(
     }
     sets = {
         "denied": (f"{kind} . {kind} . inet_proto . inet_service; {_NOTED}", frozenset[str]()),
-        "held": (f"{kind} : verdict", frozenset(f"{family.address(each)} : goto {_from(each)}" for each in held)),
+        "held": (f"{kind} : verdict", frozenset(f"{family.address(source)} : goto {_from(source)}" for source in held)),
         **{_set_of(host): (kind, family.own(named.get(host, ()))) for host in hosts(held.values())},
     }
     return Table(f"{ip} {table_name(bridge)}", "begun", "type filter hook prerouting priority -99", chains, sets)
 
 
 def hosts(held: Iterable[Egress]) -> frozenset[str]:
-    """The host names that these rules allow."""
+    """Returns the host names that these rules allow."""
     return frozenset(rule.host for egress in held for rule in egress.allow if rule.host)
 
 
@@ -92,9 +93,9 @@ def named(bridge: str, wanted: Iterable[str], families: Iterable[Family] = (IPV4
     found: defaultdict[str, set[str]] = defaultdict(set)
     for family in families:
         try:
-            for item in _listed("table", family.name, table_name(bridge)):
+            for item in _nft_list("table", family.name, table_name(bridge)):
                 if "set" in item and item["set"]["name"].startswith(_HOST):
-                    found[item["set"]["name"]].update(str(ip_address(one)) for one in item["set"].get("elem", ()))
+                    found[item["set"]["name"]].update(str(ip_address(text)) for text in item["set"].get("elem", ()))
         except (subprocess.SubprocessError, ValueError, LookupError, TypeError):
             continue
     return {host: frozenset(found[_set_of(host)]) for host in wanted if found.get(_set_of(host))}
@@ -113,20 +114,19 @@ def add_named(bridge: str, found: Mapping[str, frozenset[str]], families: Iterab
 
 
 def denied(bridge: str, families: Iterable[Family] = (IPV4,)) -> dict[Denial, int]:
-    """The denials of the last hour, with their counts. Blocks for about 10 ms per family. Raises OSError if nft
-    fails."""
+    """Returns the denials of the last hour with their counts. Blocks for about 10 ms per family. Raises OSError."""
     try:
         return {
             denial: times
             for family in families
-            for item in _listed("set", family.name, table_name(bridge), "denied")
+            for item in _nft_list("set", family.name, table_name(bridge), "denied")
             for denial, times in _read(item, family)
         }
     except (subprocess.SubprocessError, ValueError, LookupError, TypeError) as error:
         raise OSError(f"cannot read denied connections from nft: {error}") from None
 
 
-def _listed(*words: str) -> list[dict[str, Any]]:
+def _nft_list(*words: str) -> list[dict[str, Any]]:
     command = ["nft", "-j", "list", *words]
     done = subprocess.run(command, capture_output=True, text=True, timeout=_TIMEOUT_S, check=True)
     found: list[dict[str, Any]] = json.loads(done.stdout)["nftables"]
@@ -134,13 +134,14 @@ def _listed(*words: str) -> list[dict[str, Any]]:
 
 
 def _read(item: Mapping[str, Any], family: Family) -> Iterator[tuple[Denial, int]]:
+    """Yields each denial in a listed nft set, with its packet count."""
     for element in item.get("set", {}).get("elem", ()):
         source, target, protocol, port = element["elem"]["val"]["concat"]
         yield (family.known(source), target, protocol, port), element["elem"]["counter"]["packets"]
 
 
 def _matches(egress: Egress, family: Family) -> Iterator[str]:
-    """The nft matches of the rules, except for networks of the other family."""
+    """Yields the nft matches of the rules, except for networks of the other family."""
     return (_match(rule, family) for rule in egress.allow if rule.host or family.own([rule.cidr]))
 
 
@@ -148,15 +149,17 @@ def _match(rule: EgressRule, family: Family) -> str:
     receiver = f"{family.name} daddr {f'@{_set_of(rule.host)}' if rule.host else ip_network(rule.cidr)}"
     if not rule.ports:
         return receiver
-    protocols = rule.protocol.value.lower() if rule.protocol else ", ".join(each.value.lower() for each in Protocol)
+    protocols = rule.protocol.value.lower() if rule.protocol else ", ".join(known.value.lower() for known in Protocol)
     return f"{receiver} meta l4proto {{ {protocols} }} th dport {{ {', '.join(map(str, sorted(set(rule.ports))))} }}"
 
 
 def _set_of(host: str) -> str:
+    """Returns the name of the nft set that holds a host name's addresses."""
     return _HOST + hashlib.sha256(host.encode()).hexdigest()[:16]
 
 
 def _from(address: IPv4Address) -> str:
+    """Returns the name of the chain for packets from this replica address."""
     return f"from_{str(address).replace('.', '_')}"
 
 
@@ -166,7 +169,7 @@ def table_name(bridge: str) -> str:
 
 @nft.remembered
 def why_not() -> str:
-    """Why this kernel cannot enforce egress rules; empty if it can. Blocks for about 10 ms the first time."""
+    """Returns why this kernel cannot enforce egress rules, or "". Blocks for about 10 ms the first time."""
     rules = Egress((EgressRule("192.0.2.0/24", (443,)),))
     table = leaving(nft.probe_name(), {IPv4Address("192.0.2.1"): rules}, ["192.0.2.0/24"])
     return nft.probe(f"{script(None, table)}delete table {table.name}\n")

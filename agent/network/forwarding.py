@@ -17,12 +17,12 @@ _SETTINGS: Final = Path("/proc/sys/net")
 
 
 def enable(settings: Path = _SETTINGS) -> None:
-    """Idempotent. Raises OSError."""
+    """Enables IPv4 forwarding. Idempotent. Raises OSError."""
     _switch_on(settings / "ipv4/ip_forward")
 
 
 def enable_ipv6(settings: Path = _SETTINGS) -> None:
-    """Idempotent. Raises OSError."""
+    """Enables IPv6 forwarding, and keeps router advertisements accepted. Idempotent. Raises OSError."""
     every = settings / "ipv6/conf"
     if (every / "all/force_forwarding").exists():  # since Linux 6.17: forwards without making the device a router
         _switch_on(every / "all/force_forwarding")

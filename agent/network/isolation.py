@@ -56,7 +56,7 @@ _NO_APPS: Final = AppAddresses()  # equal from one write to the next, whatever t
 
 @dataclass(frozen=True, slots=True)
 class RemoteFabric:
-    """The rest of the fabric, according to the coordinators.
+    """Describes the rest of the fabric, according to the coordinators.
 
     `replicas`: the namespace of each address on other nodes; None if the coordinators do not send it. `nodes`: the
     source addresses of the other nodes themselves. `opened`: the allowed destinations as set elements, by destination
@@ -79,10 +79,11 @@ def elsewhere(
     told: bool,
     replicas: str = "",
 ) -> RemoteFabric:
-    """The part of the catalog that node `node_id` needs for isolation. `replicas`: the network of unlisted nodes."""
+    """Extracts the part of the catalog that node `node_id` needs for isolation. `replicas` is the network of unlisted
+    nodes."""
     nodes = tuple(nodes)
     networks = (network, replicas, *(subnet for node in nodes for subnet in node.subnets))
-    inside = merged(IPv4Network(each) for each in networks if each)
+    inside = merged(IPv4Network(cidr) for cidr in networks if cidr)
     others = [node for node in nodes if node.node_id != node_id]
     opened: defaultdict[tuple[str, str], set[str]] = defaultdict(set)
     for service in services:
@@ -96,14 +97,14 @@ def elsewhere(
     return RemoteFabric(
         replicas={address: name for node in others for address, name in node.replicas.items()} if told else None,
         nodes=frozenset(str(gateway(IPv4Network(subnet)).ip) for node in others for subnet in node.subnets),
-        opened={key: frozenset(found) for key, found in opened.items() if found},
+        opened={key: frozenset(elements) for key, elements in opened.items() if elements},
         services=network,
         inside=tuple(map(str, inside)),
     )
 
 
 def frames(bridge: str, residents: Iterable[AttachedReplica], ipv6: Embedding | None = None) -> Table:
-    """The bridge table, which filters frames between the bridge's links. `ipv6` is None if this node has no IPv6."""
+    """Builds the bridge table, which filters frames between the bridge's links. `ipv6` is None without IPv6."""
     residents = tuple(residents)
     unicast = "ether daddr & 1:0:0:0:0:0 == 0:0:0:0:0:0"
     to_host = f"{unicast} ether daddr set {hardware_address(bridge).hex(':')} meta pkttype set host accept"
@@ -123,11 +124,11 @@ def frames(bridge: str, residents: Iterable[AttachedReplica], ipv6: Embedding | 
             )
         },
         sets={
-            "links": ("ifname", frozenset(f'"{each.link}"' for each in residents)),
+            "links": ("ifname", frozenset(f'"{replica.link}"' for replica in residents)),
             **{
                 name: (
                     f"ifname . {family.address_type}",
-                    frozenset(f'"{each.link}" . {family.address(each.address)}' for each in residents),
+                    frozenset(f'"{replica.link}" . {family.address(replica.address)}' for replica in residents),
                 )
                 for name, family in senders.items()
             },
@@ -142,8 +143,8 @@ def packets(
     family: Family = IPV4,
     apps: AppAddresses | None = None,
 ) -> Table:
-    """The forward table, which filters the packets from and to this host's replicas."""
-    homes = {**(remote.replicas or {}), **{str(each.address): each.namespace for each in residents}}
+    """Builds the forward table, which filters the packets from and to this host's replicas."""
+    homes = {**(remote.replicas or {}), **{str(replica.address): replica.namespace for replica in residents}}
     members: defaultdict[str, set[str]] = defaultdict(set)
     for address, home in homes.items():
         members[home].add(address)
@@ -152,16 +153,16 @@ def packets(
     entries = {address: of_apps.entries.get(address) or _to(home) for address, home in homes.items()}
     sets = {
         "nodes": (kind, frozenset(map(written, remote.nodes))),
-        "replicas": (f"{kind} : verdict", frozenset(f"{written(a)} : goto {chain}" for a, chain in entries.items())),
+        "replicas": (f"{kind} : verdict", frozenset(f"{written(at)} : goto {chain}" for at, chain in entries.items())),
         **of_apps.sets,
-        **{_from(home): (kind, frozenset(map(written, found))) for home, found in members.items()},
+        **{_from(home): (kind, frozenset(map(written, addresses))) for home, addresses in members.items()},
     }
     accepts = {home: [f"{ip} saddr @{_from(home)} accept"] for home in members}
     for (home, source), endpoints in sorted(remote.opened.items()):
         if home in members and (source in members or source == EVERYBODY):
             # Namespace names contain no `_`, so each pair gets a distinct set name.
             name = f"opened_to_{home}_from_{'' if source == EVERYBODY else source}"
-            elements = frozenset(family.element(each) for each in endpoints)
+            elements = frozenset(family.element(endpoint) for endpoint in endpoints)
             sets[name] = (f"{kind} . inet_proto . inet_service", elements)
             sender = "" if source == EVERYBODY else f"{ip} saddr @{_from(source)} "
             accepts[home].append(f"{sender}{ip} daddr . meta l4proto . th dport @{name} accept")
@@ -193,15 +194,18 @@ def _name(bridge: str) -> str:
 
 
 def _to(namespace: str) -> str:
+    """Returns the name of the chain for packets to this namespace."""
     return f"to_{namespace.replace('-', '_')}"
 
 
 def _from(namespace: str) -> str:
+    """Returns the name of the set of this namespace's addresses."""
     return f"from_{'' if namespace == EVERYBODY else namespace.replace('-', '_')}"
 
 
 class Isolation:
-    """Event loop only. `put`, `drop`, `restore` and `learn` set the desired state; `write` applies it to the kernel."""
+    """Maintains the isolation tables. Event loop only. `put`, `drop`, `restore` and `learn` set the desired state;
+    `write` applies it to the kernel."""
 
     def __init__(
         self,
@@ -212,8 +216,8 @@ class Isolation:
         apps: Callable[[], AppReplicas] = AppReplicas,
         redirects: Callable[[], Mapping[str, Redirects]] = dict,
     ) -> None:
-        """`ipv6` is None without IPv6. `restrictions`, `apps` and `redirects` are read at each write, so that a new
-        replica's first table has what arrived before its assignment."""
+        """Starts without residents. `ipv6` is None without IPv6. `restrictions`, `apps` and `redirects` are read at
+        each write, so that a new replica's first table has what arrived before its assignment."""
         self._apps = apps
         self._redirects = redirects
         self._static = StaticAddresses()
@@ -245,17 +249,18 @@ class Isolation:
         self._written = None
 
     def stand_in(self, residents: Mapping[str, AttachedReplica]) -> None:
-        """Like `restore`, in a process that does not own the tables. `tell` then only adds addresses to them."""
+        """Replaces all residents as `restore` does, in a process that does not own the tables. `tell` then only adds
+        addresses to them."""
         self.restore(residents)
         self._standing_in = True
 
     def doubt(self) -> None:
-        """Call when another process may have changed the tables. The next `write` rewrites everything."""
+        """Makes the next `write` rewrite everything. Call it when another process may have changed the tables."""
         self._written = None
 
     @property
     def residents(self) -> Mapping[str, AttachedReplica]:
-        """A copy, by replica."""
+        """Returns a copy of this node's attached replicas, by id."""
         return dict(self._residents)
 
     def put(self, replica_id: str, resident: AttachedReplica) -> None:
@@ -273,15 +278,15 @@ class Isolation:
             self._by_name.pop(str(resident.address), None)
 
     def id_at(self, address: str) -> str:
-        """The id of the resident at this address; empty if there is none."""
+        """Returns the id of the resident at this address; empty if there is none."""
         return self._by_address.get(address, "")
 
     def resident_at(self, address: str) -> AttachedReplica | None:
         return self._residents.get(self._by_address.get(address, ""))
 
     def app_replica_at(self, address: str) -> CatalogueReplica | None:
-        """The resident at this address, if it belongs to a Compose app. One that the catalog no longer lists stays in
-        its app, so that it does not reach another app's services while it stops."""
+        """Returns the resident at this address, if it belongs to a Compose app. One that the catalog no longer lists
+        stays in its app, so that it does not reach another app's services while it stops."""
         replica_id = self._by_address.get(address, "")
         if (listed := self._apps().by_id.get(replica_id)) is not None:
             self._in_apps[replica_id] = listed
@@ -289,18 +294,19 @@ class Isolation:
 
     def _app_addresses(self) -> AppAddresses:
         apps, homes = self._apps(), self._remote.replicas or {}
-        listed = (each for each in apps.by_id.values() if homes.get(each.address) == each.namespace)
-        found = {each.address: each for each in listed if each.address not in self._by_address}
-        found |= {address: each for address in self._by_address if (each := self.app_replica_at(address))}
+        listed = (replica for replica in apps.by_id.values() if homes.get(replica.address) == replica.namespace)
+        found = {replica.address: replica for replica in listed if replica.address not in self._by_address}
+        found |= {address: own for address in self._by_address if (own := self.app_replica_at(address))}
         return AppAddresses(found, apps) if found else _NO_APPS
 
     def held(self) -> Mapping[str, str]:
-        """The ids of the replicas that have egress rules, by address."""
-        return {str(each.address): id_ for id_, each in self._residents.items() if each.egress is not None}
+        """Returns the ids of the replicas that have egress rules, by address."""
+        return {str(replica.address): id_ for id_, replica in self._residents.items() if replica.egress is not None}
 
     def tell(self, address: str, answer: bytes) -> Coroutine[Any, Any, None] | None:
-        """Call before the DNS response `answer` is sent to the replica at `address`. If a rule allows the name and the
-        kernel lacks one of its addresses, returns a coroutine that must finish before the response is sent."""
+        """Learns the addresses in a DNS response for the egress rules of the replica at `address`. If a rule allows the
+        name and the kernel lacks one of its addresses, returns a coroutine that must finish before the response is
+        sent."""
         allowed = self._by_name.get(address)
         if allowed is None:
             return None
@@ -317,6 +323,7 @@ class Isolation:
         return self._open()
 
     async def _open(self) -> None:
+        """Writes the learnt addresses of allowed host names to the kernel, and logs a failure."""
         try:
             if self._standing_in:
                 named = self._named.current(egress.hosts(self._by_name.values()))
@@ -333,16 +340,16 @@ class Isolation:
         self._remote = remote
 
     def is_lost(self, existing: Container[str]) -> bool:
-        """Whether a written table is missing from `existing`, the result of `netfilter.tables`. If so, the next `write`
-        rewrites everything."""
+        """Returns whether a written table is missing from `existing`, the result of `netfilter.tables`. If so, the next
+        `write` rewrites everything."""
         lost = any(table.name not in existing for table in self._written or ())
         if lost:
             self._written = None
         return lost
 
     async def write(self) -> None:
-        """Returns once the kernel has all earlier changes. Concurrent changes are batched. Raises Internal or
-        FailedPrecondition, after which the next call rewrites everything."""
+        """Applies the desired state, and returns once the kernel has all earlier changes. Concurrent changes are
+        batched. Raises Internal or FailedPrecondition, after which the next call rewrites everything."""
         request = self._requested = self._requested + 1
         async with self._writing:
             if request <= self._fulfilled and self._written is not None:
@@ -359,7 +366,7 @@ class Isolation:
                 self._write, dict(self._residents), self._remote, known, self._restrictions(), self._app_addresses()
             )
             await run_to_completion(work)
-            networks = {id_: each.network for id_, each in self._residents.items() if each.network is not None}
+            networks = {id_: replica.network for id_, replica in self._residents.items() if replica.network is not None}
             await self._static.write(networks, self._redirects())
             self._fulfilled = covered
 
@@ -378,14 +385,14 @@ class Isolation:
         if self._written is not None and inputs == self._inputs:
             return
         before, self._written, self._inputs = self._written, None, inputs
-        held = {each.address: each.egress for each in residents if each.egress is not None}
+        held = {replica.address: replica.egress for replica in residents if replica.egress is not None}
         wanted = [packets(self.bridge, residents, remote, family, apps) for family in self.families]
         if not egress.why_not():  # otherwise no replica with egress rules is placed here
             wanted += [
                 egress.leaving(self.bridge, held, remote.inside, known_hosts, family, local_ports)
                 for family in self.families
             ]
-        local = {id_: (each.namespace, str(each.address)) for id_, each in by_id.items()}
+        local = {id_: (replica.namespace, str(replica.address)) for id_, replica in by_id.items()}
         topology = Topology(local, remote.inside, remote.services, remote.nodes)
         wanted += [policies.table(self.bridge, restrictions, topology, family) for family in self.families]
         if not (cause := why_not()):
@@ -399,13 +406,12 @@ class Isolation:
 
 
 def remove_tables(bridge: str) -> None:
-    """Idempotent."""
+    """Deletes the isolation, egress and policy tables. Idempotent."""
     remove_named(egress.table_name(bridge), policies.table_name(bridge), _name(bridge))
 
 
 @nft.remembered
 def why_not() -> str:
-    """Why this kernel cannot isolate the replicas of one node; empty if it can. Blocks for about 10 ms the first
-    time."""
+    """Returns why this kernel cannot isolate the replicas of one node, or "". Blocks for about 10 ms the first time."""
     table = frames(nft.probe_name(), [AttachedReplica("none", IPv4Address("127.0.0.1"), "")])
     return nft.probe(f"{script(None, table)}delete table {table.name}\n")

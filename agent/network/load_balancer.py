@@ -32,7 +32,8 @@ _HASH_SEED: Final = "0xc10d1e55"
 
 
 def of_datagrams(backends: Mapping[Key, Backends]) -> dict[Key, Backends]:
-    return {key: each for key, each in backends.items() if key[1] in ("udp", ANY)}
+    """Returns the backends that can receive UDP."""
+    return {key: backend for key, backend in backends.items() if key[1] in ("udp", ANY)}
 
 
 def stale_flows(
@@ -42,17 +43,17 @@ def stale_flows(
     *,
     is_own: Callable[[Address], bool],
 ) -> Callable[[Flow], bool]:
-    """A predicate for UDP flows to a virtual IP or node port whose destination is no longer a backend. `before`: the
-    previous backends. `is_own`: whether this host has an address."""
+    """Returns a predicate for UDP flows to a virtual IP or node port whose destination is no longer a backend. `before`
+    has the previous backends, and `is_own` tells whether this host has an address."""
     leads: dict[End, frozenset[IPv4Address]] = {
-        (IPv4Address(address), port): frozenset(IPv4Address(target) for target, _ in each.targets)
-        for (address, _, port), each in of_datagrams(backends).items()
+        (IPv4Address(address), port): frozenset(IPv4Address(target) for target, _ in backend.targets)
+        for (address, _, port), backend in of_datagrams(backends).items()
         if not address.startswith(NODE)
     }
-    entered = {each.node_port: set[IPv4Address]() for each in of_datagrams(before).values() if each.node_port}
-    for each in of_datagrams(backends).values():
-        if each.node_port:
-            entered.setdefault(each.node_port, set()).update(IPv4Address(target) for target, _ in each.targets)
+    entered = {old.node_port: set[IPv4Address]() for old in of_datagrams(before).values() if old.node_port}
+    for backend in of_datagrams(backends).values():
+        if backend.node_port:
+            entered.setdefault(backend.node_port, set()).update(IPv4Address(target) for target, _ in backend.targets)
 
     def is_stale(flow: Flow) -> bool:
         address, port = flow.sent_to
@@ -72,7 +73,7 @@ def table_name(bridge: str) -> str:
 
 
 def hold_table_name(bridge: str) -> str:
-    """The table of `sleep.holder`."""
+    """Returns the name of the table of `sleep.holder`."""
     return f"{ports.table_name(bridge)}_sleep"
 
 
@@ -86,16 +87,16 @@ def ruleset(
     name_servers: Collection[str] = (),
     spared: Collection[IPv4Network] = (),
 ) -> str:
-    """The whole table as an nft script that replaces it atomically. Pure. `sender`: the address from which this host
-    sends to replicas of other nodes, where it has one. `name_servers`: as in `reservations.sparing`. `spared`: the
+    """Returns the whole table as an nft script that replaces it atomically. Pure. `sender`: the address from which this
+    host sends to replicas of other nodes, where it has one. `name_servers`: as in `reservations.sparing`. `spared`: the
     host's own networks among the virtual IPs, which only replicas use as such."""
     ip, table, virtual = family.name, f"{family.name} {table_name(bridge)}", family.address(network)
     chains = [
-        f"  chain {_chain(key)} {{ {'; '.join(_rules(family, key, each))}; }}" for key, each in sorted(backends.items())
+        f"  chain {_chain(key)} {{ {'; '.join(_rules(family, key, pool))}; }}" for key, pool in sorted(backends.items())
     ]
     maps: defaultdict[str, list[str]] = defaultdict(list)
-    for key, each in sorted(backends.items()):
-        for name, match in _elements(family, key, each).items():
+    for key, pool in sorted(backends.items()):
+        for name, match in _elements(family, key, pool).items():
             maps[name].append(f"{match} : goto {_chain(key)}")
     service = "inet_proto . inet_service"
     end = f"{family.address_type} . {service}"
@@ -162,7 +163,7 @@ def ruleset(
 def changes(
     bridge: str, before: Mapping[Key, Backends], after: Mapping[Key, Backends], *, family: Family = IPV4
 ) -> str:
-    """The script that changes the table from `before` to `after`; empty if they are equal. Pure."""
+    """Returns the script that changes the table from `before` to `after`; empty if they are equal. Pure."""
     return "".join(f"{line}\n" for line in _changes(table_name(bridge), family, before, after))
 
 
@@ -193,7 +194,7 @@ def _chain(key: Key) -> str:
 
 
 def _elements(family: Family, key: Key, backends: Backends) -> dict[str, str]:
-    """The map keys that select a chain, by map name."""
+    """Returns the map keys that select a chain, by map name."""
     address, protocol, port = key
     if protocol == ANY:
         return {"all_ports": family.address(address)}
@@ -214,7 +215,8 @@ def _content(elements: Iterable[str]) -> str:
 
 
 def _rules(family: Family, key: Key, backends: Backends) -> Iterator[str]:
-    """The last rule has no map: during a commit, a packet can find the map of the old rule empty."""
+    """Yields the DNAT rules of a service port's chain. The last rule has no map: during a commit, a packet can find the
+    map of the old rule empty."""
     protocol, targets = key[1], backends.targets
     if len(targets) > 1:
         yield _balancing(family, protocol, backends)
@@ -239,13 +241,13 @@ def _balancing(family: Family, protocol: str, backends: Backends) -> str:
 
 
 def remove_table(bridge: str) -> None:
-    """Idempotent."""
+    """Deletes the services table and the sleep table. Idempotent."""
     remove_tables(table_name(bridge), hold_table_name(bridge))
 
 
 def why_not() -> str:
-    """Why this node cannot forward connections to services; empty if it can. Probes the kernel with a transaction that
-    leaves no state. Blocks for about 10 ms."""
+    """Returns why this node cannot forward connections to services; empty if it can. Probes the kernel with a
+    transaction that leaves no state. Blocks for about 10 ms."""
     bridge = nft.probe_name()
     two = Backends((("127.0.0.1", 1), ("127.0.0.1", 2)))
     tried = {("127.0.0.1", "tcp", 1): two, ("127.0.0.1", "udp", 1): Backends(two.targets, sticky=True)}

@@ -65,7 +65,7 @@ def create_users(path: Path, *, first_id: int, count: int) -> None:
 
 
 def exists(path: Path) -> bool:
-    """True: a namespace is bound there (not merely an empty file, as after a reboot)."""
+    """Returns whether a namespace is bound to the path, and not merely an empty file, as after a reboot."""
     try:
         return os.stat(path).st_dev == os.stat("/proc/self/ns/net").st_dev
     except FileNotFoundError:
@@ -94,6 +94,7 @@ def remove(path: Path) -> None:
 
 
 def _prepare(path: Path) -> None:
+    """Replaces any namespace at the path with an empty file to mount on."""
     remove(path)
     path.parent.mkdir(parents=True, exist_ok=True, mode=0o711)
     path.touch(mode=0o444)

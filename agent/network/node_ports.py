@@ -30,7 +30,8 @@ _WARNINGS_MAX = 10  # at a time; a range may have hundreds of ports
 
 
 class NodePorts:
-    """Event loop only. `name_servers`: the addresses at which port 53 must not be forwarded."""
+    """Holds the node ports. Event loop only. `name_servers` are the addresses at which port 53 must not be
+    forwarded."""
 
     def __init__(self) -> None:
         self.name_servers: frozenset[str] = frozenset()
@@ -61,10 +62,10 @@ class NodePorts:
                         "services.node_port_in_use", port=port, protocol=protocol, cause=error.strerror, remedy=remedy
                     )
         self._refused = refused
-        addresses = {address for each in wanted for address in each[2:]}
+        addresses = {address for key in wanted for address in key[2:]}
         absent = {address for address in addresses if not _is_own(address)}
-        self._absent = frozenset(each for each in wanted if absent.intersection(each[2:]))
-        shares = any(each[1] == reservations.DNS_PORT for each in self._held)
+        self._absent = frozenset(key for key in wanted if absent.intersection(key[2:]))
+        shares = any(key[1] == reservations.DNS_PORT for key in self._held)
         self.name_servers = reservations.name_servers() if shares else frozenset()
         return frozenset(self._held)
 
@@ -72,19 +73,20 @@ class NodePorts:
         return entrance in self._held
 
     def retry(self) -> bool:
-        """Checks the host again. True if a port became free, or the addresses or name servers changed."""
+        """Checks the host again. Returns True if a port became free, or the addresses or name servers changed."""
         before = dict(self._refused), self._absent, self.name_servers
         self.hold(frozenset((*self._held, *self._refused)))
         return before != (self._refused, self._absent, self.name_servers)
 
     def report(self, failure: str = "") -> None:
-        """Call after the kernel's forwarding rules are written. `failure`: why the ports are not forwarded."""
+        """Publishes the ports' states, once the forwarding rules are written. `failure` is why they are not
+        forwarded."""
         states = (
-            {each: failure or _state_of(each) for each in self._held}
+            {entrance: failure or _state_of(entrance) for entrance in self._held}
             | self._refused
             | dict.fromkeys(self._absent, ABSENT)
         )
-        report = NodePortReport(host=_host(), ports={port_key(*each): state for each, state in states.items()})
+        report = NodePortReport(host=_host(), ports={port_key(*entrance): state for entrance, state in states.items()})
         if report != self._report:
             self._report = report
             reported, self._reported = self._reported, asyncio.Event()
@@ -107,14 +109,15 @@ def _is_own(address: str) -> bool:
 
 
 def _state_of(held: Entrance) -> str:
-    """A rootless node holds a port inside its own network, and the device forwards only those for all addresses."""
+    """Returns OPEN, or why a held port is not forwarded: a rootless node holds a port inside its own network, and the
+    device forwards only those for all addresses."""
     is_forwarded = not host_network.is_rootless() or held[2:] in ((), (WILDCARDS[0],))
     return OPEN if is_forwarded else _NEEDS_ROOT
 
 
 @functools.cache
 def _host() -> str:
-    """Identifies the host: equal for agents that share their ports; empty if unknown."""
+    """Returns an id of the host that is equal for agents that share their ports; empty if it is unknown."""
     try:
         boot, network = Path("/proc/sys/kernel/random/boot_id").read_text(), Path("/proc/self/ns/net").readlink()
     except OSError:

@@ -58,7 +58,7 @@ class OutlierDetector:
         self._suspects: set[Target] = set()  # targets with a connection unanswered since the last poll
 
     async def watch(self) -> None:
-        """Runs until cancelled."""
+        """Polls for unanswered connections and probes their endpoints, until cancelled."""
         while True:
             began_s, took_s = time.monotonic(), 0.0
             if known := self.network():
@@ -75,10 +75,13 @@ class OutlierDetector:
             await asyncio.sleep(max(least_s, took_s * factor))
 
     def _take(self, found: Mapping[bytes, Target]) -> None:
+        """Records the unanswered connections, and marks as suspects the targets of those that were there last time
+        too."""
         self._suspects = {found[flow] for flow in found.keys() & self._waiting.keys()} - self._ejected.keys()
         self._waiting = found
 
     async def _ask(self, now_s: float) -> None:
+        """Probes the suspects and the ejected endpoints that are due, and updates `addresses`."""
         if self._ejected:
             known = self.endpoints()
             self._ejected = {target: when for target, when in self._ejected.items() if target[0] in known}
@@ -111,17 +114,19 @@ class OutlierDetector:
 
 
 def _forget(network: IPv4Network, silent: frozenset[str], ipv6: Embedding | None) -> None:
-    """Reads the table again, because deleting a connection that was answered meanwhile would break it."""
+    """Deletes the unanswered connections to silent addresses. It reads the table again, because deleting a connection
+    that was answered meanwhile would break it."""
     waiting = conntrack.unanswered(network, ipv6)
     conntrack.forget(flow for flow, (address, _) in waiting.items() if address in silent)
 
 
 def _written(target: Target) -> str:
+    """Formats a target as ADDRESS:PORT."""
     return f"{target[0]}:{target[1]}"
 
 
 async def _answers(target: Target) -> bool:
-    """Whether the target responds to a TCP connect. A refusal counts as a response."""
+    """Returns whether the target responds to a TCP connect. A refusal counts as a response."""
     try:
         async with asyncio.timeout(_PROBE_TIMEOUT_S):
             _, writer = await asyncio.open_connection(*target)

@@ -39,7 +39,7 @@ _HOOK: Final = "type filter hook forward priority filter + 1"
 
 @dataclass(frozen=True, slots=True)
 class Policies:
-    """The fabric's policies, and all of its replicas as the catalog lists them."""
+    """Holds the fabric's policies, and all of its replicas as the catalog lists them."""
 
     policies: Sequence[NetworkPolicy] = ()
     replicas: Sequence[CatalogueReplica] = ()
@@ -47,8 +47,9 @@ class Policies:
 
 @dataclass(frozen=True, slots=True)
 class Topology:
-    """`local`: the namespace and address of this node's replicas, by id. `inside`: the fabric's networks. `services`:
-    the network of virtual IPs. `nodes`: the addresses that other nodes send from."""
+    """Describes the addresses around this node. `local`: the namespace and address of this node's replicas, by id.
+    `inside`: the fabric's networks. `services`: the network of virtual IPs. `nodes`: the addresses that other nodes
+    send from."""
 
     local: Mapping[str, tuple[str, str]]
     inside: Sequence[str] = ()
@@ -58,7 +59,8 @@ class Topology:
 
 @dataclass(frozen=True, slots=True)
 class _Direction:
-    """`own` and `peer` are the header fields of the selected replica and of the other end."""
+    """Describes ingress or egress. `own` and `peer` are the header fields of the selected replica and of the other
+    end."""
 
     name: str
     own: str
@@ -78,7 +80,7 @@ def table_name(bridge: str) -> str:
 
 
 def table(bridge: str, known: Policies, topology: Topology, family: Family = IPV4) -> Table:
-    """Without rules while no replica of this node is selected."""
+    """Builds the policy table, which has no rules while no replica of this node is selected."""
     compiler = _Compiler(known, topology, family)
     for direction in (_EGRESS, _INGRESS):
         compiler.restrict(direction)
@@ -87,9 +89,9 @@ def table(bridge: str, known: Policies, topology: Topology, family: Family = IPV
         return Table(name, "begun", _HOOK, {"begun": ()}, {})
     here, ip, kind = f'"{bridge}"', family.name, family.address_type
     own = [family.address(address) for _, address in topology.local.values()]
-    senders = {*(each.address for each in compiler.replicas), *topology.nodes}
+    senders = {*(replica.address for replica in compiler.replicas), *topology.nodes}
     sets = {
-        "itself": (f"{kind} . {kind}", frozenset(f"{each} . {each}" for each in own)),
+        "itself": (f"{kind} . {kind}", frozenset(f"{address} . {address}" for address in own)),
         "nodes": (kind, frozenset(map(family.address, topology.nodes))),
         "known": (kind, frozenset({*map(family.address, senders), *own})),
     }
@@ -115,8 +117,8 @@ def table(bridge: str, known: Policies, topology: Topology, family: Family = IPV
 
 
 def for_link(name: str, link: str, known: Policies, topology: Topology) -> Table:
-    """Applies the ingress rules of the replicas in `topology.local`, on whichever node they run, to the connections
-    that enter on `link`. Only this node sees the real address of such a client."""
+    """Builds a table that applies the ingress rules of the replicas in `topology.local`, on whichever node they run, to
+    the connections that enter on `link`. Only this node sees the real address of such a client."""
     compiler = _Compiler(known, topology, IPV4)
     compiler.restrict(_INGRESS)
     chains = {"begun": (f'iifname "{link}" ct state new ip daddr vmap @ingress',), "refuse": ("reject",)}
@@ -134,25 +136,26 @@ class _Compiler:
         for policy in sorted(known.policies, key=lambda policy: policy.metadata.name):
             self._policies[policy.metadata.namespace].append(policy)
         self._own = {
-            each.id: replace(each, address=topology.local[each.id][1])
-            for each in known.replicas
-            if each.id in topology.local
+            replica.id: replace(replica, address=topology.local[replica.id][1])
+            for replica in known.replicas
+            if replica.id in topology.local
         }
         # An address may have been reused. Local replicas take precedence; otherwise the later entry wins.
-        by_address = {each.address: each for each in known.replicas if each.address}
+        by_address = {replica.address: replica for replica in known.replicas if replica.address}
         for _, address in topology.local.values():
             by_address.pop(address, None)
-        self.replicas = [*(each for each in by_address.values() if each.id not in self._own), *self._own.values()]
+        self.replicas = [*(other for other in by_address.values() if other.id not in self._own), *self._own.values()]
         self._by_namespace: defaultdict[str, list[CatalogueReplica]] = defaultdict(list)
         for replica in self.replicas:
             self._by_namespace[replica.namespace].append(replica)
 
     def restrict(self, direction: _Direction) -> None:
+        """Builds the chains and the verdict map of one direction, for each local replica that a policy selects."""
         verdicts = set()
         for replica_id, (namespace, address) in self._topology.local.items():
-            found = [each for each in self._policies.get(namespace, ()) if direction.rules_of(each) is not None]
+            found = [policy for policy in self._policies.get(namespace, ()) if direction.rules_of(policy) is not None]
             replica = self._own.get(replica_id)
-            selecting = [each for each in found if replica is not None and applies_to(each, replica)]
+            selecting = [policy for policy in found if replica is not None and applies_to(policy, replica)]
             if selecting or (found and replica is None):
                 jumps = tuple(f"jump {self._chain(policy, direction)}" for policy in selecting)
                 chain = _name(f"{direction.name}_all", *jumps)
@@ -192,8 +195,8 @@ class _Compiler:
         if network is None or not family.own([str(network)]):
             return
         field = f"{family.name} {direction.peer}"
-        parts = (parse_network(each) for each in peer.except_cidrs)
-        excepted = collapse_addresses(each for each in parts if each and each.version == network.version)  # type: ignore[type-var]
+        parts = (parse_network(cidr) for cidr in peer.except_cidrs)
+        excepted = collapse_addresses(part for part in parts if part and part.version == network.version)  # type: ignore[type-var]
         outside = f" {field} != {{ {listed} }}" if (listed := ", ".join(map(str, excepted))) else ""
         if network.prefixlen:
             yield f"{field} {network}{outside}"
@@ -210,7 +213,7 @@ class _Compiler:
             yield ""
         for protocol in Protocol:
             ranges = (numbered(port) for port in rule.ports if (port.protocol or Protocol.TCP) is protocol)
-            if listed := ", ".join(_merged(each for each in ranges if each is not None)):
+            if listed := ", ".join(_merged(span for span in ranges if span is not None)):
                 yield f"{protocol.value.lower()} dport {{ {listed} }}"
         if names := [port for port in rule.ports if numbered(port) is None]:
             ends = frozenset(
@@ -224,24 +227,24 @@ class _Compiler:
 
 
 def _merged(ranges: Iterable[range]) -> Iterator[str]:
-    """nft refuses intervals that overlap."""
+    """Returns the port ranges in nft syntax, merged because nft refuses intervals that overlap."""
     joined: list[list[int]] = []
-    for each in sorted(ranges, key=lambda each: each.start):
-        if joined and each.start <= joined[-1][1] + 1:
-            joined[-1][1] = max(joined[-1][1], each.stop - 1)
+    for span in sorted(ranges, key=lambda item: item.start):
+        if joined and span.start <= joined[-1][1] + 1:
+            joined[-1][1] = max(joined[-1][1], span.stop - 1)
         else:
-            joined.append([each.start, each.stop - 1])
+            joined.append([span.start, span.stop - 1])
     return (str(first) if first == last else f"{first}-{last}" for first, last in joined)
 
 
 def _name(prefix: str, *parts: str) -> str:
-    """A hashed name, so that no user-supplied text becomes part of a rule."""
+    """Returns a hashed name, so that no user-supplied text becomes part of a rule."""
     return f"{prefix}_{hashlib.sha256('/'.join(parts).encode()).hexdigest()[:24]}"
 
 
 @nft.remembered
 def why_not() -> str:
-    """Why this kernel cannot enforce policies; empty: it can. Blocks for about 10 ms the first time."""
+    """Returns why this kernel cannot enforce policies; empty if it can. Blocks for about 10 ms the first time."""
     rule = NetworkPolicyRule((NetworkPolicyPeer(cidr="0.0.0.0/0"),), (NetworkPolicyPort(port="1", end_port=2),))
     policy = NetworkPolicy(Metadata("p", "n"), NetworkPolicySpec(ingress=NetworkPolicyRules((rule,))))
     network = "192.0.2.0/24"

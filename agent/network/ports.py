@@ -31,7 +31,7 @@ from cloudless.errors import FailedPrecondition
 
 @dataclass(frozen=True, slots=True, order=True)
 class Forward:
-    """One host port and its target."""
+    """Describes one host port and its target."""
 
     protocol: str  # tcp, udp
     host_port: int
@@ -40,7 +40,7 @@ class Forward:
 
 
 def forwards(address: IPv4Address, ports: Sequence[PortBinding]) -> tuple[Forward, ...]:
-    """The forwards for one replica's bindings. Bindings without a host port are skipped."""
+    """Returns the forwards for one replica's bindings. Bindings without a host port are skipped."""
     return tuple(
         Forward((binding.protocol or Protocol.TCP).value.lower(), binding.host_port, address, binding.container_port)
         for binding in ports
@@ -62,7 +62,7 @@ def ruleset(
     chunk_port: int = 0,
     name_servers: Collection[str] = (),
 ) -> str:
-    """The agent's whole table as an nft script that replaces its rules. Pure. `networks`: the local replica
+    """Returns the agent's whole table as an nft script that replaces its rules. Pure. `networks`: the local replica
     networks. `fabric`: all nodes' replica networks; traffic to them is not masqueraded. `chunk_port` is the one TCP
     port of this host that the overlay may reach; 0: none. `name_servers`: as in `reservations.sparing`."""
     ip, table = family.name, f"{family.name} {table_name(bridge)}"
@@ -138,17 +138,18 @@ def ruleset(
 
 
 def _forwarding(family: Family, wanted: Sequence[Forward]) -> Iterator[str]:
-    """Each port ends in a rule without a map: during a commit, a packet can find the maps of the old rules empty."""
-    for (protocol, port), group in groupby(sorted(wanted), lambda each: (each.protocol, each.host_port)):
+    """Yields the DNAT rules of the host ports. Each port ends in a rule without a map: during a commit, a packet can
+    find the maps of the old rules empty."""
+    for (protocol, port), group in groupby(sorted(wanted), lambda forward: (forward.protocol, forward.host_port)):
         match, found = f"    {protocol} dport {port}", list(group)
         if len(found) > 1:
-            targets = ", ".join(f"{at} : {family.address(each.address)} . {each.port}" for at, each in enumerate(found))
+            targets = ", ".join(f"{at} : {family.address(to.address)} . {to.port}" for at, to in enumerate(found))
             yield f"{match} dnat {family.name} addr . port to numgen inc mod {len(found)} map {{ {targets} }}"
         yield f"{match} dnat to {family.end(str(found[0].address), found[0].port)}"
 
 
 class HostPorts:
-    """The host ports of one agent. Not thread-safe."""
+    """Holds the host ports of one agent. It is not thread-safe."""
 
     def __init__(self, bridge: str, *networks: IPv4Network) -> None:
         self.shares = True  # whether the kernel can share a port between replicas
@@ -192,7 +193,7 @@ class HostPorts:
         self._owners[replica_id] = owner
 
     def release(self, replica_id: str) -> bool:
-        """Releases the ports. True: the table must be rewritten."""
+        """Releases a replica's ports. Returns whether the table must be rewritten."""
         forwards = self._forwards.pop(replica_id, ())
         self._owners.pop(replica_id, None)
         for forward in forwards:
@@ -202,17 +203,17 @@ class HostPorts:
         return bool(forwards)
 
     def datagram_ports(self) -> frozenset[int]:
-        """The UDP host ports that currently have a target."""
+        """Returns the UDP host ports that currently have a target."""
         return frozenset(forward.host_port for forward in self._wanted() if forward.protocol == "udp")
 
     def set_serving(self, replica_ids: frozenset[str]) -> bool:
-        """Sets the replicas that get new connections. True: the table must be rewritten."""
+        """Sets the replicas that get new connections. Returns whether the table must be rewritten."""
         before = self._wanted()
         self._serving = replica_ids
         return self._wanted() != before
 
     def table(self) -> str:
-        """The table as a script for `nft.run`."""
+        """Returns the table as a script for `nft.run`."""
         wanted = self._wanted()
         shares = any(forward.host_port == reservations.DNS_PORT for forward in wanted)
         servers = reservations.name_servers() if shares else ()
@@ -230,6 +231,7 @@ class HostPorts:
         )
 
     def _wanted(self) -> list[Forward]:
+        """Returns the forwards of the serving replicas; only one for each port if the kernel cannot share ports."""
         serving = self._serving
         wanted = [
             forward
@@ -266,8 +268,8 @@ class HostPorts:
 
 
 def can_share() -> bool:
-    """Whether this kernel can balance connections over several replicas. Probes the kernel with a transaction that
-    leaves no state. Blocks for about 10 ms."""
+    """Returns whether this kernel can balance connections over several replicas. Probes the kernel with a transaction
+    that leaves no state. Blocks for about 10 ms."""
     table = f"cloudless_{nft.probe_name()}"
     rule = "meta l4proto tcp dnat ip addr . port to numgen inc mod 2 map { 0 : 127.0.0.1 . 1, 1 : 127.0.0.1 . 2 }"
     script = f"add table ip {table}\nadd chain ip {table} c {{ type nat hook prerouting priority dstnat; }}\n"

@@ -19,7 +19,7 @@ log = structlog.get_logger(__name__)
 
 
 class PortTable:
-    """Event loop only. `run` calls a function in a thread. `ipv6` is None if this node has no IPv6."""
+    """Writes the host port table. Event loop only. `run` calls a function in a thread. `ipv6` is None without IPv6."""
 
     def __init__(self, ports: HostPorts, run: Callable[..., Awaitable[object]], ipv6: Embedding | None) -> None:
         self.writing = asyncio.Lock()  # one writer at a time

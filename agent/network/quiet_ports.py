@@ -1,4 +1,4 @@
-"""Connections that do not keep a workload awake: those of an ingress node's probes, and of exempt uptime monitors.
+"""Opens connections that do not keep a workload awake: an ingress node's probes, and those of exempt uptime monitors.
 
 The replica's node sees only addresses and ports. So they come from source ports that Linux does not choose by itself.
 """
@@ -17,7 +17,7 @@ _turns: Final = itertools.cycle(QUIET_PORTS)
 
 
 async def quiet_socket(address: str, port: int) -> socket.socket:
-    """A connected socket. Raises OSError."""
+    """Returns a socket that is connected from one of `QUIET_PORTS`. Raises OSError."""
     for source in itertools.islice(_turns, len(QUIET_PORTS)):
         with contextlib.ExitStack() as failed:
             made = failed.enter_context(socket.socket())

@@ -44,14 +44,14 @@ def release(held: socket.socket) -> None:
 def _reserve(protocol: str, port: int, address: str) -> socket.socket:
     if port != DNS_PORT or (address and address not in WILDCARDS):
         return _bind(protocol, port, address)
-    for each in _addresses(bridges=False):
-        if not address or (":" in address) == (":" in each):
-            _bind(protocol, port, each).close()
+    for own in _addresses(bridges=False):
+        if not address or (":" in address) == (":" in own):
+            _bind(protocol, port, own).close()
     return _bind(protocol, port, "::1" if ":" in address else "127.0.0.1")
 
 
 def name_servers() -> frozenset[str]:
-    """The addresses of this host's bridges on which a program has bound port 53. Raises OSError."""
+    """Returns the addresses of this host's bridges on which a program has bound port 53. Raises OSError."""
     found = set()
     for address in _addresses(bridges=True):
         try:
@@ -62,7 +62,7 @@ def name_servers() -> frozenset[str]:
 
 
 def sparing(family: Family, addresses: Collection[str]) -> list[str]:
-    """The nft rules that leave port 53 to the name servers on loopback and at these addresses. Pure."""
+    """Returns the nft rules that leave port 53 to the name servers on loopback and at these addresses. Pure."""
     spared = sorted(family.own(addresses)) + ([] if family.embedding else ["127.0.0.2-127.255.255.255"])
     rule = f"    meta l4proto {{ tcp, udp }} th dport {DNS_PORT} {family.name} daddr {{ {', '.join(spared)} }} return"
     return [rule] if spared else []
@@ -73,8 +73,8 @@ def _addresses(*, bridges: bool) -> Iterator[str]:
         for link in kernel.links():
             if not link.master and (link.kind == "bridge") == bridges:
                 for version in (4, 6) if has_ipv6() else (4,):
-                    found = (each.ip for each in kernel.addresses(link.index, version=version))
-                    yield from (str(each) for each in found if not (each.is_loopback or each.is_link_local))
+                    found = (interface.ip for interface in kernel.addresses(link.index, version=version))
+                    yield from (str(ip) for ip in found if not (ip.is_loopback or ip.is_link_local))
 
 
 def _bind(protocol: str, port: int, address: str) -> socket.socket:

@@ -66,12 +66,12 @@ _ROUTING_S: Final = 10.0  # a start must not wait for ever for a kernel that han
 
 
 async def _at_once() -> None:
-    pass
+    """Returns immediately."""
 
 
 class ServiceNetwork:
-    """Call `open` before any replica starts, then `run`. `close` leaves the kernel unchanged, so that connections
-    survive."""
+    """Runs a node's virtual IPs, resolver and isolation. Call `open` before any replica starts, then `run`. `close`
+    leaves the kernel unchanged, so that connections survive."""
 
     def __init__(
         self,
@@ -87,8 +87,8 @@ class ServiceNetwork:
         ask: Callable[[WakeRequest], None] = lambda _: None,
         assignment: Callable[[str], Assignment | None] = lambda _: None,
     ) -> None:
-        """`path` is the catalogue's file. `ipv6` is None if this node has no IPv6. `Resolver` explains `descriptors`
-        and `before_answering`, and `NodeSleep` the last two."""
+        """Creates the parts, which `open` and `run` start. `path` is the catalogue's file. `ipv6` is None if this node
+        has no IPv6. `Resolver` explains `descriptors` and `before_answering`, and `NodeSleep` the last two."""
         self.catalogue = CatalogueCache(path, fabric=fabric, node_id=node_id)
         known = self.catalogue
         self.isolation = Isolation(
@@ -178,8 +178,8 @@ class ServiceNetwork:
             group.create_task(self._program(lambda: reports if all_known.is_set() else None))
 
     def current(self) -> Mapping[tuple[str, str], CatalogueService]:
-        """This node's current view of the services. `seen` follows once the kernel is updated."""
-        return {key: self.sleep.as_routed(each) for key, each in self._local_view(self._reports).items()}
+        """Returns this node's current view of the services. `seen` follows once the kernel is updated."""
+        return {key: self.sleep.as_routed(service) for key, service in self._local_view(self._reports).items()}
 
     async def withdrawn(self, replica_id: str) -> None:
         """Waits, with a timeout, until no node routes new connections to this local replica. Returns immediately if it
@@ -205,6 +205,7 @@ class ServiceNetwork:
                 await done.wait()
 
     async def _note_leaving(self) -> None:
+        """Records when local replicas stopped being endpoints, and wakes the callers of `withdrawn`."""
         now_s = time.monotonic()
         named = frozenset(
             endpoint.replica_id
@@ -212,13 +213,14 @@ class ServiceNetwork:
             for endpoint in service.endpoints
             if endpoint.node_id == self._node_id
         )
-        self._left_s = {each: at_s for each, at_s in self._left_s.items() if at_s + _SPREAD_S > now_s}
+        self._left_s = {replica: at_s for replica, at_s in self._left_s.items() if at_s + _SPREAD_S > now_s}
         self._left_s |= dict.fromkeys(self._local_endpoints - named, now_s)
         async with self._synced:
             self._local_endpoints = named
             self._synced.notify_all()
 
     async def _follow(self, reports: StatusReports, all_known: asyncio.Event) -> None:
+        """Announces a catalog change after each change of the local replicas' status, once all replicas are known."""
         await all_known.wait()
         self._reports = reports
         reader = PacedReader(reports)
@@ -243,7 +245,7 @@ class ServiceNetwork:
                     self.catalogue.changed.set()
 
     async def _watch_ports(self) -> None:
-        """The kernel has no event for a port that becomes free."""
+        """Retries the node ports periodically, because the kernel has no event for a port that becomes free."""
         while True:
             await self.entrances.any_wanted.wait()
             await asyncio.sleep(_PORTS_INTERVAL_S)
@@ -257,6 +259,8 @@ class ServiceNetwork:
         self.catalogue.changed.set()
 
     async def _program(self, reports: Callable[[], StatusReports | None]) -> None:
+        """Applies each change of the catalog to isolation, load balancing and DNS, and retries failures with
+        backoff."""
         changed = self.catalogue.changed
         changed.set()  # the kernel's state is unknown
         backoff = Backoff(first_s=1.0, max_s=_RETRY_S_MAX)
@@ -289,23 +293,25 @@ class ServiceNetwork:
                 self._written_as, self._is_failing = None, True
                 self.entrances.report(f"the node cannot program nftables: {error}")
                 log.warning("services.not_programmed", cause=str(error), retry_in_ms=backoff.delay_ms)
-            for each in starts:
-                each.set()
+            for start in starts:
+                start.set()
             if self._is_failing:
                 await asyncio.sleep(backoff.fail())
                 changed.set()
             self._programming = False
 
     async def _route(self, seen: Mapping[tuple[str, str], CatalogueService]) -> bool:
-        """Holds connections before their backends go. Returns whether a backend changed."""
+        """Holds connections to sleeping services, and then writes the backends. Returns whether a backend changed."""
         backends = self._backends(seen.values())
         self.sleep.gate.close(seen)
         await self.sleep.hold(seen, self.entrances, whole=self._written_as is None)
         return await self._write(backends)
 
     def _local_view(self, reports: StatusReports | None) -> dict[tuple[str, str], CatalogueService]:
-        seen = {key: self._as_seen(each, reports) for key, each in self.catalogue.services.items()}
-        if unrouted := [str(each) for each in self.subnets.unrouted]:  # such an address is that of a host on the LAN
+        seen = {key: self._as_seen(service, reports) for key, service in self.catalogue.services.items()}
+        if unrouted := [
+            str(subnet) for subnet in self.subnets.unrouted
+        ]:  # such an address is that of a host on the LAN
             return dict(zip(seen, within(seen.values(), lambda address: not holds(unrouted, address)), strict=True))
         return seen
 
@@ -329,16 +335,17 @@ class ServiceNetwork:
         self._names.renew(network, self._is_inside())
 
     def _as_seen(self, service: CatalogueService, reports: StatusReports | None) -> CatalogueService:
-        if reports is None or all(each.node_id != self._node_id for each in service.endpoints):
+        """Returns the service with its local endpoints updated from, or dropped by, the replicas' current status."""
+        if reports is None or all(at.node_id != self._node_id for at in service.endpoints):
             return service
         found = (
-            each if each.node_id != self._node_id else _present(each, reports, not_ready=service.publish_not_ready)
-            for each in service.endpoints
+            at if at.node_id != self._node_id else _present(at, reports, not_ready=service.publish_not_ready)
+            for at in service.endpoints
         )
-        return dataclasses.replace(service, endpoints=tuple(each for each in found if each is not None))
+        return dataclasses.replace(service, endpoints=tuple(at for at in found if at is not None))
 
     def _backends(self, services: Collection[CatalogueService]) -> list[Mapping[Key, Backends]]:
-        """One mapping for each address family."""
+        """Reserves the node ports, and returns the services' backends, in one mapping for each address family."""
         held = self.entrances.hold(entrances_on(self._node_id, services))
         if silent := self._outliers.addresses:
             services = [without(service, silent) for service in services]
@@ -347,14 +354,15 @@ class ServiceNetwork:
         found: list[Mapping[Key, Backends]] = [backends_of(everywhere, distance, held)]
         if self._ipv6 is not None:  # endpoints outside the fabric have no IPv6 address
             reached = within(services, self._is_inside())
-            alike = all(one is other for one, other in zip(reached, everywhere, strict=True))
+            alike = all(service is other for service, other in zip(reached, everywhere, strict=True))
             found.append(found[0] if alike else backends_of(reached, distance, held))
         return found
 
     def _endpoints(self) -> frozenset[str]:
-        return frozenset(each.address for service in self.catalogue.services.values() for each in service.endpoints)
+        return frozenset(at.address for service in self.catalogue.services.values() for at in service.endpoints)
 
     def _is_inside(self) -> Callable[[str], bool]:
+        """Returns a predicate for whether an address is in one of the fabric's networks."""
         networks = merged(map(IPv4Network, self.catalogue.networks()))
         return functools.cache(lambda address: any(IPv4Address(address) in network for network in networks))
 
@@ -369,9 +377,9 @@ class ServiceNetwork:
         if whole:
             script = "".join(
                 load_balancer.ruleset(
-                    self._bridge, network, each, sender=sender, family=family, name_servers=servers, spared=spared
+                    self._bridge, network, backends, sender=sender, family=family, name_servers=servers, spared=spared
                 )
-                for family, each in zip(self._families, wanted, strict=True)
+                for family, backends in zip(self._families, wanted, strict=True)
             )
         else:
             script = "".join(
@@ -411,14 +419,15 @@ class ServiceNetwork:
 
     def _remove_routes(self, kernel: Netlink, link: int, network: IPv4Network, spared: Collection[IPv4Network]) -> None:
         """Removes the routes to virtual IPs that were made for other networks of the host."""
-        for each in set(kernel.routes(link)) - set(host_networks.without(network, spared)):
-            if isinstance(each, IPv4Network) and each.subnet_of(network):
-                kernel.delete_route(link, each, metric=0)
+        for route in set(kernel.routes(link)) - set(host_networks.without(network, spared)):
+            if isinstance(route, IPv4Network) and route.subnet_of(network):
+                kernel.delete_route(link, route, metric=0)
         self._spared = spared
 
 
 def _present(endpoint: ServiceEndpoint, reports: StatusReports, *, not_ready: bool) -> ServiceEndpoint | None:
-    """Applies local status to an endpoint; None: it does not serve. `not_ready`: it need not be ready."""
+    """Applies local status to an endpoint, or returns None if it does not serve. With `not_ready`, it need not be
+    ready."""
     local = reports.get(endpoint.replica_id)
     if local is None or local.gone or not is_reachable(local.status.address):
         return None

@@ -24,7 +24,7 @@ _run = functools.partial(run_command, timeout_s=_TIMEOUT_S)
 
 
 def why_not() -> str:
-    """Why this device cannot limit bandwidth; empty if it can. Probes by creating a temporary device."""
+    """Returns why this device cannot limit bandwidth; empty if it can. Probes by creating a temporary device."""
     for program in ("tc", "ip"):
         if shutil.which(program) is None:
             return f"{program} is not installed"
@@ -58,7 +58,7 @@ def limit(link: str, shaper: str, *, bits_per_second: int) -> None:
 
 
 def remove(shaper: str) -> None:
-    """Idempotent."""
+    """Deletes the shaping device. Idempotent."""
     subprocess.run(["ip", "link", "delete", shaper], capture_output=True, check=False, timeout=_TIMEOUT_S)
 
 
@@ -68,5 +68,6 @@ def _bucket(bits_per_second: int) -> tuple[str, ...]:
 
 
 def _forget(link: str) -> None:
+    """Deletes the link's ingress qdisc, if it has one."""
     deleting = ["tc", "qdisc", "delete", "dev", link, "ingress"]
     subprocess.run(deleting, capture_output=True, check=False, timeout=_TIMEOUT_S)

@@ -27,8 +27,9 @@ _GIVEN_WITHIN_S: Final = 5.0
 
 
 class Subnets:
-    """Event loop only. `configured`: the subnet that the operator has set, or ""; `mtu`: the largest packet between
-    nodes, in bytes; 0: as on the node itself; `ipv6` is None without IPv6. Raises InvalidArgument."""
+    """Holds this node's subnets. Event loop only. `configured`: the subnet that the operator has set, or ""; `mtu`: the
+    largest packet between nodes, in bytes; 0: as on the node itself; `ipv6` is None without IPv6. Raises
+    InvalidArgument."""
 
     def __init__(self, configured: str = "", *, mtu: int = 0, ipv6: Embedding | None = None) -> None:
         self.configured = configured
@@ -60,13 +61,13 @@ class Subnets:
         host: HostNetworks | None = None,
         unrouted: Iterable[IPv4Network] = (),
     ) -> None:
-        """Records the coordinators' allocation, and the host's networks. No `own`: they stay."""
+        """Records the coordinators' allocation, and the host's networks. An empty `own` keeps the allocated subnets."""
         before = (self.own, self.refused, self.fabric, self.host, self.unrouted)
         self._allocated = tuple(own) or self._allocated
         self.fabric, self.host, self.unrouted = tuple(fabric), host or self.host, tuple(unrouted)
         asked = dict.fromkeys((*self._allocated, *([IPv4Network(self.configured)] if self.configured else ())))
         self.refused = tuple(filter(self.host.needs, asked))
-        self.own = tuple(each for each in self._allocated if each not in self.refused)
+        self.own = tuple(subnet for subnet in self._allocated if subnet not in self.refused)
         if self.own:
             self._given.set()
         else:
@@ -82,7 +83,7 @@ class Subnets:
             self._tell()
 
     def why_cut_off(self, subnet: IPv4Network) -> str:
-        """Why replicas in this subnet are unreachable; empty if they are not known to be."""
+        """Returns why replicas in this subnet are unreachable; empty if they are not known to be."""
         if self.host.needs(subnet):
             return f"its subnet {subnet} overlaps the network that the node is now in"
         if self._confirmed and not any(map(subnet.overlaps, self._confirmed)):
@@ -91,8 +92,8 @@ class Subnets:
 
     @property
     def on_bridge(self) -> frozenset[IPv4Network]:
-        """The subnets whose first address the bridge has."""
-        return frozenset(each for each in (*self.used, *self.own[:1]) if not self.host.needs(each))
+        """Returns the subnets whose first address the bridge has."""
+        return frozenset(subnet for subnet in (*self.used, *self.own[:1]) if not self.host.needs(subnet))
 
     def use(self, used: frozenset[IPv4Network]) -> None:
         """Records the subnets that local replicas use."""
@@ -106,8 +107,8 @@ class Subnets:
             self._tell()
 
     async def first(self) -> IPv4Network:
-        """The subnet for new replicas. A new node waits briefly for its allocation. Raises
-        Unavailable(reason="NoSubnet")."""
+        """Returns the subnet for new replicas. A new node waits briefly for its allocation. Raises Unavailable
+        (NoSubnet)."""
         if not self.own:
             try:
                 async with asyncio.timeout(_GIVEN_WITHIN_S):
@@ -125,7 +126,7 @@ class Subnets:
         return self.own[0]
 
     def of(self, address: IPv4Address) -> IPv4Network:
-        """The subnet of a local address; its /24 if that subnet is no longer known."""
+        """Returns the subnet of a local address, or its /24 if that subnet is no longer known."""
         known = next((subnet for subnet in self._allocated if address in subnet), None)
         return known or IPv4Network(f"{address}/24", strict=False)
 

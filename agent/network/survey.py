@@ -24,24 +24,24 @@ def name_servers() -> list[str]:
 
 
 def survey(bridge: str, servers: Iterable[str] = ()) -> HostNetworks:
-    """`servers`: other hosts that this one needs; names and IPv6 addresses are skipped. The links of agents do not
-    count. Blocks. Raises OSError."""
+    """Reads the host's networks, without the links of agents. `servers` are other hosts that this one needs; names and
+    IPv6 addresses are skipped. Blocks. Raises OSError."""
     with Netlink() as kernel:
         links, addresses, routes = kernel.links(), kernel.all_addresses(), kernel.all_routes()
-    ours = {each.index: each.name for each in links if each.group == LINK_GROUP or each.name == access_link(bridge)}
-    own = [each for index, each in addresses if index not in ours and isinstance(each, IPv4Interface)]
-    of_agents = {each.ip for index, each in addresses if index in ours}
-    routes = [each for each in routes if each.link not in ours]
-    gateways = [each for each in routes if each.gateway is not None]
+    ours = {link.index: link.name for link in links if link.group == LINK_GROUP or link.name == access_link(bridge)}
+    own = [address for index, address in addresses if index not in ours and isinstance(address, IPv4Interface)]
+    of_agents = {address.ip for index, address in addresses if index in ours}
+    routes = [route for route in routes if route.link not in ours]
+    gateways = [route for route in routes if route.gateway is not None]
     others = (*_addresses(servers), *_addresses(_neighbours(set(ours.values()))))
     return HostNetworks.of(
-        on_link=(each.network for each in own),
-        routes=(each.network for each in routes),
-        routers=(each.gateway for each in gateways if each.gateway and not each.network.prefixlen),
+        on_link=(address.network for address in own),
+        routes=(route.network for route in routes),
+        routers=(route.gateway for route in gateways if route.gateway and not route.network.prefixlen),
         hosts=(
-            *(each.ip for each in own),
-            *(each.gateway for each in gateways if each.gateway),
-            *(each for each in others if each not in of_agents),
+            *(address.ip for address in own),
+            *(route.gateway for route in gateways if route.gateway),
+            *(host for host in others if host not in of_agents),
         ),
     )
 

@@ -34,7 +34,7 @@ _UNAVAILABLE, _MISSING = "SecretUnavailable", "SecretMissing"
 
 
 class Use(NamedTuple):
-    """A secret that a replica needs, or a share if `replica_id` is empty."""
+    """Identifies a secret that a replica needs, or that a share needs if `replica_id` is empty."""
 
     namespace: str
     name: str
@@ -42,21 +42,23 @@ class Use(NamedTuple):
 
     @property
     def entry(self) -> str:
+        """Returns the name of the secret's entry in the sealed store."""
         return "/".join(("secret", *self))
 
 
 class Coordinators(Protocol):
     async def secret(self, namespace: str, name: str, replica_id: str) -> GetSecretDataResponse:
-        """Raises as `ReadSecret` does."""
+        """Fetches a secret for a replica from a coordinator. Raises as `ReadSecret` does."""
 
     async def secret_revisions(self, uses: Sequence[tuple[str, str, str]]) -> Sequence[int]:
-        """As in GetSecretRevisionsResponse. Raises CloudlessError."""
+        """Returns each secret's current revision, as in GetSecretRevisionsResponse. Raises CloudlessError."""
 
 
 def uses_of(assignments: Iterable[Assignment], volumes: Iterable[AssignedVolume]) -> Iterator[Use]:
-    for each in assignments:
-        names = (*secret_names(each.spec), *([bucket_variables.SOURCE] if each.spec.bucket is not None else ()))
-        yield from (Use(each.namespace, name, each.replica_id) for name in names)
+    """Yields the secrets that the assigned replicas and the shares of the assigned volumes need."""
+    for replica in assignments:
+        names = (*secret_names(replica.spec), *([bucket_variables.SOURCE] if replica.spec.bucket is not None else ()))
+        yield from (Use(replica.namespace, name, replica.replica_id) for name in names)
     for volume in volumes:
         if volume.share is not None and volume.share.secret and not volume.deleted:
             yield Use(volume.namespace, volume.share.secret, "")
@@ -64,7 +66,8 @@ def uses_of(assignments: Iterable[Assignment], volumes: Iterable[AssignedVolume]
 
 @dataclass(eq=False, repr=False)
 class Keeper:
-    """Event loop only. Call `wake` when the results of `refusal`, `uses` or `is_connected` may have changed."""
+    """Keeps sealed copies of the node's secrets and ingress table. Event loop only. Call `wake` when the results of
+    `refusal`, `uses` or `is_connected` may have changed."""
 
     directory: Path
     fabric: str
@@ -95,7 +98,7 @@ class Keeper:
         self._due.set()
 
     def learn_membership(self, *, is_member: bool) -> None:
-        """Call with each new session, and when a coordinator answers that the node is not a member."""
+        """Records whether the node is a member. Call it with each new session, and when a coordinator denies it."""
         self._is_member = is_member
         self._waited.set()
         self.wake()
@@ -106,7 +109,8 @@ class Keeper:
 
     @property
     def feature(self) -> Feature:
-        if why := self._why_not():
+        """Returns the offline-boot feature: how the key is sealed, or why the feature is unavailable."""
+        if why := self._why_disabled():
             return Feature(offline_boot.FEATURE, False, why)
         if self._failure:
             return Feature(offline_boot.FEATURE, False, offline_boot.FAILED + self._failure)
@@ -117,17 +121,17 @@ class Keeper:
         return Feature(offline_boot.FEATURE, True, how + unused)
 
     async def read(self, namespace: str, name: str, replica_id: str) -> Mapping[str, bytes]:
-        """Implements `ReadSecret`."""
+        """Returns a secret's data from a coordinator, or else from the sealed store. Implements `ReadSecret`."""
         use = Use(namespace, name, replica_id)
-        if self._why_not():
+        if self._why_disabled():
             return dict((await self.coordinators.secret(*use)).data)
         await wait_for_event(self._waited, _FIRST_SESSION_S)
         self._waited.set()
         try:
             answer = await self._fetch(use)
         except CloudlessError as error:
-            kept = await self._get(use.entry)
-            if kept is None or (error.reason != _UNAVAILABLE and await self._is_confirmed(use)):
+            kept = await self._read_entry(use.entry)
+            if kept is None or (error.reason != _UNAVAILABLE and await self._is_refusal_confirmed(use)):
                 raise
             answer = GetSecretDataResponse.FromString(kept)
             log.info("offline.secret_unsealed", namespace=namespace, name=name, replica=replica_id)
@@ -137,19 +141,21 @@ class Keeper:
                 ) from None
         return dict(answer.data)
 
-    async def _is_confirmed(self, use: Use) -> bool:
-        """Whether a refusal stands. A coordinator that has restarted without a quorum may know less than this node."""
+    async def _is_refusal_confirmed(self, use: Use) -> bool:
+        """Returns whether the coordinators confirm that the secret is missing or refused. A coordinator that has
+        restarted without a quorum may know less than this node."""
         try:
             return (await self.coordinators.secret_revisions([use]))[0] <= 0
         except CloudlessError:
             return False
 
     async def ingress_table(self) -> IngressTable | None:
-        kept = await self._get(_INGRESS)
+        """Returns the ingress table from the sealed store, or None."""
+        kept = await self._read_entry(_INGRESS)
         return None if kept is None else IngressTable.FromString(kept)
 
     async def run(self, changed: Callable[[], None]) -> None:
-        """Calls `changed` when `feature` does. Runs until cancelled."""
+        """Syncs the store periodically and when woken, until cancelled. Calls `changed` when `feature` changes."""
         reported, checked_s, clock = None, 0.0, asyncio.get_running_loop().time
         while True:
             self._due.clear()
@@ -159,35 +165,35 @@ class Keeper:
             if self.feature != reported:
                 reported = self.feature
                 changed()
-            await wait_for_event(self._due, None if self._why_not() and not self._failure else _CHECK_INTERVAL_S)
+            await wait_for_event(self._due, None if self._why_disabled() and not self._failure else _CHECK_INTERVAL_S)
 
     async def sync(self, *, check: bool = True) -> None:
         """Adds and removes entries. With `check`, also asks whether the kept secrets have changed."""
         try:
-            if self._why_not():
-                await self._erase()
+            if self._why_disabled():
+                await self._erase_store()
             elif self.refusal() is not None:
-                await self._sync(check=check)
+                await self._update_entries(check=check)
             self._failure = ""
         except (OSError, Corrupt) as error:
             self._failed(error)
         except CloudlessError as error:
             log.debug("offline.not_checked", cause=error.message)
 
-    async def _sync(self, *, check: bool) -> None:
-        await self._retain()
+    async def _update_entries(self, *, check: bool) -> None:
+        await self._remove_unused_entries()
         await self._open(replace=self.is_connected())
         if not self.is_connected():
             return
         if (table := self._table) is not None and table is not self._sealed_table and table.enabled:
             await self._call(self._store.put, _INGRESS, table.SerializeToString())
             self._sealed_table = table
-        uses = sorted(each for each in self.uses() if check or each not in self._revisions)
-        secrets = [each for each in uses if each.name != bucket_variables.SOURCE]
+        uses = sorted(use for use in self.uses() if check or use not in self._revisions)
+        secrets = [use for use in uses if use.name != bucket_variables.SOURCE]
         current = dict(zip(secrets, await self.coordinators.secret_revisions(secrets) if secrets else (), strict=True))
         is_complete = True
         for use in uses:
-            if use not in self._revisions and (kept := await self._get(use.entry)) is not None:
+            if use not in self._revisions and (kept := await self._read_entry(use.entry)) is not None:
                 self._revisions[use] = GetSecretDataResponse.FromString(kept).revision
             revision = current.get(use, 0)
             if revision <= 0 and use in current:
@@ -200,7 +206,7 @@ class Keeper:
         self._is_complete = is_complete
 
     async def _fetch(self, use: Use) -> GetSecretDataResponse:
-        """Seals the value before a replica gets it, so that a power cut finds none that runs without."""
+        """Fetches a secret and seals it before a replica gets it, so that a power cut loses none that is in use."""
         answer = await self.coordinators.secret(*use)
         try:
             if self.refusal() == "" and self._is_member:
@@ -212,7 +218,8 @@ class Keeper:
         return answer
 
     async def _put(self, use: Use, answer: GetSecretDataResponse | None) -> None:
-        """An empty answer records that the secret does not exist, and None that the node may not have it."""
+        """Stores a secret if it has changed. An empty answer records that it does not exist; None removes its entry,
+        because the node may not have it."""
         revision = offline_boot.REFUSED if answer is None else answer.revision
         if self._revisions.get(use) != revision or (answer is not None and answer.version and not revision):
             self._revisions.pop(use, None)
@@ -222,8 +229,8 @@ class Keeper:
                 await self._call(self._store.put, use.entry, answer.SerializeToString())
             self._revisions[use] = revision
 
-    async def _get(self, entry: str) -> bytes | None:
-        if self._why_not():
+    async def _read_entry(self, entry: str) -> bytes | None:
+        if self._why_disabled():
             return None
         try:
             await self._open(replace=False)
@@ -233,7 +240,8 @@ class Keeper:
             return None
 
     async def _open(self, *, replace: bool) -> None:
-        """With `replace`, a key that cannot be unsealed gives way to a new one: a coordinator has all that it held."""
+        """Unseals the store's key if necessary. With `replace`, creates a new store if that fails, because a
+        coordinator has all that the old one held."""
         async with self._lock:
             if self._store.kind or not (replace or self.directory.exists()):
                 return
@@ -247,31 +255,34 @@ class Keeper:
                 self._forget()
                 await run_to_completion(asyncio.to_thread(self._store.create))
 
-    async def _retain(self) -> None:
+    async def _remove_unused_entries(self) -> None:
         async with self._lock:  # a secret that is being sealed belongs to a replica in `uses`
             uses = set(self.uses())
             self._revisions = {use: revision for use, revision in self._revisions.items() if use in uses}
             ingress = [_INGRESS] if self._table is None or self._table.enabled else []
             await run_to_completion(asyncio.to_thread(self._store.retain, [*ingress, *(use.entry for use in uses)]))
 
-    async def _erase(self) -> None:
+    async def _erase_store(self) -> None:
         self._forget()
         if self.directory.exists():
             await self._call(self._store.erase)
-            log.info("offline.erased", cause=self._why_not())
+            log.info("offline.erased", cause=self._why_disabled())
 
     def _forget(self) -> None:
+        """Forgets what is known to be in the store, so that the next sync checks everything."""
         self._revisions, self._sealed_table, self._is_complete = {}, None, False
 
-    def _why_not(self) -> str:
+    def _why_disabled(self) -> str:
         return (self.refusal() or "") if self._is_member else "the node was removed from the fabric"
 
     def _failed(self, error: OSError | Corrupt) -> None:
+        """Records why sealing has failed, and logs it unless the cause is the same as before."""
         cause = error.message if isinstance(error, Corrupt) else error.strerror or str(error)
         if cause != self._failure:
             log.warning("offline.not_sealed", cause=cause)
         self._failure = cause
 
     async def _call(self, work: Callable[..., T], *arguments: object) -> T:
+        """Runs `work` to completion in a thread, under the store's lock."""
         async with self._lock:
             return await run_to_completion(asyncio.to_thread(work, *arguments))

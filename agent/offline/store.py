@@ -1,4 +1,4 @@
-"""A directory of encrypted entries, whose key only this machine can unseal.
+"""Stores encrypted entries in a directory, under a key that only this machine can unseal.
 
 The entries are not sealed one by one, because `systemd-creds` takes at most 1 MiB, and a TPM is slow. Each is encrypted
 with AES-256-GCM, and bound to its name and to the fabric.
@@ -28,7 +28,8 @@ _NONCE_BYTES: Final = 12
 
 
 class SealedStore:
-    """For one thread at a time. Its methods block, and raise OSError. Entries need `open` or `create` first."""
+    """Holds the encrypted entries. For one thread at a time. Its methods block, and raise OSError. Entries need `open`
+    or `create` first."""
 
     def __init__(self, directory: Path, *, fabric: str) -> None:
         self.kind = ""  # how the key is sealed; empty: there is no usable key
@@ -49,7 +50,7 @@ class SealedStore:
         make_private_directory(self._directory)
         key = AESGCM.generate_key(256)
         if not self._seal_with_tpm(key):
-            self._seal(key, systemd_creds.HOST)
+            self._save_sealed_key(key, systemd_creds.HOST)
 
     def erase(self) -> None:
         self.kind, self._key = "", b""
@@ -59,14 +60,14 @@ class SealedStore:
             remove_tree(self._directory)
 
     def get(self, name: str) -> bytes | None:
-        """None if the entry is missing or damaged."""
+        """Returns the decrypted entry, or None if it is missing or damaged."""
         with contextlib.suppress(FileNotFoundError, Corrupt, InvalidTag, ValueError):
             data = self._read(_file(name))
             return AESGCM(self._key).decrypt(data[:_NONCE_BYTES], data[_NONCE_BYTES:], self._context(name))
         return None
 
     def put(self, name: str, value: bytes) -> None:
-        """After a failure the entry is gone, so that an outdated value is not used."""
+        """Encrypts and writes an entry. After a failure it is removed, so that an outdated value is not used."""
         nonce = os.urandom(_NONCE_BYTES)
         try:
             self._write(_file(name), nonce + AESGCM(self._key).encrypt(nonce, value, self._context(name)))
@@ -79,27 +80,29 @@ class SealedStore:
         sync_directory(self._directory)
 
     def retain(self, names: Iterable[str]) -> None:
-        """Removes all other entries. Needs no key."""
+        """Removes all entries except those in `names`. Needs no key."""
         with contextlib.suppress(FileNotFoundError):
             if others := set(os.listdir(self._directory)) - {KEY_FILE, *map(_file, names)}:
-                for each in others:
-                    (self._directory / each).unlink()
+                for file in others:
+                    (self._directory / file).unlink()
                 sync_directory(self._directory)
 
     def _seal_with_tpm(self, key: bytes) -> bool:
+        """Seals the key with the TPM, if there is one. Returns whether the key is now sealed that way."""
         self.why_no_tpm = ""
         try:
             if systemd_creds.has_tpm():
-                self._seal(key, systemd_creds.TPM)
+                self._save_sealed_key(key, systemd_creds.TPM)
         except OSError as error:
             self.why_no_tpm = error.strerror or ""
         return self.kind == systemd_creds.TPM
 
-    def _seal(self, key: bytes, kind: str) -> None:
+    def _save_sealed_key(self, key: bytes, kind: str) -> None:
         self._write(KEY_FILE, kind.encode() + b"\n" + systemd_creds.seal(key, kind))
         self._key, self.kind = key, kind
 
     def _context(self, name: str) -> bytes:
+        """Returns the associated data that binds an entry to its name and the fabric."""
         return f"{self._fabric} {name}".encode()
 
     def _read(self, file: str) -> bytes:
@@ -110,4 +113,5 @@ class SealedStore:
 
 
 def _file(name: str) -> str:
+    """Returns the file name of an entry, which is a hash of its name."""
     return hashlib.sha256(name.encode()).hexdigest()[:32]

@@ -19,7 +19,7 @@ _TIMEOUT_S: Final = 60.0  # some TPMs take many seconds to derive their primary 
 
 
 def is_expected() -> bool:
-    """Whether this is root on a machine that systemd has booted, as sd_booted(3) defines it."""
+    """Returns whether this is root on a machine that systemd has booted, as sd_booted(3) defines it."""
     return os.geteuid() == 0 and not host.is_rootless() and os.path.isdir("/run/systemd/system")
 
 
@@ -28,19 +28,19 @@ def has_tpm() -> bool:
 
 
 def seal(key: bytes, kind: str) -> bytes:
-    """Blocks. Raises OSError."""
-    sealed = _run("encrypt", f"--with-key={kind}", f"--tpm2-pcrs={_PCR}", data=key)
+    """Encrypts the key, and checks that it can be decrypted again. Blocks. Raises OSError."""
+    sealed = _run_systemd_creds("encrypt", f"--with-key={kind}", f"--tpm2-pcrs={_PCR}", data=key)
     if unseal(sealed) != key:
         raise OSError(errno.EIO, "systemd-creds does not return what it has encrypted")
     return sealed
 
 
 def unseal(sealed: bytes) -> bytes:
-    """Blocks. Raises OSError."""
-    return _run("decrypt", data=sealed)
+    """Decrypts a sealed key. Blocks. Raises OSError."""
+    return _run_systemd_creds("decrypt", data=sealed)
 
 
-def _run(*arguments: str, data: bytes) -> bytes:
+def _run_systemd_creds(*arguments: str, data: bytes) -> bytes:
     # Without this, a service's child logs to the journal, and the cause of a failure is lost here.
     environment = {**os.environ, "SYSTEMD_LOG_TARGET": "console"}
     command = ["systemd-creds", _NAME, *arguments, "-", "-"]

@@ -1,4 +1,4 @@
-"""Applies the owner's terms to this device: whether it keeps secrets."""
+"""Decides from the owner's terms whether this node keeps secrets for an offline boot."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from cloudless.core.nodes import offline_boot
 
 
 def offline_refusal(config: AgentConfig, terms: Terms) -> str:
-    """Why this device keeps nothing; empty if it keeps."""
+    """Returns the reason why this node keeps no secrets, or an empty string if it keeps them."""
     return offline_boot.refusal(
         dedicated=terms.dedicated,
         keep_secrets=terms.keep_secrets,

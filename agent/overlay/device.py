@@ -1,4 +1,4 @@
-"""The TUN device: reads the packets that the kernel routes to it, and injects the packets received from peers.
+"""Manages the TUN device: reads the packets that the kernel routes to it, and injects those received from peers.
 
 The device exists only while it is open. The kernel removes it and its routes once the agent and its stand-in exit.
 """
@@ -33,7 +33,7 @@ _METRIC: Final = 1 << 20
 
 
 def why_not() -> str:
-    """Why this device cannot have a TUN device; empty if it can."""
+    """Returns why this machine cannot have a TUN device; empty if it can."""
     try:
         os.close(os.open(DEVICE, os.O_RDWR | os.O_CLOEXEC))
     except OSError as error:
@@ -42,8 +42,8 @@ def why_not() -> str:
 
 
 class Tun:
-    """`offload`: the kernel delivers unsegmented TCP packets with partial checksums, as `FastPath` expects. Raises
-    FailedPrecondition(reason="TunUnavailable")."""
+    """Opens a TUN device. With `offload`, the kernel delivers unsegmented TCP packets with partial checksums, as
+    `FastPath` expects. Raises FailedPrecondition(reason="TunUnavailable")."""
 
     def __init__(self, name: str, *, mtu: int, offload: bool = False, descriptors: Descriptors | None = None) -> None:
         self.name = name
@@ -100,12 +100,12 @@ class Tun:
                         kernel.delete_route(self._index, network, metric=metric)
 
     def leads_to(self, networks: Iterable[IPv4Network]) -> bool:
-        """Whether the routes to these networks are still there. Raises OSError."""
+        """Returns whether the routes to these networks are still there. Raises OSError."""
         with Netlink() as kernel:
             return set(networks) <= set(kernel.routes(self._index))
 
     def read(self, most: int) -> Iterator[bytes]:
-        """Up to `most` pending packets. Raises OSError(EBADFD) if the device was deleted."""
+        """Yields up to `most` pending packets. Raises OSError(EBADFD) if the device was deleted."""
         for _ in range(most):
             try:
                 yield os.read(self._file, self._mtu)

@@ -50,11 +50,11 @@ async def of_node(
     away: Collection[str],
     access_port: int = 0,
 ) -> Facts:
-    """The facts that need no mesh. `links`: this agent's links. `why_not` and `away`: as in `Facts`."""
+    """Collects the facts that need no mesh. `links` are this agent's links; `why_not` and `away` are as in `Facts`."""
     port = config.listen.rpartition(":")[2]
     forwards, nftables, foreign, (blocked, closed) = await asyncio.to_thread(
         lambda: (
-            _forwards(),
+            _ip_forwarding_enabled(),
             _why_no_nftables(),
             foreign_routes(System.of_replicas(), own=links),
             other_firewalls(links, access_port),
@@ -84,8 +84,8 @@ async def of_mesh(facts: Facts, mesh: Mesh) -> Facts:
     return replace(
         facts,
         nat=mesh.outside.nat,
-        outside=tuple(format_endpoint(*each) for each in mesh.outside.addresses or ()),
-        servers=tuple(Server(*each) for each in mesh.outside.servers()),
+        outside=tuple(format_endpoint(*endpoint) for endpoint in mesh.outside.addresses or ()),
+        servers=tuple(Server(*server) for server in mesh.outside.servers()),
         ways=found,
     )
 
@@ -95,13 +95,14 @@ async def ways(mesh: Mesh, *, mtu: int, away: Collection[str]) -> tuple[PathProb
     are not `away`."""
     small = len(mesh.neighbours) <= _SMALL
     known = [
-        (not found.unreachable, name)
-        for name, found in mesh.neighbours.items()
-        if found.unreachable or found.current is not None or (small and name not in away)
+        (not peer.unreachable, name)
+        for name, peer in mesh.neighbours.items()
+        if peer.unreachable or peer.current is not None or (small and name not in away)
     ]
     slots = asyncio.Semaphore(_AT_ONCE)
 
     async def tried(node_id: str) -> PathProbe:
+        """Probes the path to one peer once a slot is free."""
         async with slots:
             return await _probe_path(mesh, node_id, mtu=mtu)
 
@@ -131,7 +132,7 @@ async def _echo_returns(mesh: Mesh, neighbour: PeerState, *, tries: int, size_by
 
 
 def line_bytes(endpoint: Endpoint) -> int:
-    """The kernel's path MTU to an endpoint; 0 if unknown. Nothing is sent."""
+    """Returns the kernel's path MTU to an endpoint, or 0 if it is unknown. Nothing is sent."""
     host, port = endpoint
     family, level, option = _IPV6 if ":" in host else _IPV4
     with contextlib.suppress(OSError), socket.socket(family, socket.SOCK_DGRAM) as probe:
@@ -140,7 +141,7 @@ def line_bytes(endpoint: Endpoint) -> int:
     return 0
 
 
-def _forwards() -> bool:
+def _ip_forwarding_enabled() -> bool:
     try:
         return _FORWARD.read_text().strip() != "0"
     except OSError:
@@ -148,13 +149,14 @@ def _forwards() -> bool:
 
 
 def other_firewalls(links: Collection[str], access_port: int = 0) -> tuple[tuple[FirewallBlock, ...], tuple[str, ...]]:
-    """`Facts.blocked` and `Facts.closed`; both are empty where there is no bridge for replicas. Blocks."""
+    """Returns `Facts.blocked` and `Facts.closed` for the host's other firewalls; both are empty without a bridge.
+    Blocks."""
     try:
         with Netlink() as kernel:
             bridge = next((link for link in kernel.links() if link.name in links and link.kind == "bridge"), None)
             if bridge is None:
                 return (), ()
-            gateways = [each for version in (4, 6) for each in kernel.addresses(bridge.index, version=version)]
+            gateways = [address for version in (4, 6) for address in kernel.addresses(bridge.index, version=version)]
             has_devices = kernel.link(access_link(bridge.name)) is not None
         # The default route's link, or else that of the widest network.
         others = sorted(
@@ -162,7 +164,7 @@ def other_firewalls(links: Collection[str], access_port: int = 0) -> tuple[tuple
         )
         uplink = others[0][1] if others else ""
         needed = list(
-            firewalls.flows(bridge.name, (each for each in gateways if not each.is_link_local), uplink=uplink)
+            firewalls.flows(bridge.name, (address for address in gateways if not address.is_link_local), uplink=uplink)
         )
         if has_devices:
             needed += firewalls.device_flows(bridge.name, uplink=uplink, port=access_port)
@@ -176,14 +178,14 @@ def other_firewalls(links: Collection[str], access_port: int = 0) -> tuple[tuple
 
 
 def _why_no_nftables() -> str:
-    """Why nftables is unusable; empty if it works."""
+    """Returns why nftables is unusable; empty if it works."""
     name = f"cloudless_{nft.probe_name()}"
     return nft.probe(f"add table ip {name}\ndelete table ip {name}\n")
 
 
 def foreign_routes(system: System, *, own: Collection[str]) -> tuple[tuple[IPv4Network, str], ...]:
-    """The routes that no agent created, as (network, link). `own`: this agent's links. A bridge with a matching overlay
-    device belongs to another agent."""
+    """Returns the routes that no agent created, as (network, link). `own` are this agent's links. A bridge with a
+    matching overlay device belongs to another agent."""
     found = routes(system)
     links = {link for link, _, _ in found}
     agents = {name for link in links if mesh_link(link) in links for name in (link, mesh_link(link))}

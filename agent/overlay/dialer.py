@@ -25,8 +25,8 @@ log = structlog.get_logger(__name__)
 
 @dataclass(eq=False, repr=False)
 class Dialer:
-    """Event loop only. `refuse`, `own`, `changed` and `call` are as in `Mesh`. `configuration` applies to new
-    sessions."""
+    """Dials peers. Event loop only. `refuse`, `own`, `changed` and `call` are as in `Mesh`. `configuration` applies to
+    new sessions."""
 
     here: str
     wire: SessionMux
@@ -62,13 +62,14 @@ class Dialer:
             self._begin_round(neighbour, time.monotonic(), relays_at=math.inf)
 
     def answered(self, neighbour: PeerState, session: Session) -> None:
-        """The peer answered this attempt. Cancels the others, but a relayed answer keeps direct attempts."""
+        """Cancels the other attempts once the peer has answered this one. A relayed answer keeps direct attempts."""
         self._stop_attempts(
-            neighbour, [o for o in neighbour.attempts if o != session and not o.is_better_than(session)]
+            neighbour, [other for other in neighbour.attempts if other != session and not other.is_better_than(session)]
         )
 
     def reached(self, neighbour: PeerState, session: Session) -> None:
-        """Called when a session with the peer is established."""
+        """Ends the round of attempts once a session with the peer is established, and remembers the endpoint that
+        worked."""
         if session in neighbour.attempts:
             neighbour.attempts.remove(session)
             if not session.path.alias:
@@ -78,7 +79,7 @@ class Dialer:
         self._stop_round(neighbour)
 
     def failed(self, neighbour: PeerState) -> None:
-        """Called when an attempt fails. If it was the only one, the next path is tried."""
+        """Tries the next path after an attempt has failed, if no other attempt is running."""
         if neighbour.trying is None or neighbour.attempts:
             return
         if neighbour.to_try or not self._expects_relay(neighbour):
@@ -178,5 +179,5 @@ class Dialer:
 
 
 def _timeout_cause(peer: Peer) -> str:
-    endpoints = ", ".join(format_endpoint(*each) for each in peer.endpoints)
+    endpoints = ", ".join(format_endpoint(*endpoint) for endpoint in peer.endpoints)
     return f"no response from {endpoints}" if endpoints else "it advertises no address"

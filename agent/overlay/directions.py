@@ -14,14 +14,15 @@ _BYTES_MAX: Final = 512  # below the smallest MTU
 
 
 class Directions:
-    """Event loop only. `known` returns the coordinators' addresses while this node has a session with one."""
+    """Exchanges coordinator addresses with peers. Event loop only. `known` returns them while this node has a session
+    with a coordinator."""
 
     def __init__(self, known: Callable[[], Sequence[str]] = tuple) -> None:
         self.known = known
         self._asked: dict[str, asyncio.Future[list[str]]] = {}  # by peer
 
     async def ask(self, node_id: str, send: Callable[[bytes], None]) -> list[str]:
-        """The addresses that this peer knows; none if it has no session, or is of an older release."""
+        """Asks a peer for the coordinators' addresses. Returns none if it has no session, or is of an older release."""
         answer: asyncio.Future[list[str]] = asyncio.get_running_loop().create_future()
         self._asked[node_id] = answer
         try:
@@ -33,7 +34,7 @@ class Directions:
             self._asked.pop(node_id, None)
 
     def take(self, node_id: str, message: bytes, answer: Callable[[bytes], None]) -> bool:
-        """Answers a question, or records an answer. False if the message is neither."""
+        """Answers a question, or records an answer. Returns False if the message is neither."""
         if message == packets.WHERE:
             text = "".join(f"{address} " for address in self.known()).encode()[:_BYTES_MAX]
             answer(packets.THERE + text.rpartition(b" ")[0])

@@ -1,4 +1,4 @@
-"""Python interface of the fast path (fastpath.c): selects its sessions and handles the packets it returns.
+"""Wraps the fast path (fastpath.c): selects its sessions and handles the packets it returns.
 
 aioquic and the fast path take turns on the same QUIC connections, in one thread. `Channel.pull` updates aioquic with
 the fast path's traffic; `Channel.push` updates the fast path with aioquic's changes.
@@ -52,7 +52,7 @@ _SIGNATURES: Final[dict[str, tuple[Any, list[Any]]]] = {
 
 
 class _State(ctypes.Structure):
-    """The first part of `struct channel`."""
+    """Mirrors the first part of `struct channel`."""
 
     _fields_ = [
         ("next_number", ctypes.c_uint64),
@@ -83,7 +83,7 @@ def _library() -> Any:
 
 
 def why_unavailable() -> str:
-    """Why the fast path is unavailable on this device; empty if it is available."""
+    """Returns why the fast path is unavailable on this device; empty if it is available."""
     try:
         _library()
     except OSError as error:
@@ -92,8 +92,8 @@ def why_unavailable() -> str:
 
 
 class FastPath:
-    """Event loop only. Packets on `tun` are prefixed with a `struct virtio_net_hdr`. `ipv6` is None if this node has no
-    IPv6. Raises OSError."""
+    """Drives the C fast path. Event loop only. Packets on `tun` are prefixed with a `struct virtio_net_hdr`. `ipv6` is
+    None if this node has no IPv6. Raises OSError."""
 
     def __init__(self, tun: int, udp: UdpSocket, ipv6: Embedding | None = None) -> None:
         self._library = _library()
@@ -130,6 +130,7 @@ class FastPath:
         return self._left(length) if length else ()
 
     def _left(self, length: int) -> Iterator[bytes]:
+        """Yields the packet in the buffer, and each further one that the fast path leaves to Python."""
         while length and length != _GONE:  # the next call reports `_GONE`
             yield bytes(self._view[:length])
             length = self._library.carry(self._path, self._buffer)
@@ -140,7 +141,7 @@ class FastPath:
             yield bytes(self._view[:length]), _endpoint(self._source.raw)
 
     def admits(self, datagram: bytes) -> bool:
-        """Whether a relayed datagram should be processed; False for a replayed or forged one."""
+        """Returns whether a relayed datagram should be processed; False for a replayed or forged one."""
         return bool(self._library.admits(self._path, datagram, len(datagram)))
 
     def add(self, session: Session) -> None:
@@ -159,20 +160,20 @@ class FastPath:
             session.channel.name(name)
 
     def remove(self, session: Session) -> None:
-        """Idempotent."""
+        """Takes the session out of the fast path, if it is in it."""
         if session.channel is not None:
             del self._sessions[session.channel.handle]
             session.channel.close()
             session.channel = None
 
     def due(self) -> Iterator[Session]:
-        """The sessions that have received packets to acknowledge."""
+        """Yields the sessions that have received packets to acknowledge."""
         while handle := self._library.due(self._path):
             yield self._sessions[handle]
 
 
 class Channel:
-    """A session's state in the fast path."""
+    """Holds a session's state in the fast path."""
 
     def __init__(self, library: Any, handle: int, path: int, session: Session, *, v6: bool) -> None:
         self.handle = handle
@@ -227,7 +228,7 @@ class Channel:
             self._library.at(self.handle, address, len(address), at[1], len(at[1]))
 
     def carried(self) -> tuple[int, int, int]:
-        """Replica packets sent, bytes sent and bytes received since the previous call."""
+        """Returns the replica packets sent, bytes sent and bytes received since the previous call."""
         state = self._state
         counted = state.sent_packets, state.sent_bytes, state.received_bytes
         state.sent_packets = state.sent_bytes = state.received_bytes = 0
@@ -235,7 +236,7 @@ class Channel:
 
 
 def _sockaddr(endpoint: Endpoint, *, v6: bool) -> bytes:
-    """The endpoint as a sockaddr; empty if a socket of this family cannot reach it."""
+    """Encodes the endpoint as a sockaddr; empty if a socket of this family cannot reach it."""
     host, port = endpoint
     if not v6:
         if ":" in host:

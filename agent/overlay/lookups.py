@@ -17,7 +17,8 @@ WAITING_MAX: Final = 16  # for each key
 
 
 class Lookups:
-    """Event loop only. `enabled`: the map is partial. `changed` is called when the pending keys change."""
+    """Tracks pending peer lookups. Event loop only. `enabled` means that the map is partial. `changed` is called when
+    the pending keys change."""
 
     def __init__(
         self, changed: Callable[[], None] = lambda: None, *, when_admitted: WhenAdmitted = lambda then: then()
@@ -36,8 +37,8 @@ class Lookups:
         return [key for key in self._pending if isinstance(key, int)]
 
     def ask(self, key: Key, then: Callable[[], None]) -> bool:
-        """Calls `then` once the peer is known or the time is up. False, and no call, if the map is whole or too much
-        is waiting."""
+        """Calls `then` once the peer is known or the time is up. Returns False, without a call, if the map is whole or
+        too much is waiting."""
         if not self.enabled:
             return False
         if key not in self._pending:

@@ -31,8 +31,8 @@ _HOST_NETWORKS_MAX: Final = 256
 
 
 class Membership:
-    """Event loop only. `addresses` returns the device's IP addresses; `watch` reports peer changes. `relays`: this node
-    relays datagrams between other nodes."""
+    """Holds the overlay's members. Event loop only. `addresses` returns the device's IP addresses; `watch` reports peer
+    changes. With `relays`, this node relays datagrams between other nodes."""
 
     def __init__(
         self,
@@ -78,10 +78,10 @@ class Membership:
             self._take(host)
 
     def is_bridge(self, address: str) -> bool:
-        """Whether this is the address of a node's bridge, at which a coordinator on that node also listens."""
+        """Returns whether this is the address of a node's bridge, at which a coordinator on that node also listens."""
         subnet = f"{address.removesuffix('.1')}.0/"
         return address.endswith(".1") and any(
-            each.startswith(subnet) for peer in self._map.values() for each in peer.subnets
+            cidr.startswith(subnet) for peer in self._map.values() for cidr in peer.subnets
         )
 
     def on_endpoints_changed(self, tell: Callable[[], None]) -> None:
@@ -90,7 +90,7 @@ class Membership:
         self.subnets.watch(tell)
 
     def everybody(self) -> list[Peer]:
-        """The peers and this node."""
+        """Returns this node and its peers."""
         return [Peer(self.node_id, subnets=tuple(map(str, self.subnets.own))), *self.peers.values()]
 
     def listen(self, port: int) -> None:
@@ -101,17 +101,17 @@ class Membership:
 
     def set_public_endpoints(self, endpoints: Sequence[Endpoint]) -> None:
         """Sets the mesh's external endpoints behind a NAT."""
-        self._outside = tuple(endpoint(*each) for each in endpoints)
+        self._outside = tuple(endpoint(*public) for public in endpoints)
         self._tell_endpoints()
 
     def endpoints(self) -> NodeEndpoints:
-        """This node's overlay details, as reported to the coordinators."""
+        """Returns this node's overlay details, as reported to the coordinators."""
         return NodeEndpoints(
             subnet="" if self.subnets.configured in map(str, self.subnets.refused) else self.subnets.configured,
             host_networks=self._host_networks(),
             held=sorted(map(str, self.subnets.used)),
             port=self.port,
-            addresses=[a for a in self._addresses() if not self._is_inside(ip_address(a))],
+            addresses=[address for address in self._addresses() if not self._is_inside(ip_address(address))],
             known=self._digest,
             outside=self._outside,
             relays=self._relays,
@@ -121,21 +121,23 @@ class Membership:
         )
 
     def _host_networks(self) -> list[str]:
-        """Only those that matter to the fabric, once its range is known. The first subnet is given before that."""
+        """Returns the host's networks that matter to the fabric, or all of them until its range is known. The first
+        subnet is given before that."""
         subnets = self.subnets
         ranges = (IPv4Network(self._replicas or "0.0.0.0/0"), *subnets.own, *subnets.refused)
-        found = sorted(subnets.host.spared(*ranges), key=lambda each: not any(map(each.overlaps, ranges[1:])))
-        return [str(each) for each in found[:_HOST_NETWORKS_MAX]]
+        found = sorted(subnets.host.spared(*ranges), key=lambda network: not any(map(network.overlaps, ranges[1:])))
+        return [str(network) for network in found[:_HOST_NETWORKS_MAX]]
 
     def _shares_range(self, host: HostNetworks) -> bool:
-        """Whether the host has addresses in the replicas' range. Only the subnets of known nodes are routed then."""
+        """Returns whether the host has addresses in the replicas' range. Only the subnets of known nodes are routed
+        then."""
         ranges = [IPv4Network(self._replicas)] if self._replicas else []
         return bool(host.spared(*ranges) or host.covering(*ranges))
 
     @property
     def takes_partial(self) -> bool:
-        """A relay serves any node, and a node with the whole map may be using any part of it. Without a mesh, nothing
-        looks peers up."""
+        """Returns whether this node accepts a partial network map. A relay does not, as it serves any node, nor a node
+        with the whole map, which may be using any part of it. Without a mesh, nothing looks peers up."""
         if self._shares_range(self.subnets.host):
             return False
         return bool(self.subnets.mtu) and not self._relays and (self.lookups.enabled or not self._map)
@@ -145,14 +147,14 @@ class Membership:
 
     @property
     def is_alone(self) -> bool:
-        """Whether there is no peer, and none to look up."""
+        """Returns whether there is no peer, and none to look up."""
         return not self.peers and not self.lookups.enabled
 
     def relays(self) -> list[str]:
-        """The host:port of the relay nodes that this node may use. A relay node uses no relays, as it could not tell
-        its own relayed datagrams from those to forward."""
+        """Returns the host:port of the relay nodes that this node may use. A relay node uses no relays, as it could not
+        tell its own relayed datagrams from those to forward."""
         offering = [] if self._relays else [peer for _, peer in sorted(self.peers.items()) if peer.relays]
-        return [endpoint(*each) for peer in offering[:RELAYS_MAX] for each in peer.endpoints]
+        return [endpoint(*at) for peer in offering[:RELAYS_MAX] for at in peer.endpoints]
 
     def learn(self, message: NetworkMap) -> None:
         """Applies a network map from a coordinator."""
@@ -162,6 +164,7 @@ class Membership:
         self.subnets.confirm(map(IPv4Network, self._map.get(self.node_id, NetworkPeer()).subnets))
 
     def _put(self, message: NetworkMap) -> None:
+        """Applies a full or incremental network map to the stored entries."""
         if message.full:
             self._map.clear()
         self._map.update((peer.node_id, peer) for peer in message.peers)
@@ -187,21 +190,22 @@ class Membership:
         return message
 
     def _is_inside(self, address: IPv4Address | IPv6Address) -> bool:
-        """Whether the address is inside the overlay, and so unusable as an endpoint."""
+        """Returns whether the address is inside the overlay, and so unusable as an endpoint."""
         if address.version == 6:
             return self.subnets.ipv6 is not None and address in self.subnets.ipv6.network
         return any(address in network for network in (*self.subnets.own, *self.subnets.fabric))
 
     def _take(self, host: HostNetworks) -> None:
+        """Rebuilds the peers and subnets from the map and the host's networks, and notifies the watchers of changes."""
         peers = {node_id: _peer(entry) for node_id, entry in self._map.items()}
         own = peers.pop(self.node_id, Peer(self.node_id))
         self._drop_conflicts(peers, host)
         changed, self.peers = peers != self.peers, peers
         every = {IPv4Network(subnet) for peer in (own, *peers.values()) for subnet in peer.subnets}
-        every -= {each for each in map(IPv4Network, own.subnets) if host.needs(each)}
+        every -= {network for network in map(IPv4Network, own.subnets) if host.needs(network)}
         whole = [IPv4Network(self._replicas)] if self._replicas and not self._shares_range(host) else []
         fabric = merged({*every, *whole})
-        configured, used = self.subnets.configured, [str(each) for each in self.subnets.own[:1]]
+        configured, used = self.subnets.configured, [str(network) for network in self.subnets.own[:1]]
         if own.subnets and own.subnets[0] != configured and used == [configured]:
             log.warning(
                 "network.subnet_refused",
@@ -210,7 +214,7 @@ class Membership:
                 remedy=f"see `cloudlessctl describe node {self.node_id}` for the reason; change or unset "
                 "runtime.subnet",
             )
-        unrouted = (IPv4Network(each) for found in self.conflicts.values() for each in found)
+        unrouted = (IPv4Network(subnet) for subnets in self.conflicts.values() for subnet in subnets)
         self.subnets.give(map(IPv4Network, own.subnets), fabric, host=host, unrouted=unrouted)
         if changed or (self.lookups.enabled and not peers):
             for watcher in self._watchers:
@@ -220,10 +224,10 @@ class Membership:
         """Removes the peers' subnets that conflict with networks that this device needs."""
         suspects = beside(peers.values(), "" if self._shares_range(host) else self._replicas)
         before, self.conflicts = self.conflicts, {}
-        for node_id, found in suspects.items():
-            if taken := [each for each in found if host.spared(IPv4Network(each))]:
+        for node_id, subnets in suspects.items():
+            if taken := [subnet for subnet in subnets if host.spared(IPv4Network(subnet))]:
                 self.conflicts[node_id] = taken
-                kept = tuple(each for each in peers[node_id].subnets if each not in taken)
+                kept = tuple(subnet for subnet in peers[node_id].subnets if subnet not in taken)
                 peers[node_id] = replace(peers[node_id], subnets=kept)
                 if before.get(node_id) != taken:
                     log.warning(

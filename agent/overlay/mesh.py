@@ -1,4 +1,4 @@
-"""The mesh: carries replica packets between nodes in QUIC datagrams (RFC 9221).
+"""Carries replica packets between nodes in QUIC datagrams (RFC 9221).
 
 A session opens on demand and closes after a few idle minutes. The coordinators define the membership (`update`): a node
 must present a certificate for its registered key, and may send only from its own subnets. Use only on the event loop;
@@ -64,9 +64,9 @@ _GREETING: Final = b"mesh1"  # followed by 8 random bytes that identify this run
 
 
 class Mesh:
-    """`deliver` receives packets for local replicas, and `refuse` local packets that have no path. `own` returns the
-    device's addresses. `changed` is called when a peer's reachability changes. `call` asks a peer, through the
-    coordinators, to `meet` this node. `outside` does NAT traversal.
+    """Carries packets to and from all peers. `deliver` receives packets for local replicas, and `refuse` local packets
+    that have no path. `own` returns the device's addresses. `changed` is called when a peer's reachability changes.
+    `call` asks a peer, through the coordinators, to `meet` this node. `outside` does NAT traversal.
 
     With `fast`, this class handles only the packets that the fast path returns. `ipv6` is None if this node has no
     IPv6, and `relay` is None if it does not relay. `other` receives the datagrams that are not QUIC.
@@ -117,7 +117,7 @@ class Mesh:
         self.renew(credentials)
 
     def renew(self, credentials: Credentials) -> None:
-        """New sessions present this certificate; existing sessions continue."""
+        """Makes new sessions present this certificate; existing sessions continue."""
         self._dialler.configuration = quic.configuration(credentials, is_client=True, mtu=self.mtu)
         self.outside.renew(credentials)
         self._accepting = quic.configuration(credentials, is_client=False, mtu=self.mtu)
@@ -133,7 +133,7 @@ class Mesh:
 
     @property
     def neighbours(self) -> Mapping[str, PeerState]:
-        """All peers, with or without a session."""
+        """Returns all peers, with or without a session."""
         return self._roster.neighbours
 
     def close(self) -> None:
@@ -147,7 +147,7 @@ class Mesh:
         self._peer_metrics.note((), now=time.monotonic())
 
     def meet(self, node_id: str) -> None:
-        """A peer has asked this node to begin a session with it."""
+        """Dials a peer that has asked this node for a session, after looking it up if it is unknown."""
         if node_id in self._roster.neighbours:
             self._meet_known(node_id)
         else:
@@ -164,26 +164,25 @@ class Mesh:
             if neighbour.current is None and (is_new or neighbour.unreachable):
                 neighbour.retry_at = 0.0
                 if neighbour.trying is not None:
-                    neighbour.to_try += [Path(*each) for each in endpoints]
+                    neighbour.to_try += [Path(*endpoint) for endpoint in endpoints]
                 self._dialler.dial(neighbour, time.monotonic())
 
     def unreachable(self) -> dict[str, str]:
-        """The peers that were unreachable at the last attempt, with the reason."""
-        return {name: found.unreachable for name, found in self._roster.neighbours.items() if found.unreachable}
+        """Returns the peers that were unreachable at the last attempt, with the reason."""
+        return {name: peer.unreachable for name, peer in self._roster.neighbours.items() if peer.unreachable}
 
     def sessions(self) -> dict[str, Path]:
-        """The path to each peer that has a session."""
-        return {
-            name: found.current.path for name, found in self._roster.neighbours.items() if found.current is not None
-        }
+        """Returns the path to each peer that has a session."""
+        return {name: peer.current.path for name, peer in self._roster.neighbours.items() if peer.current is not None}
 
     def paths(self) -> dict[str, Endpoint | None]:
-        """The input of the next mesh's `resume`."""
+        """Returns each active peer's direct endpoint (None if relayed), most recently used first, for the next mesh's
+        `resume`."""
         peers = self._roster.neighbours
-        current = {name: each.current for name, each in peers.items() if each.current is not None}
+        current = {name: peer.current for name, peer in peers.items() if peer.current is not None}
         latest = sorted(current.items(), key=lambda item: -item[1].carried_at)
-        found = {name: None if each.path.alias else each.path.endpoint for name, each in latest}
-        return found | {name: each.worked for name, each in peers.items() if each.trying and name not in found}
+        found = {name: None if session.path.alias else session.path.endpoint for name, session in latest}
+        return found | {name: peer.worked for name, peer in peers.items() if peer.trying and name not in found}
 
     def resume(self, previous: Mapping[str, Endpoint | None]) -> None:
         """Dials the peers of the previous mesh on this socket. The mapping of a peer's NAT is still open, so this needs
@@ -250,6 +249,7 @@ class Mesh:
             self._refuse(packet)
 
     def _put(self, session: Session, packet: bytes) -> bool:
+        """Queues a packet on the session. Returns False, and drops it, if the queue is full."""
         if quic.waiting(session.connection) >= QUEUE_PACKETS:
             metrics.DROPPED.labels("queue").inc()
             return False
@@ -339,7 +339,7 @@ class Mesh:
                 self._take(session, event.data, now)
             else:
                 if not self._hold(session, event):
-                    self._handle_rare(session, event, now)
+                    self._handle_connection_event(session, event, now)
                 rare = True
         return rare
 
@@ -356,13 +356,15 @@ class Mesh:
         return False
 
     def _release(self, session: Session) -> None:
+        """Handles the events that `_hold` deferred, once the caller's lookup has ended."""
         events = self._held.pop(session)
         if session in self._arriving and not session.connection.is_closing():
             for event in events:
-                self._handle_rare(session, event, time.monotonic())
+                self._handle_connection_event(session, event, time.monotonic())
             self._wire.transmit(session)
 
     def _take(self, session: Session, packet: bytes, now: float) -> None:
+        """Delivers a peer's packet if its source and destination are valid, or handles it as a control message."""
         addresses = packets.addresses(packet, self._ipv6)
         if not session.peer_id or (addresses is None and not self._take_message(session, packet)):
             metrics.DROPPED.labels("malformed").inc()
@@ -382,13 +384,14 @@ class Mesh:
         return self._pinger.take(message, answer) or self._directions.take(session.peer_id, message, answer)
 
     async def ask_for_coordinators(self) -> list[str]:
-        """The coordinators' addresses, according to a few random peers with a session and a few without one."""
+        """Asks a few random peers with a session, and a few without one, for the coordinators' addresses."""
         peers = sorted(self._roster.neighbours.values(), key=lambda _: os.urandom(4))
-        near, far = [each for each in peers if each.current], [each for each in peers if not each.current]
+        near, far = [peer for peer in peers if peer.current], [peer for peer in peers if not peer.current]
         answers = await asyncio.gather(*map(self._ask, (*near[:_PEERS_ASKED], *far[:_PEERS_ASKED])))
         return [address for answer in answers for address in answer]
 
     async def _ask(self, neighbour: PeerState) -> list[str]:
+        """Dials a peer if necessary, and asks it for the coordinators' addresses."""
         before = neighbour.unreachable
         await self.reach(neighbour.peer.node_id, anew=False)
         if (session := neighbour.current) is None:
@@ -422,14 +425,14 @@ class Mesh:
         return neighbour
 
     async def round_trip_s(self, neighbour: PeerState, *, size_bytes: int = BYTES_MIN) -> float | None:
-        """The round-trip time to the peer; None if there is no reply. `size_bytes`, at most the mesh's MTU, is the
-        payload size; the overhead is the same as for a packet."""
+        """Measures the round-trip time to the peer; None if there is no reply. `size_bytes`, at most the mesh's MTU, is
+        the payload size; the overhead is the same as for a packet."""
         if (session := neighbour.current) is None:
             return None
         return await self._pinger.round_trip_s(partial(self._send_message, session), size_bytes=size_bytes)
 
     async def path(self, node_id: str) -> NetworkPath:
-        """The path to a peer and its round-trip time. Opens a session if there is none. Raises NotFound,
+        """Returns the path to a peer and its round-trip time. Opens a session if there is none. Raises NotFound,
         Unavailable(reason="NoPath")."""
         neighbour = await self.reach(node_id)
         trips: list[float | None] = []
@@ -445,7 +448,7 @@ class Mesh:
         found.rtt_us = int(min(measured) * 1e6)
         return found
 
-    def _handle_rare(self, session: Session, event: QuicEvent, now: float) -> None:
+    def _handle_connection_event(self, session: Session, event: QuicEvent, now: float) -> None:
         match event:
             case HandshakeCompleted():
                 refusal = self._roster.identify(session, event.peer_certificates)
@@ -527,6 +530,7 @@ class Mesh:
                         self._remove(session)
 
     def _catch_up(self, session: Session, now: float) -> None:
+        """Updates the session and the traffic metrics from the fast path."""
         if session.channel is not None:
             session.channel.pull(now)
             count, sent, received = session.channel.carried()
@@ -535,8 +539,7 @@ class Mesh:
             metrics.RECEIVED.inc(received)
 
     def moved(self) -> None:
-        """Call when this device's address may have changed. Sends each peer a packet, which shows it the new
-        address."""
+        """Pings each peer, which shows it the new address. Call it when this device's address may have changed."""
         self.outside.moved()
         for neighbour in self._roster.neighbours.values():
             neighbour.retry_at = neighbour.direct_at = 0.0
@@ -565,9 +568,10 @@ class Mesh:
             neighbour.drop(session, now=time.monotonic())
 
     def _forget(self, neighbour: PeerState, why: str) -> None:
+        """Closes all sessions with a peer, and stops dialling it."""
         peer_id = neighbour.peer.node_id
         # Includes handshakes in progress: the earlier check of their certificate no longer holds.
-        for session in [*neighbour.sessions, *(each for each in self._arriving if each.peer_id == peer_id)]:
+        for session in [*neighbour.sessions, *(other for other in self._arriving if other.peer_id == peer_id)]:
             log.info("mesh.peer_cut", peer=peer_id, cause=why)
             self._end(session, why)
             self._remove(session)

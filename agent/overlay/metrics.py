@@ -1,4 +1,4 @@
-"""Metrics of the overlay network."""
+"""Defines the metrics of the overlay network."""
 
 from __future__ import annotations
 

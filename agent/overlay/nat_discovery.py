@@ -48,9 +48,10 @@ class _Server:
 
 @dataclass(eq=False, repr=False)
 class NatTraversal:
-    """Event loop only. `coordinators` and `more` return STUN servers as host:port; only the coordinators also relay.
-    `relays` returns additional relays. `opened` returns the router's port mapping, and `own` the device's addresses.
-    `learnt` is called when the node's external addresses change."""
+    """Discovers external addresses and registers with relays. Event loop only. `coordinators` and `more` return STUN
+    servers as host:port; only the coordinators also relay. `relays` returns additional relays. `opened` returns the
+    router's port mapping, and `own` the device's addresses. `learnt` is called when the node's external addresses
+    change."""
 
     credentials: InitVar[Credentials]
     udp: UdpSocket
@@ -78,7 +79,7 @@ class NatTraversal:
         self._key = load_key_pem(credentials.key_pem)
 
     def moved(self) -> None:
-        """Call when the device's address may have changed, which invalidates its relay registrations."""
+        """Repeats the discovery and the relay registrations. Call it when the device's address may have changed."""
         self._moved.set()
         if any(server.admitted_at > -math.inf for server in self._servers.values()):
             self.join()
@@ -97,7 +98,7 @@ class NatTraversal:
                 task.cancel()
 
     async def ask(self) -> None:
-        """Asks every server now."""
+        """Asks every STUN server for this node's external address, and updates the addresses and the NAT type."""
         await self._find_servers()
         if self._must_join:
             self._must_join = False
@@ -106,7 +107,7 @@ class NatTraversal:
         answers = await asyncio.gather(*(self._ask(*server) for server in servers))
         for (_, server), answer in zip(servers, answers, strict=True):
             server.seen = answer
-        seen, own, port = [each for each in answers if each is not None], self.own(), self.udp.port
+        seen, own, port = [reply for reply in answers if reply is not None], self.own(), self.udp.port
         self.nat = paths.nat(seen, own=own, port=port)
         metrics.note_nat(self.nat)
         if seen:  # without any response, keep the previous addresses
@@ -117,19 +118,19 @@ class NatTraversal:
             self._learn(outside)
 
     def servers(self) -> list[tuple[str, bool, bool]]:
-        """For each STUN server: its address, whether it is a coordinator, and whether it answered the last request."""
+        """Returns each STUN server's address, whether it is a coordinator, and whether it answered the last request."""
         stun_servers = ((at, server) for at, server in self._servers.items() if server.is_stun)
         return [(format_endpoint(*at), server.relays, server.seen is not None) for at, server in stun_servers]
 
     def _learn(self, addresses: tuple[Endpoint, ...]) -> None:
         if addresses != self.addresses:
             self.addresses = addresses
-            log.info("mesh.outside", addresses=[format_endpoint(*each) for each in addresses])
+            log.info("mesh.outside", addresses=[format_endpoint(*at) for at in addresses])
             self.learnt(addresses)
 
     @property
     def has_relays(self) -> bool:
-        """Whether a relay may be usable shortly."""
+        """Returns whether a relay may be usable shortly."""
         return self._must_join or any(server.relays for server in self._servers.values())
 
     def join(self) -> None:
@@ -148,7 +149,7 @@ class NatTraversal:
         del self._joining[endpoint]
 
     def relayed(self, node_id: str) -> list[Path]:
-        """The paths to a peer through the relays that this node is registered with, fastest first."""
+        """Returns the paths to a peer through the relays that this node is registered with, fastest first."""
         since = time.monotonic() - relay.LIFETIME_S
         known = [(server.rtt_s, endpoint) for endpoint, server in self._servers.items() if server.admitted_at > since]
         return [Path(*endpoint, relay.alias(node_id)) for _, endpoint in sorted(known)]
@@ -200,6 +201,7 @@ class NatTraversal:
         return seen
 
     async def _answer(self, endpoint: Endpoint, attributes: dict[int, bytes]) -> stun.Message | None:
+        """Sends a STUN request with retries, and returns the response, or None if there is none."""
         transaction = os.urandom(stun.TRANSACTION_BYTES)
         request = stun.encode(stun.Message(stun.REQUEST, transaction, attributes))
         asked: asyncio.Future[stun.Message] = asyncio.get_running_loop().create_future()

@@ -25,7 +25,8 @@ _NAMED_MAX: Final = 3
 
 
 class Overlaps:
-    """Event loop only. `coordinators` returns host:port of each."""
+    """Watches for overlaps between the host's networks and the fabric's. Event loop only. `coordinators` returns their
+    host:port."""
 
     def __init__(
         self,
@@ -41,11 +42,12 @@ class Overlaps:
         self._bridge = bridge
 
     def refresh(self) -> None:
-        """Blocks for a moment. Call before the bridge gets an address."""
+        """Surveys the host's networks, and keeps the fabric clear of them. It blocks briefly; call it before the bridge
+        gets an address."""
         self._membership.keep_clear_of(self._survey(self._servers()))
 
     async def run(self, changed: Callable[[], None]) -> None:
-        """Calls `changed` when `features` does. Runs until cancelled."""
+        """Follows the host's networks, and calls `changed` when `features` changes. Runs until cancelled."""
         event, reported = watch_routes(), list[Feature]()
         self._subnets.watch(event.set)
         self._membership.watch(event.set)
@@ -54,8 +56,8 @@ class Overlaps:
             self._membership.keep_clear_of(await asyncio.to_thread(self._survey, self._servers()))
             if (found := self.features) != reported:
                 reported = found
-                for each in found:
-                    log.warning("network.overlap", cause=each.detail)
+                for feature in found:
+                    log.warning("network.overlap", cause=feature.detail)
                 changed()
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(_POLL_INTERVAL_S):
@@ -84,13 +86,13 @@ class Overlaps:
             yield f"hosts of {_listed(wide)} at the fabric's addresses are hidden (network.replicas, network.services)"
 
     def _servers(self) -> list[str]:
-        """A name server that is a service of the fabric is no part of the host's networks."""
-        services = [each for each in self._catalogue.services.values() if any(port.port == 53 for port in each.ports)]
-        inside = {each.virtual_ip for each in services} | {at.address for each in services for at in each.endpoints}
-        coordinators = (each.rpartition(":")[0] for each in self.coordinators())
+        """Returns the name servers and coordinators that the host must reach, without those inside the fabric."""
+        services = [dns for dns in self._catalogue.services.values() if any(port.port == 53 for port in dns.ports)]
+        inside = {dns.virtual_ip for dns in services} | {at.address for dns in services for at in dns.endpoints}
+        coordinators = (address.rpartition(":")[0] for address in self.coordinators())
         return [
-            *(each for each in survey.name_servers() if each not in inside),
-            *(each for each in coordinators if not self._membership.is_bridge(each)),
+            *(host for host in survey.name_servers() if host not in inside),
+            *(host for host in coordinators if not self._membership.is_bridge(host)),
         ]
 
     def _survey(self, servers: Sequence[str]) -> HostNetworks:
@@ -102,6 +104,6 @@ class Overlaps:
 
 
 def _listed(items: Iterable[object]) -> str:
-    names = [str(each) for each in items]
+    names = [str(item) for item in items]
     more = f" and {len(names) - _NAMED_MAX} more" if len(names) > _NAMED_MAX else ""
     return ", ".join(names[:_NAMED_MAX]) + more

@@ -19,7 +19,7 @@ class PeerMetrics:
         self._measured_at = -math.inf
 
     def note(self, neighbours: Collection[PeerState], *, now: float) -> None:
-        """`now`: monotonic seconds."""
+        """Updates the path gauges, and samples round-trip times when that is due. `now` is in monotonic seconds."""
         found = Counter(neighbour.kind for neighbour in neighbours)
         for kind in Kind:
             metrics.PATHS.labels(kind.value).set(found[kind])

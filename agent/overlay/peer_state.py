@@ -21,7 +21,7 @@ _BACKLOG_PACKETS: Final = 64
 
 
 class Session:
-    """One QUIC connection with a node. Times are monotonic seconds."""
+    """Holds one QUIC connection with a node. Times are monotonic seconds."""
 
     __slots__ = (
         "asked_at", "begun_by", "carried_at", "channel", "connection", "established", "expected", "ids", "key_sha256",
@@ -48,7 +48,7 @@ class Session:
         self.timer_at = 0.0
 
     def is_better_than(self, other: Session) -> bool:
-        """Whether this session is direct and the other session is relayed."""
+        """Returns whether this session is direct and the other session is relayed."""
         return not self.path.alias and bool(other.path.alias)
 
     def condition(self) -> Condition:
@@ -78,7 +78,7 @@ class PeerState:
 
     @property
     def kind(self) -> Kind | None:
-        """The type of path to the peer; None without a session."""
+        """Returns the type of path to the peer; None without a session."""
         return None if self.current is None else self.kind_of(self.current)
 
     def kind_of(self, session: Session) -> Kind:
@@ -89,7 +89,7 @@ class PeerState:
         return self.current is not None and bool(self.current.path.alias)
 
     def path(self) -> NetworkPath | None:
-        """The current path to the peer; None without a session."""
+        """Returns the current path to the peer; None without a session."""
         if (session := self.current) is None:
             return None
         found = NetworkPath(begun_by=session.begun_by, kind=self.kind_of(session).value)
@@ -122,6 +122,7 @@ class PeerState:
             self.attempts.remove(session)
 
     def choose(self, *, now: float) -> None:
+        """Selects the best established session as `current`, and tells the fast path."""
         conditions = [session.condition() for session in self.sessions]
         before, self.current = self.current, None
         if conditions:

@@ -17,7 +17,7 @@ from cloudless.identity.spiffe import NODE, SpiffeId
 
 
 class PeerTable:
-    """The overlay's members, as the node `who` knows them."""
+    """Holds the overlay's members, as the node `who` knows them."""
 
     def __init__(self, who: SpiffeId) -> None:
         self.who = who
@@ -52,26 +52,27 @@ class PeerTable:
         return gone
 
     def owner(self, address: bytes) -> str:
-        """The node that owns this IPv4 address (4 bytes); empty if none does."""
+        """Returns the node that owns this IPv4 address (4 bytes); empty if none does."""
         return owner(self.owners, address)
 
     def of(self, session: Session) -> PeerState | None:
-        """The session's actual or expected peer."""
+        """Returns the session's actual or expected peer."""
         return self.neighbours.get(session.peer_id or session.expected)
 
     def admits(self, session: Session) -> bool:
-        """Whether the session's authenticated peer is still a member, with the same key."""
+        """Returns whether the session's authenticated peer is still a member, with the same key."""
         neighbour = self.neighbours.get(session.peer_id)
         return neighbour is not None and neighbour.peer.key_sha256 == session.key_sha256
 
     def at(self, path: Path) -> Iterator[PeerState]:
-        """The peers that advertise this path."""
+        """Yields the peers that advertise this path."""
         for node_id in self._by_address.get(path.alias or path.host, ()):
             if path.alias or path.endpoint in self.neighbours[node_id].peer.endpoints:
                 yield self.neighbours[node_id]
 
     def stranger(self, certificates: Sequence[x509.Certificate]) -> str:
-        """The name in a verified certificate, if it is of a node of this fabric that is not in the table."""
+        """Returns the name in a verified certificate if it is of a node of this fabric that is not in the table, or
+        ""."""
         try:
             who = read_certificate(certificates[0].public_bytes(Encoding.PEM)).spiffe_id
         except (CloudlessError, IndexError):

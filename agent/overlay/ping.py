@@ -16,13 +16,13 @@ _TIMEOUT_S: Final = 1.0
 
 
 class Pinger:
-    """Event loop only."""
+    """Sends and answers echo requests. Event loop only."""
 
     def __init__(self) -> None:
         self._asked: dict[bytes, asyncio.Future[float]] = {}  # by token: the arrival time of the reply
 
     async def round_trip_s(self, send: Callable[[bytes], None], *, size_bytes: int = BYTES_MIN) -> float | None:
-        """The round-trip time of a message of this size, sent with `send`; None if there is no reply."""
+        """Measures the round-trip time of a message of this size, sent with `send`; None if there is no reply."""
         token = os.urandom(_TOKEN_BYTES)
         asked: asyncio.Future[float] = asyncio.get_running_loop().create_future()
         self._asked[token] = asked
@@ -37,7 +37,7 @@ class Pinger:
             del self._asked[token]
 
     def take(self, message: bytes, answer: Callable[[bytes], None]) -> bool:
-        """Answers an echo request, or records an echo reply. False if the message is neither."""
+        """Answers an echo request, or records an echo reply. Returns False if the message is neither."""
         kind, token = message[:1], message[1:BYTES_MIN]
         if len(token) != _TOKEN_BYTES or kind not in (packets.ECHO, packets.ECHOED):
             return False

@@ -45,7 +45,7 @@ class PortMapper:
         self._upnp_after_s = 0.0
 
     def moved(self) -> None:
-        """Call when the router may have changed."""
+        """Requests the mapping again at once. Call it when the router may have changed."""
         self._upnp_after_s = 0.0
         self._moved.set()
 
@@ -130,6 +130,7 @@ def _connect(router: str) -> socket.socket:
 
 
 async def _answer(client: socket.socket, question: bytes) -> bytes:
+    """Sends a NAT-PMP request with retries, and returns the response. Raises TimeoutError."""
     loop = asyncio.get_running_loop()
     for timeout_s in _TRIES_S:
         client.send(question)

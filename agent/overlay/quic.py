@@ -1,4 +1,4 @@
-"""QUIC connections between nodes, on aioquic: mutual TLS 1.3 with certificates of the fabric.
+"""Creates QUIC connections between nodes, on aioquic: mutual TLS 1.3 with certificates of the fabric.
 
 aioquic's public interface cannot make a server request a client certificate. Every use of its private interface is in
 this module and has a test (`test/unit/agent/overlay/test_quic.py`), and the version is pinned exactly.
@@ -43,8 +43,8 @@ _REASON_LENGTH_MAX: Final = 120
 
 
 class _InnerControl(QuicCongestionControl):
-    """No congestion control, because the tunnelled connections have their own (RFC 9484, 8.2). Unacknowledged data is
-    still bounded, so that a silent peer cannot consume memory."""
+    """Disables congestion control, because the tunnelled connections have their own (RFC 9484, 8.2). Unacknowledged
+    data is still bounded, so that a silent peer cannot consume memory."""
 
     def __init__(self, *, max_datagram_size: int) -> None:
         super().__init__(max_datagram_size=max_datagram_size)
@@ -65,29 +65,29 @@ class _InnerControl(QuicCongestionControl):
         metrics.PACKETS_LOST.inc(len(packets))
 
     def on_persistent_congestion(self) -> None:
-        """Left to the tunnelled connections."""
+        """Does nothing: the tunnelled connections react to congestion."""
 
     def on_rtt_measurement(self, *, now: float, rtt: float) -> None:
-        """Left to the tunnelled connections."""
+        """Does nothing: the tunnelled connections measure their own round trips."""
 
 
 register_congestion_control("inner", _InnerControl)
 
 
 class _NoPacer:
-    """The inner connections pace themselves; pacing here would cost a wake-up for every 16 packets."""
+    """Disables pacing: the inner connections pace themselves, and here it would cost a wake-up for every 16 packets."""
 
     def next_send_time(self, now: float) -> None:
         return None
 
     def update_after_send(self, now: float) -> None:
-        """No effect."""
+        """Does nothing."""
 
     def update_rate(self, congestion_window: int, smoothed_rtt: float) -> None:
-        """No effect."""
+        """Does nothing."""
 
     def update_max_datagram_size(self, *, max_datagram_size: int) -> None:
-        """No effect."""
+        """Does nothing."""
 
 
 class MeshConfiguration(QuicConfiguration):
@@ -95,7 +95,8 @@ class MeshConfiguration(QuicConfiguration):
 
 
 def configuration(credentials: Credentials, *, is_client: bool, mtu: int) -> MeshConfiguration:
-    """For connections that carry packets of up to `mtu` bytes. Raises ValueError for invalid credentials."""
+    """Returns the configuration for connections that carry packets of up to `mtu` bytes. Raises ValueError for invalid
+    credentials."""
     made = MeshConfiguration(
         alpn_protocols=[PROTOCOL],
         # AES-GCM has to change keys after 8 million packets (RFC 9001, 6.6), which takes only minutes here.
@@ -117,14 +118,14 @@ def configuration(credentials: Credentials, *, is_client: bool, mtu: int) -> Mes
 
 
 def dial(made: QuicConfiguration, *, now: float) -> QuicConnection:
-    """An outbound connection."""
+    """Starts an outbound connection."""
     connection = _unpaced(_Mutual(configuration=made))
     connection.connect(PEER, now=now)
     return connection
 
 
 def accept(made: QuicConfiguration, *, original_id: bytes) -> QuicConnection:
-    """An inbound connection, whose client must present a certificate of this fabric."""
+    """Creates an inbound connection, whose client must present a certificate of this fabric."""
     return _unpaced(_Mutual(configuration=made, original_destination_connection_id=original_id))
 
 
@@ -149,6 +150,8 @@ class _Mutual(QuicConnection):
 
 
 def _refusing_none(context: Any, handle: Callable[[object], None]) -> Callable[[object], None]:
+    """Wraps aioquic's certificate handler so that it refuses a client without a certificate."""
+
     def handle_certificate(message: object) -> None:
         handle(message)
         if context._peer_certificate is None:
@@ -158,6 +161,8 @@ def _refusing_none(context: Any, handle: Callable[[object], None]) -> Callable[[
 
 
 def _verifying(context: Any, handle: Callable[[object], None], own: Credentials) -> Callable[[object], None]:
+    """Wraps aioquic's CertificateVerify handler so that it first checks the peer's chain with `verify`."""
+
     def handle_certificate_verify(message: object) -> None:
         verify(context._peer_certificate, context._peer_certificate_chain, own, now_ms=int(time.time() * 1000))
         handle(message)  # verifies possession of the certificate's key
@@ -198,13 +203,13 @@ def next_number(connection: QuicConnection) -> int:
 
 
 def peer_id(connection: QuicConnection) -> bytes:
-    """The peer's connection id."""
+    """Returns the peer's connection id."""
     return connection._peer_cid.cid
 
 
 def secrets(connection: QuicConnection) -> tuple[bytes, bytes, int] | None:
-    """The traffic secrets for sending and receiving, and their key phase (RFC 9001, 5 and 6). None if the cipher is not
-    ChaCha20-Poly1305, or there are no keys yet."""
+    """Returns the traffic secrets for sending and receiving, and their key phase (RFC 9001, 5 and 6). Returns None if
+    the cipher is not ChaCha20-Poly1305, or there are no keys yet."""
     pair = connection._cryptos[tls.Epoch.ONE_RTT]
     if pair.send.secret is None or pair.recv.secret is None or pair.send.cipher_suite != CIPHER:
         return None
@@ -212,7 +217,7 @@ def secrets(connection: QuicConnection) -> tuple[bytes, bytes, int] | None:
 
 
 def keys(secret: bytes) -> bytes:
-    """The key, IV and header protection key."""
+    """Derives the key, IV and header protection key from a traffic secret, and concatenates them."""
     return b"".join(derive_key_iv_hp(cipher_suite=CIPHER, secret=secret, version=QuicProtocolVersion.VERSION_1))
 
 
@@ -243,7 +248,7 @@ def count_losses(connection: QuicConnection) -> None:
     def on_ack_received(*, ack_rangeset: RangeSet, space: QuicPacketSpace, **others: Any) -> None:
         nonlocal counted
         if space.is_application_data and ack_rangeset.stop > counted:
-            came = sum(each.stop - max(each.start, counted) for each in ack_rangeset if each.stop > counted)
+            came = sum(acked.stop - max(acked.start, counted) for acked in ack_rangeset if acked.stop > counted)
             metrics.PACKETS_LOST.inc(ack_rangeset.stop - counted - came)
             counted = ack_rangeset.stop
         handle(ack_rangeset=ack_rangeset, space=space, **others)
@@ -259,29 +264,29 @@ def answer(connection: QuicConnection, *, now: float) -> None:
 
 
 def newest_packet(connection: QuicConnection) -> int:
-    """The highest authentic packet number received after the handshake. That packet's source is the peer's current
-    address (RFC 9000, 9.3)."""
+    """Returns the highest authentic packet number received after the handshake. That packet's source is the peer's
+    current address (RFC 9000, 9.3)."""
     space = connection._spaces.get(tls.Epoch.ONE_RTT)
     return -1 if space is None else space.largest_received_packet
 
 
 def waiting(connection: QuicConnection) -> int:
-    """How many datagrams are still to be sent."""
+    """Returns how many datagrams are still to be sent."""
     return len(connection._datagrams_pending)
 
 
 def unanswered(connection: QuicConnection) -> int:
-    """How many packets the peer should have acknowledged and has not."""
+    """Returns how many packets the peer should have acknowledged and has not."""
     return sum(space.ack_eliciting_in_flight for space in connection._spaces.values())
 
 
 def rtt_s(connection: QuicConnection) -> float:
-    """The smoothed round-trip time; 0 if none was measured."""
+    """Returns the smoothed round-trip time; 0 if none was measured."""
     return connection._loss._rtt_smoothed
 
 
 def why_closed(connection: QuicConnection) -> str:
-    """The close reason given by either side, or an empty string. It may come from an unauthenticated peer."""
+    """Returns the close reason given by either side, or "". It may come from an unauthenticated peer."""
     event = connection.closing_event
     reason = event.reason_phrase if event is not None else ""
     return "".join(letter for letter in reason[:_REASON_LENGTH_MAX] if letter.isprintable())

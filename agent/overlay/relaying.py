@@ -18,7 +18,7 @@ from cloudless.identity import proof
 
 
 class NodeRelay:
-    """Event loop only. `peers` returns the current members; `bytes_per_s` is the rate limit."""
+    """Relays datagrams. Event loop only. `peers` returns the current members; `bytes_per_s` is the rate limit."""
 
     def __init__(self, udp: UdpSocket, peers: Callable[[], Mapping[str, Peer]], *, bytes_per_s: int) -> None:
         def is_key(node_id: str, key: bytes) -> bool:

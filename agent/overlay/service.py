@@ -59,9 +59,10 @@ _ASK_TIMEOUT_S: Final = 15.0
 
 
 class Overlay:
-    """Event loop only. `credentials` returns the current credentials, `own` this device's addresses, and `coordinators`
-    the coordinators' addresses. `changed` is called when `features` changes. `call` asks a node, through the
-    coordinators, to `meet` this one. The socket and the device are kept in `descriptors`, if given."""
+    """Runs the overlay on this node. Event loop only. `credentials` returns the current credentials, `own` this
+    device's addresses, and `coordinators` the coordinators' addresses. `changed` is called when `features` changes.
+    `call` asks a node, through the coordinators, to `meet` this one. The socket and the device are kept in
+    `descriptors`, if given."""
 
     def __init__(
         self,
@@ -80,8 +81,9 @@ class Overlay:
         on_call: Callable[[bytes, Endpoint], None] = lambda datagram, source: None,
         access_port: int = 0,
     ) -> None:
-        """`directions` returns the coordinators' addresses that peers may learn. `on_call` gets all that is not QUIC.
-        `access_port` is that of the WireGuard gateway, for the diagnosis of firewalls."""
+        """Prepares the overlay, which `run` starts. `directions` returns the coordinators' addresses that peers may
+        learn. `on_call` gets all that is not QUIC. `access_port` is that of the WireGuard gateway, for the diagnosis of
+        firewalls."""
         self.directions = Directions(directions)
         self.overlaps, self.on_call, self.access_port = overlaps, on_call, access_port
         self._descriptors = descriptors
@@ -103,12 +105,12 @@ class Overlay:
 
     @property
     def available(self) -> bool:
-        """Whether this node is part of the overlay."""
+        """Returns whether this node is part of the overlay."""
         return not self._why_not
 
     @property
     def features(self) -> list[Feature]:
-        """Whether replicas here reach those on other nodes, and how fast, for the node's description."""
+        """Returns the features that say whether replicas here reach those on other nodes, and how fast."""
         return [self._reach, *self._fast, *self.overlaps()]
 
     @property
@@ -129,11 +131,11 @@ class Overlay:
         return self._paths if self._mesh is None else self._mesh.paths()
 
     def resume(self, paths: Paths) -> None:
-        """Call before `run`, which then opens these sessions again."""
+        """Sets the sessions that `run` opens again. Call it before `run`."""
         self._paths = paths
 
     def renewed(self) -> None:
-        """Call when the credentials change. New sessions use the new credentials."""
+        """Makes new sessions use the current credentials. Call it when they change."""
         if self._mesh is not None:
             self._mesh.renew(self._credentials())
 
@@ -148,29 +150,29 @@ class Overlay:
             self._mesh.found_at(node_id, endpoints)
 
     async def path(self, node_id: str) -> NetworkPath:
-        """The path to a peer. Raises as `present` and `Mesh.path` do."""
+        """Returns the path to a peer. Raises as `present` and `Mesh.path` do."""
         return await self.present().path(node_id)
 
     async def ask_for_coordinators(self) -> list[str]:
-        """The coordinators' addresses according to some peers. Raises NotFound, TimeoutError."""
+        """Asks some peers for the coordinators' addresses. Raises NotFound, TimeoutError."""
         async with asyncio.timeout(_ASK_TIMEOUT_S):
             return [] if self._mesh is None else await self._mesh.ask_for_coordinators()
 
     def present(self) -> Mesh:
-        """The current mesh. Raises FailedPrecondition(reason="OverlayUnavailable") if there is none."""
+        """Returns the current mesh. Raises FailedPrecondition(reason="OverlayUnavailable") if there is none."""
         if self._mesh is None:
             why = self._why_not or "the overlay has no other nodes yet"
             raise FailedPrecondition(f"this node is not in the overlay network: {why}", reason="OverlayUnavailable")
         return self._mesh
 
     def relayed_by_coordinators(self) -> list[str]:
-        """The first address of each peer whose packets now go through a relay that is not a node."""
+        """Returns the first address of each peer whose packets now go through a relay that is not a node."""
         if self._mesh is None:
             return []
         neighbours = self._mesh.neighbours.values()
-        of_nodes = {endpoint for each in neighbours if each.peer.relays for endpoint in each.peer.endpoints}
-        relayed = (each for each in neighbours if each.current is not None and each.is_relayed)
-        peers = (each.peer for each in relayed if each.current and each.current.path.endpoint not in of_nodes)
+        of_nodes = {endpoint for state in neighbours if state.peer.relays for endpoint in state.peer.endpoints}
+        relayed = (state for state in neighbours if state.current is not None and state.is_relayed)
+        peers = (state.peer for state in relayed if state.current and state.current.path.endpoint not in of_nodes)
         return sorted(str(IPv4Network(peer.subnets[0])[1]) for peer in peers if peer.subnets)
 
     async def facts(self, away: Collection[str]) -> Facts:
@@ -185,7 +187,7 @@ class Overlay:
         return facts if self._mesh is None else await diagnostics.of_mesh(facts, self._mesh)
 
     def moved(self) -> None:
-        """Call when this device's addresses have changed."""
+        """Tells the mesh and the port mapper that this device's addresses have changed."""
         if self._mesh is not None:
             self._mesh.moved()
         if self._mapper is not None:
@@ -233,6 +235,7 @@ class Overlay:
             socket.close()
 
     async def _carry(self, socket: UdpSocket, mesh_module: ModuleType) -> None:
+        """Creates the TUN device and the mesh, and carries packets until cancelled or until either fails."""
         loop = asyncio.get_running_loop()
         ipv6 = self._membership.subnets.ipv6
         slow = mesh_module.why_unavailable() if self._config.fast_path else "disabled: mesh.fast_path"
@@ -244,6 +247,7 @@ class Overlay:
         self._changed()
 
         def refuse(packet: bytes) -> None:
+            """Answers a packet that has no path with an ICMP unreachable message."""
             if answer := packets.unreachable(packet, ipv6):
                 tun.write(answer)
 

@@ -26,7 +26,7 @@ _ONLY_PERMANENT: Final = 725  # the router supports only permanent leases
 
 
 async def ask(router: str, port: int, lifetime_s: int) -> str:
-    """The mapping's external host:port; empty if it was released. Raises OSError with the cause of a failure."""
+    """Requests or releases a mapping, and returns its external host:port, or "" once released. Raises OSError."""
     from async_upnp_client.aiohttp import AiohttpRequester
     from async_upnp_client.client_factory import UpnpFactory
     from async_upnp_client.exceptions import UpnpActionError, UpnpError
@@ -61,7 +61,7 @@ async def ask(router: str, port: int, lifetime_s: int) -> str:
 
 
 async def _find(router: str) -> str:
-    """The URL of the router's device description. Responses from other hosts are ignored."""
+    """Returns the URL of the router's device description. Responses from other hosts are ignored."""
     from async_upnp_client.search import async_search
 
     found: list[str] = []

@@ -18,7 +18,8 @@ _SENDS_MAX: Final = 64
 
 
 class SessionMux:
-    """Event loop only. `on_events` handles a connection's events after its timer fires."""
+    """Sends the datagrams and runs the timers of all sessions. Event loop only. `on_events` handles a connection's
+    events after its timer fires."""
 
     def __init__(self, socket: UdpSocket, on_events: Callable[[Session, float], object]) -> None:
         self.socket = socket

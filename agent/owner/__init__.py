@@ -1,4 +1,4 @@
-"""The device owner's terms: their files, change detection and enforcement.
+"""Reads the device owner's terms from their files, detects changes, and enforces them.
 
 May import: `core`, `device` and `state`.
 """

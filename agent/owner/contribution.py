@@ -73,7 +73,8 @@ class Ledger(msgspec.Struct, rename="camel"):
 
 
 def read(data_dir: Path) -> Ledger:
-    """An empty ledger if there is none. Raises OSError, and ValueError if the file is damaged or of a later release."""
+    """Reads the ledger, or returns an empty one. Raises OSError, and ValueError if it is damaged or of a later
+    release."""
     try:
         ledger = msgspec.json.decode((data_dir / FILE).read_bytes(), type=Ledger)
     except FileNotFoundError:
@@ -92,7 +93,7 @@ def note_all_stopped(data_dir: Path) -> None:
 
 
 class Replicas(Protocol):
-    """The supervisor, as used by the recorder."""
+    """Declares the part of the supervisor that the recorder uses."""
 
     reports: StatusReports
     ready: asyncio.Event
@@ -103,7 +104,7 @@ class Replicas(Protocol):
 
 @dataclass(eq=False)
 class ContributionRecorder:
-    """Event loop only. `priority` describes how replicas give way to the owner."""
+    """Keeps the ledger up to date. Event loop only. `priority` describes how replicas give way to the owner."""
 
     data_dir: Path
     _: KW_ONLY
@@ -125,7 +126,7 @@ class ContributionRecorder:
             ledger.share_of(namespace).items_completed += count
 
     async def run(self) -> None:
-        """Runs until cancelled, then saves once more."""
+        """Updates and saves the ledger until cancelled, and then saves once more."""
         ledger = await asyncio.to_thread(self._load)
         await self.replicas.ready.wait()
         try:
@@ -137,12 +138,12 @@ class ContributionRecorder:
             self._save(msgspec.json.encode(ledger))
 
     async def _count_jobs(self, ledger: Ledger) -> None:
-        """At each report, because a step's replica is removed right after its success."""
+        """Counts successful jobs at each status report, because a step's replica is removed right after its success."""
         reports, version = self.replicas.reports, 0
         while True:
             await reports.wait_beyond(version)
             changed, version = reports.since(version), reports.version
-            done = [each.replica_id for each in changed if each.status.phase is ReplicaPhase.SUCCEEDED]
+            done = [report.replica_id for report in changed if report.status.phase is ReplicaPhase.SUCCEEDED]
             running = self.replicas.running() if done else {}
             for replica_id in done:
                 assignment = running.get(replica_id)
@@ -180,29 +181,32 @@ class ContributionRecorder:
                 await asyncio.sleep(_INTERVAL_S)
 
     def _statuses(self) -> list[tuple[Assignment, ReplicaStatus]]:
-        found = ((each, self.replicas.reports.get(key)) for key, each in sorted(self.replicas.running().items()))
-        return [(each, seen.status) for each, seen in found if seen is not None and not seen.gone]
+        found = (
+            (assignment, self.replicas.reports.get(key)) for key, assignment in sorted(self.replicas.running().items())
+        )
+        return [(assignment, seen.status) for assignment, seen in found if seen is not None and not seen.gone]
 
     def _list(self, ledger: Ledger) -> None:
+        """Updates the ledger's list of replicas, and forgets the counts of those that are gone."""
         ledger.replicas = [
             Running(
-                each.replica_id,
-                each.namespace,
-                each.workload,
-                _type_of(each.spec),
-                "Frozen" if self.replicas.is_frozen(each.replica_id) else _state_of(status),
+                replica.replica_id,
+                replica.namespace,
+                replica.workload,
+                _type_of(replica.spec),
+                "Frozen" if self.replicas.is_frozen(replica.replica_id) else _state_of(status),
                 status.since_ms,
             )
-            for each, status in self._statuses()
+            for replica, status in self._statuses()
             if status.phase not in _ENDED
         ]
         here = self.replicas.running()
-        ledger.counted_jobs = [each for each in ledger.counted_jobs if each in here]
+        ledger.counted_jobs = [job for job in ledger.counted_jobs if job in here]
         ledger.counted_ms = {key: ms for key, ms in ledger.counted_ms.items() if key.partition("/")[0] in here}
 
     async def _sample(self, ledger: Ledger) -> None:
         for assignment, status in self._statuses():
-            for container in (each for each in status.containers if each.state == "running"):
+            for container in (seen for seen in status.containers if seen.state == "running"):
                 prefix = f"{assignment.replica_id}/{container.name}/"
                 key = f"{prefix}{container.restart_count}"
                 with contextlib.suppress(CloudlessError, OSError):  # it has just exited, or the runtime is slow
@@ -236,5 +240,7 @@ def _type_of(spec: WorkloadSpec) -> str:
 
 
 def _state_of(status: ReplicaStatus) -> str:
-    waits = status.phase is not ReplicaPhase.STOPPING and all(each.state != "running" for each in status.containers)
+    waits = status.phase is not ReplicaPhase.STOPPING and all(
+        container.state != "running" for container in status.containers
+    )
     return "Waiting" if waits else "Stopping" if status.phase is ReplicaPhase.STOPPING else "Running"

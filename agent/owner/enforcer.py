@@ -30,7 +30,7 @@ _OVER: Final = (ReplicaPhase.SUCCEEDED, ReplicaPhase.FAILED, ReplicaPhase.STOPPI
 
 
 class ReplicaControl(Protocol):
-    """The supervisor, as used by the rules."""
+    """Declares the part of the supervisor that the rules use."""
 
     reports: StatusReports
 
@@ -43,10 +43,12 @@ class ReplicaControl(Protocol):
 
 
 class OwnerRules:
-    """Event loop only. Call `apply` once before the supervisor runs and whenever the watch reports a change."""
+    """Applies the owner's terms to the supervisor. Event loop only. Call `apply` once before the supervisor runs and
+    whenever the watch reports a change."""
 
     def __init__(self, watch: OwnerWatch, supervisor: ReplicaControl, *, halting: bool = False) -> None:
-        """A `halting` agent stops batch work instead of freezing it, because nothing may stay in memory."""
+        """Creates the rules. A `halting` agent stops batch work instead of freezing it, as nothing may stay in
+        memory."""
         self._watch = watch
         self._halting = halting
         self._supervisor = supervisor
@@ -54,7 +56,7 @@ class OwnerRules:
         self._capacity: ResourceAmounts | None = None
 
     def apply(self) -> None:
-        """Idempotent; acts only on changes."""
+        """Freezes, holds or releases the replicas as the current verdict requires. Idempotent; acts only on changes."""
         verdict = self._watch.verdict
         # In this order, batch work is neither stopped by the hold nor runs against it.
         freezing = verdict.freezing and not self._halting
@@ -95,7 +97,7 @@ class OwnerRules:
             self._shed()
 
     def _refusal(self, assignment: Assignment) -> str:
-        """Why the owner's terms never allow this replica here; empty if they do allow it."""
+        """Returns why the owner's terms never allow this replica here, or an empty string if they allow it."""
         terms = self._watch.terms
         if terms is None:
             return ""
@@ -109,9 +111,9 @@ class OwnerRules:
             return ""
         if not terms.allow_privileged and (what := reaches_out(assignment.spec)):
             return f"the owner of this device does not allow privileged access: {what}"
-        for each in assignment.gpus:
-            if not is_lent(each.device, terms.devices, dedicated=terms.dedicated):
-                return f"device {each.device.name} is not listed by the node's owner"
+        for gpu in assignment.gpus:
+            if not is_lent(gpu.device, terms.devices, dedicated=terms.dedicated):
+                return f"device {gpu.device.name} is not listed by the node's owner"
         return host_access_refusal(assignment.spec, host_paths=terms.host_paths, devices=terms.devices)
 
     def _runtime_of(self, assignment: Assignment) -> str:
@@ -119,6 +121,7 @@ class OwnerRules:
         return "" if observation is None else observation.status.runtime
 
     def _refuse(self) -> None:
+        """Evicts the replicas that the owner's terms do not allow."""
         if self._watch.verdict.evicting:
             return
         for replica_id, assignment in self._supervisor.running().items():
@@ -126,6 +129,7 @@ class OwnerRules:
                 self._supervisor.evict(replica_id, OWNER_TERMS, message)
 
     def _shed(self) -> None:
+        """Evicts the replicas that do not fit into the capacity that the owner offers."""
         terms, capacity = self._watch.terms, self._capacity
         if terms is None or capacity is None or not terms.limits_capacity or self._watch.verdict.evicting:
             return

@@ -12,7 +12,8 @@ from cloudless.host.inotify import ENTRIES_CHANGED, Inotify
 
 
 class FileChanges:
-    """Event loop only. It watches the files' directories, because a file may be missing, and editors replace it."""
+    """Calls `on_change` when a file changes. Event loop only. It watches the files' directories, because a file may be
+    missing, and editors replace it."""
 
     def __init__(self, paths: Sequence[Path], on_change: Callable[[], None]) -> None:
         self._paths = paths

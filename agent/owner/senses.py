@@ -23,7 +23,8 @@ _IDLE_INTERVAL_MS: Final = 2_000
 
 
 class Senses:
-    """Event loop only. The attributes are as of the last `read`. `zone` is None for the C library's time zone."""
+    """Reads heat, time zone, idle time and the host's load. Event loop only. The attributes are as of the last `read`.
+    `zone` is None for the C library's time zone."""
 
     def __init__(self, conditions: Conditions, clock: Clock) -> None:
         self._conditions = conditions
@@ -45,7 +46,7 @@ class Senses:
 
     @property
     def due_ms(self) -> list[int]:
-        """When the next readings are due, on the monotonic clock."""
+        """Returns when the next readings are due, on the monotonic clock."""
         return list(self._due_ms.values())
 
     async def read(self, terms: owner.Terms) -> None:
@@ -70,7 +71,9 @@ class Senses:
         elif not terms.idle_ms:
             self.close()
         elif self._is_due("idle"):
-            self.idle_ms = await asyncio.to_thread(self._of_screen if self._conditions.is_phone else self._of_computer)
+            self.idle_ms = await asyncio.to_thread(
+                self._screen_idle_ms if self._conditions.is_phone else self._session_idle_ms
+            )
             # While the owner is here, nothing can change before the rest of the time has passed.
             left_ms = _SLOW_INTERVAL_MS if self.idle_ms is None else max(0, terms.idle_ms - self.idle_ms)
             wait_ms = max(_IDLE_INTERVAL_MS, min(int(left_ms), _SLOW_INTERVAL_MS))
@@ -84,7 +87,7 @@ class Senses:
     def _is_due(self, name: str) -> bool:
         return self._clock.monotonic_ms() >= self._due_ms.get(name, 0)
 
-    def _of_screen(self) -> float | None:
+    def _screen_idle_ms(self) -> float | None:
         is_on, now_ms = android.is_screen_on(self._conditions.system), self._clock.monotonic_ms()
         if is_on is None or is_on:
             self._screen_off_since_ms = None
@@ -93,7 +96,7 @@ class Senses:
             self._screen_off_since_ms = now_ms
         return now_ms - self._screen_off_since_ms
 
-    def _of_computer(self) -> float | None:
+    def _session_idle_ms(self) -> float | None:
         from cloudless.host.idle_time import IdleTime  # most owners set no idle time
         from cloudless.host.logins import Logins
 

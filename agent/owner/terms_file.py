@@ -45,13 +45,13 @@ def pause_file(config: AgentConfig) -> Path:
 
 
 def good_file(config: AgentConfig) -> Path:
-    """The copy of the last valid terms, used if the terms are invalid at start."""
+    """Returns the path of the copy of the last valid terms, which is used if the terms are invalid at start."""
     return config.data_dir / "owner.good.yaml"
 
 
 def read_terms(settings: OwnerConfig, path: Path | None = None) -> Terms:
-    """The settings, overridden by the file at `path` if there is one. Raises InvalidArgument (BadOwnerTerms) with the
-    cause."""
+    """Returns the terms of the settings, overridden by the file at `path` if there is one. Raises InvalidArgument
+    (BadOwnerTerms) with the cause."""
     stated = {field.name: getattr(settings, field.name) for field in dataclasses.fields(OwnerTermsConfig)}
     where = "owner"
     try:
@@ -76,7 +76,7 @@ def check(settings: OwnerConfig) -> None:
 
 
 def zone_of(settings: OwnerConfig | Terms) -> zoneinfo.ZoneInfo | None:
-    """The time zone of the hours; None: the device's own. Raises InvalidArgument (BadSetting)."""
+    """Returns the time zone of the hours, or None for the device's own. Raises InvalidArgument (BadSetting)."""
     if not settings.time_zone:
         return None
     try:
@@ -90,7 +90,7 @@ def zone_of(settings: OwnerConfig | Terms) -> zoneinfo.ZoneInfo | None:
 
 
 def read_pause(path: Path) -> Pause | None:
-    """None if there is no pause. A pause with an unreadable time is indefinite."""
+    """Reads the pause file, or returns None if there is none. A pause with an unreadable time is indefinite."""
     try:
         text = path.read_text("utf-8")[:_SIZE_MAX].strip()
     except FileNotFoundError:
@@ -110,7 +110,7 @@ def write_pause(path: Path, *, until_ms: int | None) -> None:
 
 
 def stated_in(path: Path) -> dict[str, object]:
-    """The file's keys and their values as written; empty without a file. Raises InvalidArgument, as `read_terms`."""
+    """Returns the file's keys and values as written, or none without a file. Raises InvalidArgument as `read_terms`."""
     if not path.exists():
         return {}
     read_terms(OwnerConfig(), path)
@@ -138,7 +138,7 @@ def write_terms(settings: OwnerConfig, path: Path, stated: Mapping[str, object])
 
 
 def _write(path: Path, data: bytes) -> None:
-    """Root gives the file to the owner of its directory, because that user's agent could not read it otherwise."""
+    """Writes a file atomically. Root gives it to its directory's owner, whose agent could not read it otherwise."""
     directory = path.parent.stat()
     is_foreign = os.geteuid() == 0 and directory.st_uid != 0
     write_atomic(path, data, durable=True, owner=(directory.st_uid, directory.st_gid) if is_foreign else None)

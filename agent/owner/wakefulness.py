@@ -28,7 +28,8 @@ _RENEW_MS: Final = 10_000  # users log in and out, and lids close
 
 @dataclass(eq=False)
 class Wakefulness:
-    """Event loop only. `has_items` tells whether the warm replica of a batch has items, or only waits for some."""
+    """Holds a wake lock while there is batch work. Event loop only. `has_items` tells whether the warm replica of a
+    batch has items, or only waits for some."""
 
     watch: OwnerWatch
     _: KW_ONLY
@@ -41,7 +42,7 @@ class Wakefulness:
         self._holder: Holder | None = None
 
     async def run(self) -> None:
-        """Runs until cancelled. It sleeps while no batch work is here, or all of it is frozen."""
+        """Keeps the device awake whenever unfrozen batch work is here, until cancelled."""
         if self.conditions.is_phone:
             return
         if self.conditions.host is not None:
@@ -85,7 +86,7 @@ class Wakefulness:
             await self._release()
 
     def _hold(self) -> str:
-        """Returns why the device may fall asleep all the same, or ""."""
+        """Takes or renews the wake lock. Returns why the device may fall asleep all the same, or ""."""
         from cloudless.host import keep_awake  # most devices never need it
         from cloudless.host.logins import Logins
 

@@ -51,12 +51,13 @@ SETTINGS: Final = tuple(field.name for field in dataclasses.fields(OwnerConfig) 
 
 
 class OwnerWatch:
-    """Event loop only. `terms`, `verdict` and `reported` are as of the last `poll`; `terms` is None while they are
-    unknown. Only `run` calls `on_change`, whenever one of them changes."""
+    """Watches the owner's terms and the device's conditions. Event loop only. `terms`, `verdict` and `reported` are as
+    of the last `poll`; `terms` is None while they are unknown. Only `run` calls `on_change`, whenever one of them
+    changes."""
 
     def __init__(self, config: AgentConfig, conditions: Conditions, clock: Clock, *, halting: bool = False) -> None:
-        """A `halting` agent runs only to stop the replicas, so its device counts as paused. Raises InvalidArgument when
-        the settings themselves are wrong."""
+        """Reads the settings, and raises InvalidArgument if they are wrong. A `halting` agent runs only to stop the
+        replicas, so its device counts as paused."""
         self._config = config
         self._conditions = conditions
         self._clock = clock
@@ -82,7 +83,7 @@ class OwnerWatch:
 
     @property
     def limits(self) -> OwnerConfig:
-        """The current terms that affect the device description: its capacity, and its allowed uses."""
+        """Returns the current terms that affect the device description: its capacity, and its allowed uses."""
         if self.terms is None:
             return self._config.owner
         terms = self.terms
@@ -98,15 +99,15 @@ class OwnerWatch:
 
     @property
     def refuses_processes(self) -> bool:
-        """Whether processes would have no sandbox here, and the owner has not agreed to that."""
+        """Returns whether processes would have no sandbox here, and the owner has not agreed to that."""
         return consent.refuses(self._config.data_dir, self.terms)
 
     def comes_first(self, device: DeviceInfo) -> bool:
-        """Whether replicas must give way to the owner's own programs."""
+        """Returns whether replicas must give way to the owner's own programs."""
         return device.device_class in _PERSONAL and not (self.terms is not None and self.terms.dedicated)
 
     def learn_membership(self, *, is_member: bool) -> None:
-        """Nobody can collect the batch work of a removed node, so it is frozen."""
+        """Records whether the node is a member. A removed node's batch work is frozen, as nobody can collect it."""
         if self._removed == is_member:
             self._removed = not is_member
             self._reload_wanted.set()
@@ -162,6 +163,7 @@ class OwnerWatch:
         return max(0, min(waits_ms)) + _LATE_MS
 
     def _all(self) -> object:
+        """Returns all the state whose change is saved and reported, for comparison."""
         return self.terms, self.verdict, self._problem, self._warning, self._may_sleep, self.refuses_processes
 
     def _situation(self, now_ms: int) -> owner.DeviceConditions:
@@ -242,6 +244,7 @@ class OwnerWatch:
             log.warning("owner.not_remembered", cause=str(error))
 
     def _remembered(self, good: Path) -> owner.Terms | None:
+        """Returns the terms from the copy of the last valid file, or None."""
         if not good.exists():
             return None
         with contextlib.suppress(CloudlessError):
@@ -273,7 +276,7 @@ class OwnerWatch:
 
 
 def _was_battery_low(state_file: Path) -> bool:
-    """Returns what the last agent knew, which still holds if the level cannot be read now."""
+    """Returns whether the last agent saw a low battery, which still holds if the level cannot be read now."""
     try:
         return bool(json.loads(state_file.read_bytes())["reason"] == owner.Reason.BATTERY_LOW)
     except (OSError, ValueError, LookupError, TypeError):
@@ -281,7 +284,7 @@ def _was_battery_low(state_file: Path) -> bool:
 
 
 def local_time(now_ms: int, zone: object = None) -> tuple[int, int]:
-    """The local (weekday, 0 for Monday; minute of the day) in `zone`. None: the device's current time zone."""
+    """Returns the weekday (0 for Monday) and the minute of the day in `zone`, by default the device's own."""
     if zone is None:
         time.tzset()  # the device's time zone may have changed
         local = time.localtime(now_ms / 1000)

@@ -30,7 +30,7 @@ _CHECK_INTERVAL_S: Final = 10.0  # a firewall that reloads drops the rules
 
 
 class BalancedRelays:
-    """Event loop only."""
+    """Serves the relay listeners of the load balancer, and keeps their ports open in the firewall. Event loop only."""
 
     def __init__(self, services: ServiceNetwork, *, node_id: str, relay: Relay) -> None:
         self._services = services
@@ -39,7 +39,7 @@ class BalancedRelays:
         self._changed = asyncio.Event()
 
     async def run(self) -> None:
-        """Runs until cancelled."""
+        """Keeps the relay ports open in the host's firewall and the isolation rules, until cancelled."""
         isolation, opened = self._services.isolation, frozenset[tuple[str, int]]()
         with contextlib.closing(self._relays), self._services.relaying(self._expose):
             while True:
@@ -55,6 +55,7 @@ class BalancedRelays:
                     log.warning("services.relay_ports_not_opened", cause=str(error))
 
     def _expose(self, services: Collection[CatalogueService]) -> list[CatalogueService]:
+        """Opens listeners for the relayed endpoints, and returns the services as the load balancer should see them."""
         here = self._services.catalogue.nodes.get(self._node_id)
         address = str(gateway(IPv4Network(here.subnets[0])).ip) if here and here.subnets else ""
         found = self._relays.expose(services, address)
@@ -64,7 +65,10 @@ class BalancedRelays:
         return list(found.values())
 
     def _identify(self, client: socket.socket, service: CatalogueService) -> pb.ReachReplicaStart | None:
-        """Only connections that the load balancer has forwarded count. Node ports are open to everyone."""
+        """Returns who is behind a connection, or None to refuse it.
+
+        Only connections that the load balancer has forwarded count. Node ports are open to everyone.
+        """
         original = b""
         with contextlib.suppress(OSError):
             original = client.getsockopt(socket.SOL_IP, _SO_ORIGINAL_DST, 16)

@@ -22,7 +22,7 @@ _PASSWORD_LENGTH: Final = 32  # 128 bits
 
 
 class ProxyCredentials:
-    """`port`: the proxy's last port; 0 if it never had one."""
+    """Derives and checks the replicas' proxy passwords. `port` is the proxy's last port, or 0 if it never had one."""
 
     def __init__(self, path: Path) -> None:
         self.port = 0
@@ -30,7 +30,8 @@ class ProxyCredentials:
         self._key = b""
 
     def load(self) -> None:
-        """A corrupt file is ignored: running replicas lose access to the proxy, and new ones get a new password."""
+        """Loads the saved port and key, or makes a new key. After a corrupt file, running replicas lose access to the
+        proxy."""
         try:
             kept = json.loads(self._path.read_bytes())
             self.port, self._key = int(kept["port"]), bytes.fromhex(kept["key"])
@@ -55,4 +56,5 @@ class ProxyCredentials:
         return hmac.new(self._key, replica_id.encode(), hashlib.sha256).hexdigest()[:_PASSWORD_LENGTH]
 
     def fits(self, replica_id: str, password: str) -> bool:
+        """Returns whether the password is that of the replica."""
         return hmac.compare_digest(self.password(replica_id).encode(), password.encode())

@@ -47,8 +47,9 @@ class Connection(Protocol):
 
 @dataclass(eq=False, repr=False)
 class Dialer:
-    """`meshed`: whether this node reaches the addresses of other nodes' replicas. `is_inside`: whether an address is
-    one of the fabric's. `relay` opens a stream to a coordinator; raises Unavailable."""
+    """Connects to replicas and external hosts. `meshed`: whether this node reaches the addresses of other nodes'
+    replicas. `is_inside`: whether an address is one of the fabric's. `relay` opens a stream to a coordinator; raises
+    Unavailable."""
 
     node_id: str
     _: KW_ONLY
@@ -68,10 +69,11 @@ class Dialer:
         return await self._to(namespace, last)
 
     async def _to(self, namespace: str, way: Target) -> Connection:
+        """Connects to one endpoint: directly if possible, and otherwise through a coordinator."""
         near = way.node_id in ("", self.node_id)
         if not way.relayed and (near or self.meshed()):
             try:
-                return await _direct(way.address, way.port)
+                return await _connect_directly(way.address, way.port)
             except Unavailable as error:
                 if near or error.reason == _REFUSED:
                     raise
@@ -90,7 +92,7 @@ class Dialer:
                 f"{host} is neither a service nor a resolvable external name: {cause}", reason="Unreachable"
             ) from None
         addresses = list(dict.fromkeys(found))
-        if refused := next((each for each in addresses if self._is_own(each)), ""):
+        if refused := next((ip for ip in addresses if self._is_own(ip)), ""):
             raise PermissionDenied(
                 f"{host} resolves to {refused}, which is not an external address",
                 reason="NotOutside",
@@ -99,10 +101,11 @@ class Dialer:
         *others, last = addresses[:_TRIED_MAX]
         for address in others:
             with contextlib.suppress(CloudlessError):
-                return await _direct(address, port)
-        return await _direct(last, port)
+                return await _connect_directly(address, port)
+        return await _connect_directly(last, port)
 
     def _is_own(self, text: str) -> bool:
+        """Returns whether the address is the fabric's, or is loopback, link-local, multicast or unspecified."""
         address: Address = ip_address(text.partition("%")[0])
         address = getattr(address, "ipv4_mapped", None) or address
         special = address.is_loopback or address.is_link_local or address.is_multicast or address.is_unspecified
@@ -119,7 +122,7 @@ class Dialer:
         def look() -> None:
             try:
                 found = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)
-                settle = partial(answer.set_result, [str(each[4][0]) for each in found])
+                settle = partial(answer.set_result, [str(info[4][0]) for info in found])
             except (OSError, ValueError) as error:
                 settle = partial(answer.set_exception, error)
             finally:
@@ -131,7 +134,7 @@ class Dialer:
         return await answer
 
 
-async def _direct(address: str, port: int) -> Connection:
+async def _connect_directly(address: str, port: int) -> Connection:
     try:
         async with asyncio.timeout(_CONNECT_S):
             reader, writer = await asyncio.open_connection(address, port)

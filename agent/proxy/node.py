@@ -23,10 +23,11 @@ _PREFIXES: Final = range(8, 31)  # the prefix lengths of the fabric's networks
 
 
 class NodeProxy:
-    """Call `open` before any replica starts, then `run`."""
+    """Runs the node's proxy with its service catalog. Call `open` before any replica starts, then `run`."""
 
     def __init__(self, data_dir: Path, *, node_id: str, fabric: str, services: ServiceNetwork | None) -> None:
-        """`services` is set if containers have their own networks. Otherwise this object keeps the node's catalog."""
+        """Creates the proxy. Without `services`, which is set if containers have own networks, it keeps the catalog
+        itself."""
         self.catalogue = (
             services.catalogue if services is not None else CatalogueCache(data_dir / "catalogue", fabric=fabric)
         )
@@ -41,7 +42,7 @@ class NodeProxy:
         )
 
     def open(self, descriptors: Descriptors) -> None:
-        """See `ServiceProxy.open`."""
+        """Loads the catalog if this object keeps it, and opens the listener; see `ServiceProxy.open`."""
         if self._keeps:
             self.catalogue.load()
         self._server.open(descriptors)
@@ -50,13 +51,14 @@ class NodeProxy:
         self._server.close()
 
     def environment(self, replica_id: str) -> Mapping[str, str]:
-        """The variables by which a replica finds the proxy."""
+        """Returns the variables by which a replica finds the proxy."""
         return self._server.environment(replica_id)
 
     async def run(
         self, *, home: Callable[[str], str], meshed: Callable[[], bool], relay: Relay, gate: Gate | None = None
     ) -> None:
-        """For `home` and `gate`, see `ServiceProxy.serve`; for the others, see `Dialer`. Runs until cancelled."""
+        """Serves connections until cancelled. For `home` and `gate`, see `ServiceProxy.serve`; for the others,
+        `Dialer`."""
         dialer = Dialer(self._node_id, meshed=meshed, is_inside=self._is_inside, relay=relay)
         async with asyncio.TaskGroup() as group:
             if self._keeps:
@@ -67,6 +69,7 @@ class NodeProxy:
         return distance_from(self._node_id, self.catalogue.nodes)(node_id)
 
     def _is_inside(self, address: Address) -> bool:
+        """Returns whether the address is in one of the fabric's IPv4 networks."""
         if not isinstance(address, IPv4Address):
             return False
         known = self.catalogue.networks()

@@ -37,11 +37,12 @@ _ACCEPT_PAUSE_S: Final = 1.0
 
 
 def as_the_node(_: socket.socket, service: CatalogueService) -> pb.ReachReplicaStart:
+    """Identifies every client as the node itself, acting for the service."""
     return pb.ReachReplicaStart(namespace=service.namespace, service=service.name)
 
 
 class Relays:
-    """Event loop only. `relayed` has the current relayed endpoints by service."""
+    """Owns the listeners of relayed endpoints. `relayed` has the current ones by service. Event loop only."""
 
     def __init__(
         self, relayed: Mapping[Key, Sequence[ServiceEndpoint]], relay: Relay, identify: Identify = as_the_node
@@ -57,20 +58,24 @@ class Relays:
 
     @property
     def addresses(self) -> frozenset[tuple[str, int]]:
-        return frozenset(each.getsockname() for each in self._listeners.values())
+        return frozenset(listener.getsockname() for listener in self._listeners.values())
 
     def expose(self, services: Iterable[CatalogueService], address: str) -> dict[Key, CatalogueService]:
-        """The services, with their relayed endpoints at listeners on `address`. Closes all other listeners, but not
-        their connections."""
-        found = {each.key: each for each in services}
+        """Returns the services, with their relayed endpoints at listeners on `address`, which it opens.
+
+        It closes all other listeners, but not their connections.
+        """
+        found = {service.key: service for service in services}
         self._services = {key: found[key] for key in self._relayed if key in found and address}
         before, self._listeners = self._listeners, {}
         for key, service in self._services.items():
             endpoints = []
-            for each in self._relayed[key]:
-                places = [(address, key, each.replica_id, at) if port else None for at, port in enumerate(each.ports)]
+            for endpoint in self._relayed[key]:
+                places = [
+                    (address, key, endpoint.replica_id, at) if port else None for at, port in enumerate(endpoint.ports)
+                ]
                 ports = tuple(self._listen(place, before.pop(place, None)) if place else 0 for place in places)
-                endpoints.append(dataclasses.replace(each, address=address, ports=ports))
+                endpoints.append(dataclasses.replace(endpoint, address=address, ports=ports))
             found[key] = dataclasses.replace(service, endpoints=(*service.endpoints, *endpoints))
         for listener in before.values():
             asyncio.get_running_loop().remove_reader(listener)
@@ -83,7 +88,7 @@ class Relays:
             task.cancel()
 
     def _listen(self, place: _Place, listener: socket.socket | None) -> int:
-        """0 if there can be no listener."""
+        """Keeps or opens the listener for a place, and returns its port, or 0 if there can be none."""
         if listener is None:
             try:
                 listener = self._open(place[0])
@@ -149,13 +154,14 @@ class Relays:
         self._connections -= 1
 
     async def _connect(self, who: pb.ReachReplicaStart, place: _Place) -> Connection:
+        """Opens a tunnel to the place's replica, or else to another endpoint of the same backend."""
         _, key, replica_id, at = place
-        serving = [each for each in self._relayed.get(key, ()) if at < len(each.ports) and each.ports[at]]
-        backend = next((each.backend for each in serving if each.replica_id == replica_id), 0)
-        alike = (each for each in serving if each.backend == backend)  # another backend may have no weight
+        serving = [item for item in self._relayed.get(key, ()) if at < len(item.ports) and item.ports[at]]
+        backend = next((item.backend for item in serving if item.replica_id == replica_id), 0)
+        alike = (item for item in serving if item.backend == backend)  # another backend may have no weight
         failure: CloudlessError = Unavailable("the replica is no longer ready")
-        for each in sorted(alike, key=lambda each: each.replica_id != replica_id)[:_TRIED_MAX]:
-            start = pb.ReachReplicaStart(replica_id=each.replica_id, port=each.ports[at])
+        for endpoint in sorted(alike, key=lambda item: item.replica_id != replica_id)[:_TRIED_MAX]:
+            start = pb.ReachReplicaStart(replica_id=endpoint.replica_id, port=endpoint.ports[at])
             start.MergeFrom(who)
             try:
                 return await tunnel(self._relay(), start)

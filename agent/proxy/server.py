@@ -36,10 +36,10 @@ _BACKLOG: Final = 256
 
 
 class ServiceProxy:
-    """Call `open` before any replica starts; the kernel queues connections until `serve`. Event loop only."""
+    """Serves the proxy. Call `open` before any replica starts; connections queue until `serve`. Event loop only."""
 
     def __init__(self, path: Path) -> None:
-        """`path` is the file that stores the key and the port."""
+        """Creates the proxy. `path` is the file that stores the key and the port."""
         self._credentials = ProxyCredentials(path)
         self._listening: socket.socket | None = None
         self._tasks: set[asyncio.Task[None]] = set()
@@ -48,8 +48,10 @@ class ServiceProxy:
         self._turns: Count[tuple[tuple[str, str], int]] = Count()  # by service and port
 
     def open(self, descriptors: Descriptors | None = None) -> None:
-        """If the port that replicas were given is in use, another is chosen, and running replicas lose access to the
-        proxy. Raises FailedPrecondition (`NoLoopback`)."""
+        """Opens the listener, on the port that replicas were given. Raises FailedPrecondition (`NoLoopback`).
+
+        If that port is in use, another is chosen, and running replicas lose access to the proxy.
+        """
         self._credentials.load()
         self._listening = self._listen() if descriptors is None else descriptors.socket("proxy", "", self._listen)
         self._credentials.keep(self._listening.getsockname()[1])
@@ -71,8 +73,11 @@ class ServiceProxy:
     async def serve(
         self, *, home: Callable[[str], str], reach: ServiceRouter, dialer: Dialer, gate: Gate | None = None
     ) -> None:
-        """`home`: the namespace of a replica of this node; empty for others. `gate` makes connections to sleeping
-        services wait. Runs until cancelled."""
+        """Accepts and relays connections until cancelled.
+
+        `home` returns the namespace of a replica of this node, and "" for others. `gate` makes connections to sleeping
+        services wait.
+        """
         assert self._listening is not None
         self._home, self._reach, self._dialer, self._gate = home, reach, dialer, gate
         server = await asyncio.start_server(self._connection, sock=self._listening, limit=protocol.HEAD_BYTES_MAX)
@@ -125,7 +130,7 @@ class ServiceProxy:
                 del self._open[request.caller]
 
     async def _request(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> protocol.Request | None:
-        """None if the request was refused."""
+        """Reads and authenticates a request, or refuses it and returns None."""
         if self._unauthenticated >= _UNAUTHENTICATED_MAX:
             writer.transport.abort()
             return None
@@ -144,6 +149,7 @@ class ServiceProxy:
         return self._credentials.fits(replica_id, password) and bool(self._home(replica_id))
 
     async def _dial(self, request: protocol.Request) -> Connection:
+        """Connects upstream, after checking the caller's connection limit and waiting for a sleeping service."""
         if self._open[request.caller] > PER_REPLICA_MAX:
             raise ResourceExhausted(
                 f"{request.caller} is at its limit of {PER_REPLICA_MAX} connections through the proxy",
@@ -155,7 +161,7 @@ class ServiceProxy:
         return await self._connect(namespace, request)
 
     async def _is_settled(self, namespace: str, request: protocol.Request) -> bool:
-        """Whether a waking service accepts the connection, or waiting would not help."""
+        """Returns whether a waking service accepts the connection, or waiting would not help."""
         try:
             await (await self._connect(namespace, request)).close()
         except CloudlessError as error:

@@ -17,7 +17,7 @@ _NAMES_PER_FRAME: Final = 1000
 
 
 class RecoveryReceiver:
-    """`room_bytes` returns the disk space that the owner lends."""
+    """Applies the leader's orders to the recovery store. `room_bytes` returns the disk space that the owner lends."""
 
     def __init__(self, store: RecoveryStore, room_bytes: Callable[[], int]) -> None:
         self._store, self._room_bytes = store, room_bytes
@@ -25,7 +25,8 @@ class RecoveryReceiver:
         self._receiving: defaultdict[bool, asyncio.Lock] = defaultdict(asyncio.Lock)
 
     async def receive(self, order: pb.RecoveryCopyOpen, stream: Stream) -> None:
-        """Raises CloudlessError, OSError."""
+        """Carries out one order: stores its card, and deletes, receives or lists files. Raises CloudlessError,
+        OSError."""
         store = self._store
         if order.HasField("card"):
             await asyncio.to_thread(store.put_card, order.card)

@@ -32,8 +32,9 @@ log = structlog.get_logger(__name__)
 
 @dataclass(eq=False, kw_only=True)
 class RecoveryServer:
-    """`listen` is the setting `mesh.listen`, and `port` returns the port that the overlay took, or 0. `revision`
-    returns that of the assignments, and `coordinator` the session's address, or "". Each client has a thread."""
+    """Serves the recovery copy, with a thread for each client. `listen` is the setting `mesh.listen`, and `port`
+    returns the port that the overlay took, or 0. `revision` returns that of the assignments, and `coordinator` the
+    session's address, or ""."""
 
     store: RecoveryStore
     listen: str
@@ -47,7 +48,7 @@ class RecoveryServer:
         self._newest = (0, 0)
 
     def newest_index(self) -> int:
-        """Where the node's newest copy claims to end; 0: it has none."""
+        """Returns the log index at which the node's newest copy claims to end; 0 if it has none."""
         with contextlib.suppress(OSError):
             changed_ns = self.store.directory.stat().st_mtime_ns
             if changed_ns != self._newest[0]:  # each attempt to connect asks, and there may be thousands of files
@@ -56,7 +57,7 @@ class RecoveryServer:
         return self._newest[1]
 
     async def run(self) -> None:
-        """Runs until cancelled. Start it after the overlay, which chooses the port."""
+        """Listens for clients until cancelled. Start it after the overlay, which chooses the port."""
         failure = ""
         while self.listen:
             port = self._wanted_port()

@@ -27,23 +27,24 @@ _BLOCK_BYTES: Final = 4096  # the least that a file occupies
 
 
 class RecoveryStore:
-    """Every method blocks, and may raise OSError. A listed file is complete and synced, and never changes."""
+    """Stores recovery files. Every method blocks, and may raise OSError. A listed file is complete and synced, and
+    never changes."""
 
     def __init__(self, data_dir: Path) -> None:
         self.directory = data_dir / DIRECTORY
 
     def sizes(self) -> dict[str, int]:
-        """Of the complete files, by name."""
+        """Returns the sizes of the complete files, by name."""
         return {name: size for name, size in self._all_sizes().items() if parts.parse(name)}
 
     def path(self, name: str) -> Path:
-        """Raises InvalidArgument unless `name` is that of a part."""
+        """Returns a file's path. Raises InvalidArgument unless `name` is that of a part."""
         if parts.parse(name) is None:
             raise InvalidArgument("this is not the name of a recovery file", reason="BadRecoveryFile")
         return self.directory / name
 
     def card(self) -> pb.RecoveryCard:
-        """Empty if the node has none."""
+        """Returns the stored recovery card; an empty one if the node has none."""
         try:
             card: pb.RecoveryCard = pb.RecoveryCard.FromString((self.directory / _CARD).read_bytes())
         except (FileNotFoundError, DecodeError):
@@ -51,7 +52,7 @@ class RecoveryStore:
         return card
 
     def put_card(self, card: pb.RecoveryCard) -> None:
-        """Keeps the verify key of a former recovery key as long as the node has files for it."""
+        """Stores the card, keeping the verify key of a former recovery key as long as the node has files for it."""
         present, held = self.card(), {name.partition("-")[0] for name in self.sizes()}
         former = [key for key in present.verify_keys if key_id(key) in held and key not in card.verify_keys]
         merged = pb.RecoveryCard()
@@ -70,11 +71,11 @@ class RecoveryStore:
         Raises DiskFull if they exceed `room_bytes`, or would nearly fill the disk; InvalidArgument."""
         make_private_directory(self.directory)
         incoming = [IncomingFile(self.path(file.name), file) for file in files if not self.path(file.name).exists()]
-        resumed, kinds = {each.partial for each in incoming}, {Path(file.name).suffix for file in files}
+        resumed, kinds = {entry.partial for entry in incoming}, {Path(file.name).suffix for file in files}
         for kind in kinds:
             for abandoned in set(self.directory.glob(f"*{kind}{_PARTIAL}")) - resumed:
                 abandoned.unlink(missing_ok=True)
-        needed_bytes = sum(each.file.size_bytes - each.offset for each in incoming)
+        needed_bytes = sum(entry.file.size_bytes - entry.offset for entry in incoming)
         used_bytes = sum(max(size, _BLOCK_BYTES) for size in self._all_sizes().values())
         if used_bytes + needed_bytes > room_bytes:
             raise DiskFull(
@@ -97,7 +98,7 @@ class RecoveryStore:
 
 
 class IncomingFile:
-    """A file in transfer, which resumes at `offset` after an interruption."""
+    """Holds a file in transfer, which resumes at `offset` after an interruption."""
 
     def __init__(self, path: Path, file: pb.RecoveryFile) -> None:
         self.file = file
@@ -111,7 +112,8 @@ class IncomingFile:
         self.offset += len(data)
 
     def finish(self) -> None:
-        """Raises Corrupt, as after a power cut in an earlier transfer; the next one then starts again."""
+        """Verifies the file's digest and puts it in place. Raises Corrupt, as after a power cut in an earlier transfer;
+        the next one then starts again."""
         with self.partial.open("rb") as file:
             digest = hashlib.file_digest(file, "sha256").digest()
         if digest != self.file.sha256:

@@ -27,18 +27,18 @@ _POLL_S: Final = 0.05
 
 
 def launcher(name: str) -> list[str]:
-    """The command prefix that runs the daemons in their scope; empty without cgroup v2 or a systemd of the user."""
+    """Returns the command prefix that runs the daemons in their scope; empty without cgroup v2 or user systemd."""
     if not os.path.exists(ROOT / "cgroup.controllers") or not _succeeds(*_SCOPE, "true"):
         return []
     return [*_SCOPE, f"--unit={name}-daemons", "--description=Cloudless container runtime", "--"]
 
 
 def scope_of(holder: int, name: str) -> str:
-    """The path below ROOT of the replicas' scope, if `launcher` started this process; otherwise empty."""
+    """Returns the path below ROOT of the replicas' scope, or "" unless `launcher` started the process `holder`."""
     with contextlib.suppress(OSError):
         for line in Path(f"/proc/{holder}/cgroup").read_text().splitlines():
             path = Path(line.removeprefix("0::/"))
-            manager = next((each for each in path.parents if each.match("user@*.service")), None)
+            manager = next((parent for parent in path.parents if parent.match("user@*.service")), None)
             if line.startswith("0::/") and manager is not None and path.name == f"{name}-daemons.scope":
                 return str(manager / _SLICE / f"{name}.scope")
     return ""
@@ -58,6 +58,7 @@ def prepare(scope: str, holder: int) -> None:
 
 
 def _start(directory: Path, holder: int) -> None:
+    """Starts the replicas' scope in a low-priority slice, and waits until it exists. Raises OSError."""
     lowering = ("systemctl", "--user", "set-property", "--runtime", _SLICE, "IOWeight=1")
     if not _succeeds(*lowering, "CPUWeight=idle"):  # since systemd 252
         _succeeds(*lowering, "CPUWeight=1")
@@ -83,8 +84,8 @@ def _start(directory: Path, holder: int) -> None:
 
 
 def controllers(prefix: str) -> frozenset[str] | None:
-    """The controllers that containers below this cgroup can use; None: they can have no cgroup."""
-    scope = next((each for each in (ROOT / prefix.strip("/")).parents if each.parent.name == _SLICE), None)
+    """Returns the controllers that containers below this cgroup can use, or None if they can have no cgroup."""
+    scope = next((ancestor for ancestor in (ROOT / prefix.strip("/")).parents if ancestor.parent.name == _SLICE), None)
     if scope is None or not os.access(scope / "cgroup.subtree_control", os.W_OK):
         return None
     return frozenset((scope / "cgroup.subtree_control").read_text().split())

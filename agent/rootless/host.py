@@ -41,7 +41,7 @@ _outside: _Outside | None = None  # like the namespaces, it belongs to the whole
 
 
 def stay_behind(*, links: int, uid: int) -> None:
-    """Starts the thread. Call it once, just before the main thread leaves the device's network."""
+    """Starts the thread that stays on the device's network. Call it once, just before the main thread leaves."""
     global _outside
     loop = asyncio.new_event_loop()
     thread = threading.Thread(target=loop.run_forever, name="host-network", daemon=True)
@@ -73,13 +73,13 @@ async def run(work: Coroutine[Any, Any, T]) -> T:
 
 
 def listener(host: str, port: int) -> socket.socket:
-    """A listening TCP socket on the device's network. Raises OSError."""
+    """Opens a listening TCP socket on the device's network. Raises OSError."""
     family = socket.AF_INET6 if ":" in host else socket.AF_INET
     return call(lambda: socket.create_server((host, port), family=family))
 
 
 def network_files() -> dict[str, str]:
-    """Where the kernel's directories that describe a network are found for the device's own."""
+    """Maps /proc/net and /sys/class/net to the paths that show the device's network; empty unless rootless."""
     if _outside is None:
         return {}
     return {
@@ -89,7 +89,7 @@ def network_files() -> dict[str, str]:
 
 
 def as_user(command: Sequence[str]) -> list[str]:
-    """The command, run with the user's own id. D-Bus refuses a client that claims another id than the bus sees."""
+    """Wraps a command to run with the user's own id. D-Bus refuses a client that claims another id than it sees."""
     return list(command) if _outside is None else ["unshare", f"--map-user={_outside.uid}", "--", *command]
 
 
@@ -113,7 +113,7 @@ def reach(addresses: Iterable[str]) -> None:
 
 
 def loopback_target(address: str) -> tuple[str, int] | None:
-    """The IP address and port of host:port or a URL; None if it is not on the loopback interface."""
+    """Returns the IP address and port of host:port or a URL, or None if it is not a loopback address."""
     with contextlib.suppress(ValueError):
         parts = urlsplit(address if "://" in address else f"//{address}")
         host = "127.0.0.1" if parts.hostname == "localhost" else parts.hostname or ""
@@ -124,6 +124,8 @@ def loopback_target(address: str) -> tuple[str, int] | None:
 
 
 def _relay_to(host: str, port: int) -> Callable[..., Coroutine[object, object, None]]:
+    """Returns a connection handler that relays each client to `host` and `port`."""
+
     async def relay(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         with contextlib.closing(writer), contextlib.suppress(OSError):
             far_reader, far_writer = await asyncio.open_connection(host, port)

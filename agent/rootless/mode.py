@@ -26,14 +26,15 @@ _PROXY_VARIABLES: Final = ("http_proxy", "https_proxy", "all_proxy", "HTTP_PROXY
 
 
 def is_chosen(config: AgentConfig) -> bool:
-    """Whether the node is rootless by its setting or by its past. A node keeps the way in which it has run, because its
-    replicas' files belong to the ids of that way."""
+    """Returns whether the node is rootless by its setting or its earlier runs. A node keeps its mode, because its
+    replicas' files belong to the ids of that mode."""
     if not _is_possible(config):
         return False
     return config.runtime.rootless == "always" or has_state(config)
 
 
 def has_state(config: AgentConfig) -> bool:
+    """Returns whether the data directory has the root directory of a rootless containerd."""
     return os.path.exists(Namespaces(config.data_dir).containerd_root)
 
 
@@ -42,8 +43,7 @@ def _is_possible(config: AgentConfig) -> bool:
 
 
 def would_choose(config: AgentConfig) -> bool:
-    """Whether the node is new, and becomes rootless if its device allows it. One that may use the system's containerd
-    keeps that."""
+    """Returns whether the node is new and should try to be rootless, as it cannot use the system's containerd."""
     has_run = any((config.data_dir / name).exists() for name in ("identity/credentials.json", "journal", "runtimes"))
     return _is_possible(config) and not has_run and not os.access(config.runtime.containerd_address, os.W_OK)
 
@@ -77,9 +77,9 @@ def launch(config: AgentConfig) -> int:
     namespaces = Namespaces(config.data_dir)
     if namespaces.holder() is None and (lacks := prerequisites.missing()):
         raise FailedPrecondition(
-            f"containers cannot run without root: {'; '.join(each.cause for each in lacks)}",
+            f"containers cannot run without root: {'; '.join(lack.cause for lack in lacks)}",
             reason="RootlessUnavailable",
-            remedy=f"{'; '.join(each.remedy for each in lacks)}; or set runtime.rootless to never",
+            remedy=f"{'; '.join(lack.remedy for lack in lacks)}; or set runtime.rootless to never",
         )
     try:
         holder = namespaces.start()
@@ -105,20 +105,20 @@ def enter(config: AgentConfig, holder: int) -> AgentConfig:
         raise FailedPrecondition(
             f"cannot enter the rootless namespaces: {error}", reason="RootlessUnavailable"
         ) from None
-    host.reach(_dialled(config))
+    host.reach(_configured_servers(config))
     runtime = dataclasses.replace(
         config.runtime, containerd_address=namespaces.containerd_address, cgroup_prefix=prefix
     )
     if runtime.containerd_snapshotter == "overlayfs" and overlays.are_refused(namespaces.directory):
         runtime = dataclasses.replace(runtime, containerd_snapshotter="native")
     # The system's containerd is not this node's, so its disk is no reason to evict.
-    folders = tuple(each for each in config.pressure.folders if each != "/var/lib/containerd")
+    folders = tuple(folder for folder in config.pressure.folders if folder != "/var/lib/containerd")
     return dataclasses.replace(config, runtime=runtime, pressure=dataclasses.replace(config.pressure, folders=folders))
 
 
 async def watch(config: AgentConfig) -> None:
-    """Runs until cancelled. Raises FailedPrecondition when the namespaces have lost their containerd or their network:
-    only a new process can enter new ones."""
+    """Watches the namespaces until cancelled, closing unwanted ports and trimming their log. Raises FailedPrecondition
+    when they have lost their containerd or their network: only a new process can enter new ones."""
     namespaces, checks = Namespaces(config.data_dir), 0
     while await asyncio.to_thread(namespaces.holder) is not None:
         await asyncio.sleep(_CHECK_S)
@@ -133,7 +133,8 @@ async def watch(config: AgentConfig) -> None:
 
 
 def _remove_files(config: AgentConfig) -> None:
-    """As root of a user namespace, because containerd has directories that their owner cannot read."""
+    """Stops the namespaces and deletes containerd's files, as root of a user namespace, because containerd has
+    directories that their owner cannot read."""
     namespaces = Namespaces(config.data_dir)
     namespaces.stop()
     remove = "import sys; from cloudless.host.trees import remove_tree; remove_tree(sys.argv[1])"
@@ -142,14 +143,14 @@ def _remove_files(config: AgentConfig) -> None:
 
 
 def _forget_containerd(config: AgentConfig) -> None:
-    """An agent waits at its start for the runtimes that it has used."""
+    """Removes containerd from the record of used runtimes, for which an agent waits at its start."""
     used = config.data_dir / "runtimes"
     if used.exists() and "containerd" in (names := used.read_text().split()):
         write_private(used, "".join(f"{name}\n" for name in names if name != "containerd").encode())
 
 
-def _dialled(config: AgentConfig) -> Iterator[str]:
-    """The servers that the settings name."""
+def _configured_servers(config: AgentConfig) -> Iterator[str]:
+    """Yields the addresses of the servers that the settings and the proxy variables name."""
     yield from config.coordinators
     yield from config.registries.insecure
     yield from (mirror for mirrors in config.registries.mirrors.values() for mirror in mirrors.split())

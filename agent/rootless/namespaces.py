@@ -57,7 +57,7 @@ disabled_plugins = [
 
 
 class Namespaces:
-    """The namespaces of one data directory. Every method blocks."""
+    """Manages the rootless namespaces of one data directory. Every method blocks."""
 
     def __init__(self, data_dir: Path) -> None:
         self.directory = Path(os.path.realpath(data_dir)) / DIRECTORY
@@ -69,7 +69,7 @@ class Namespaces:
         self._state = self.directory / "kit"
 
     def holder(self) -> int | None:
-        """The process that holds the namespaces; None if there is none, or slirp4netns has exited."""
+        """Returns the pid that holds the namespaces, or None if there is none or slirp4netns has exited."""
         with contextlib.suppress(OSError, ValueError):
             pid = int((self._state / "child_pid").read_text())
             if self._is_inside(pid) and int(Path(f"/proc/{pid}/root/sys/class/net/tap0/carrier").read_text()):
@@ -77,7 +77,8 @@ class Namespaces:
         return None
 
     def start(self) -> int:
-        """Returns the holder, once a new containerd listens. Idempotent. Raises FailedPrecondition, OSError."""
+        """Starts RootlessKit unless it runs, and returns the holder's pid once containerd listens. Raises
+        FailedPrecondition, OSError."""
         if (pid := self.holder()) is not None:
             return pid
         self.stop()  # containers that have lost their network and their containerd
@@ -149,10 +150,10 @@ class Namespaces:
         published_ports.use(self._state)
 
     def processes(self) -> set[int]:
-        """The processes in the namespaces and in their containers, other than this one."""
+        """Returns the pids of the processes in the namespaces and their containers, other than this one."""
         import psutil
 
-        parents = {each.pid: each.info["ppid"] for each in psutil.process_iter(["ppid"])}
+        parents = {process.pid: process.info["ppid"] for process in psutil.process_iter(["ppid"])}
         found = set(filter(self._is_inside, parents))
         while children := {pid for pid, parent in parents.items() if parent in found} - found:
             found |= children
@@ -188,7 +189,7 @@ class Namespaces:
         return os.path.isdir(f"/proc/{pid}/root{self._run}")
 
     def _is_locked(self) -> bool:
-        """Whether a RootlessKit still uses the state directory."""
+        """Returns whether a RootlessKit still uses the state directory."""
         try:
             with opened(self._state / "lock") as lock:
                 fcntl.flock(lock, fcntl.LOCK_SH | fcntl.LOCK_NB)
@@ -198,5 +199,5 @@ class Namespaces:
 
 
 def _runs(pid: int) -> bool:
-    """False for a zombie too."""
+    """Returns whether the process exists and is not a zombie."""
     return os.path.exists(f"/proc/{pid}/ns/mnt")

@@ -19,8 +19,8 @@ _PARTS: Final = ("lower", "upper", "work", "merged")
 
 
 def are_refused(directory: Path) -> bool:
-    """Tries a mount below `directory`, inside the namespaces. A passing failure, such as a full disk, is no refusal,
-    because another snapshotter would not find the node's images."""
+    """Returns whether a trial overlay mount below `directory`, inside the namespaces, is refused. A transient failure,
+    such as a full disk, is no refusal, because another snapshotter would not find the node's images."""
     trial = directory / "overlay-trial"
     try:
         for name in _PARTS:
@@ -38,6 +38,7 @@ def are_refused(directory: Path) -> bool:
 
 
 def _knows_userxattr() -> bool:
-    """Before Linux 5.11, the option itself is invalid, although Ubuntu's kernels allow the mount without it."""
+    """Returns whether the kernel is 5.11 or newer. Older ones reject the mount option userxattr, although Ubuntu's
+    allow the mount without it."""
     major, minor = os.uname().release.replace("-", ".").split(".")[:2]
     return (int(major), int(minor.rstrip("+"))) >= (5, 11)

@@ -36,18 +36,18 @@ class Lack:
 
 
 def search_path() -> str:
-    """An ordinary user's PATH lacks the directories of nft and runc."""
+    """Returns PATH plus the sbin directories, which hold nft and runc and which an ordinary user's PATH lacks."""
     directories = os.environ.get("PATH", os.defpath).split(os.pathsep)
     return os.pathsep.join(dict.fromkeys([*directories, "/usr/local/sbin", "/usr/sbin", "/sbin"]))
 
 
 def missing() -> list[Lack]:
-    """Empty: this user can run containers. Call it outside the namespaces."""
-    found = [lack for lack in (_programs(), _subordinate_ids(), _tun()) if lack is not None]
-    return found or _user_namespaces()
+    """Returns the prerequisites of rootless containers that this user lacks. Call it outside the namespaces."""
+    found = [lack for lack in (_check_programs(), _check_subordinate_ids(), _check_tun_device()) if lack is not None]
+    return found or _check_user_namespaces()
 
 
-def _programs() -> Lack | None:
+def _check_programs() -> Lack | None:
     absent = [name for name in _PACKAGES if shutil.which(name, path=search_path()) is None]
     if not absent:
         return None
@@ -55,17 +55,17 @@ def _programs() -> Lack | None:
 
 
 def install_command(packages: Sequence[str]) -> str:
-    """The command that installs these Debian packages, or their equivalents on this device."""
+    """Returns the command that installs these Debian packages, or their equivalents on this device."""
     tool = next((name for name in _INSTALLERS if shutil.which(name)), "apt-get")
     return f"sudo {_INSTALLERS[tool]} {' '.join(_OTHER_NAMES.get(tool, {}).get(name, name) for name in packages)}"
 
 
-def _subordinate_ids() -> Lack | None:
+def _check_subordinate_ids() -> Lack | None:
     try:
         user = pwd.getpwuid(os.geteuid()).pw_name
     except KeyError:
         return Lack(f"the user {os.geteuid()} has no account", "run the agent as a user of /etc/passwd")
-    tables = [_ranges(Path("/etc", name)) for name in ("subuid", "subgid")]
+    tables = [_read_id_ranges(Path("/etc", name)) for name in ("subuid", "subgid")]
     owners = (user, str(os.geteuid()))
     if all(sum(count for owner, _, count in table if owner in owners) >= IDS_MIN for table in tables):
         return None
@@ -77,7 +77,7 @@ def _subordinate_ids() -> Lack | None:
     )
 
 
-def _ranges(file: Path) -> list[tuple[str, int, int]]:
+def _read_id_ranges(file: Path) -> list[tuple[str, int, int]]:
     try:
         rows = [line.strip().split(":") for line in file.read_text(errors="replace").splitlines()]
     except OSError:
@@ -85,14 +85,14 @@ def _ranges(file: Path) -> list[tuple[str, int, int]]:
     return [(row[0], int(row[1]), int(row[2])) for row in rows if len(row) == 3 and (row[1] + row[2]).isdecimal()]
 
 
-def _tun() -> Lack | None:
+def _check_tun_device() -> Lack | None:
     if os.access(_TUN, os.R_OK | os.W_OK):
         return None
     return Lack(f"this user cannot open {_TUN}", f"sudo modprobe tun && sudo chmod 666 {_TUN}")
 
 
-def _user_namespaces() -> list[Lack]:
-    """Tried with RootlessKit itself, because Ubuntu's AppArmor policy allows them to that program alone."""
+def _check_user_namespaces() -> list[Lack]:
+    """Tries to create a user namespace with RootlessKit, the only program that Ubuntu's AppArmor allows to."""
     remedy = "allow user namespaces: sudo sysctl user.max_user_namespaces=28633 kernel.unprivileged_userns_clone=1"
     try:
         done = subprocess.run(

@@ -29,30 +29,31 @@ _lock = threading.Lock()
 
 
 def use(state: Path) -> None:
+    """Sets RootlessKit's state directory, which turns port forwarding on."""
     global _state
     _state = state
 
 
 def publish(protocol: str, port: int) -> None:
-    """Idempotent. Raises OSError, as binding the port on the device does."""
+    """Forwards a port of the device inwards. Idempotent. Raises OSError, as binding the port does."""
     if _state is None:
         return
     with _lock:
         if (protocol, port) not in _listed():
             host.call(lambda: _check_free(protocol, port))
             wanted = {"proto": protocol, "parentIP": _EVERY_ADDRESS, "parentPort": port, "childPort": port}
-            _ask("POST", "ports", wanted)
+            _call_api("POST", "ports", wanted)
         _wanted.add((protocol, port))
 
 
 def withdraw(protocol: str, port: int) -> None:
-    """Idempotent. After a failure, `withdraw_unwanted` tries again."""
+    """Stops forwarding a port. Idempotent. After a failure, `withdraw_unwanted` tries again."""
     if _state is None:
         return
     with _lock, contextlib.suppress(OSError):
         _wanted.discard((protocol, port))
         if (number := _listed().get((protocol, port))) is not None:
-            _ask("DELETE", f"ports/{number}")
+            _call_api("DELETE", f"ports/{number}")
 
 
 def withdraw_unwanted() -> None:
@@ -60,11 +61,11 @@ def withdraw_unwanted() -> None:
     with _lock, contextlib.suppress(OSError):
         for key, number in _listed().items():
             if key not in _wanted:
-                _ask("DELETE", f"ports/{number}")
+                _call_api("DELETE", f"ports/{number}")
 
 
 def _check_free(protocol: str, port: int) -> None:
-    """slirp4netns does not report why it cannot bind a port."""
+    """Raises OSError if the port cannot be bound, because slirp4netns does not report the cause."""
     with socket.socket(socket.AF_INET, _SOCKETS[protocol]) as probe:
         probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, protocol == "tcp")
         try:
@@ -78,10 +79,13 @@ def _check_free(protocol: str, port: int) -> None:
 
 
 def _listed() -> dict[tuple[str, int], int]:
-    return {(each["spec"]["proto"], each["spec"]["parentPort"]): each["id"] for each in _ask("GET", "ports") or ()}
+    """Returns RootlessKit's id of each forwarded port, by protocol and port number."""
+    return {
+        (entry["spec"]["proto"], entry["spec"]["parentPort"]): entry["id"] for entry in _call_api("GET", "ports") or ()
+    }
 
 
-def _ask(method: str, path: str, body: object = None) -> Any:
+def _call_api(method: str, path: str, body: object = None) -> Any:
     assert _state is not None
     connection = http.client.HTTPConnection("rootlesskit")
     with contextlib.closing(connection), opened(_state, os.O_PATH) as directory:

@@ -28,7 +28,7 @@ _CHUNK_BYTES: Final = 64 * 1024
 
 
 class ApiRelay:
-    """`coordinators` returns addresses in the order in which to try them."""
+    """Relays one replica's API connections. `coordinators` returns addresses in the order in which to try them."""
 
     def __init__(self, coordinators: Callable[[], Sequence[str]]) -> None:
         self._coordinators = coordinators
@@ -36,7 +36,8 @@ class ApiRelay:
         self._connections = TaskSet()
 
     async def listen(self, network_namespace: Path | None, port: int) -> int:
-        """Returns the port; `port` 0 selects a free port. Raises OSError."""
+        """Starts listening in the network namespace, and returns the port; `port` 0 selects a free one. Raises
+        OSError."""
         if network_namespace is None:
             listener = _bound(port)
         else:
@@ -71,7 +72,7 @@ class ApiRelay:
 
 
 async def _copy(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-    """Closing the writer also ends the copy in the other direction."""
+    """Copies until the stream ends, then closes the writer, which also ends the copy in the other direction."""
     with contextlib.closing(writer), contextlib.suppress(OSError):
         while data := await reader.read(_CHUNK_BYTES):
             writer.write(data)
@@ -79,6 +80,7 @@ async def _copy(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> N
 
 
 def _bound(port: int) -> socket.socket:
+    """Returns a listening loopback socket on `port`, or on a random free port if that is 0."""
     for _ in range(0 if port else _ATTEMPTS):
         try:
             return socket.create_server((HOST, secrets.choice(_PORTS)))

@@ -1,4 +1,4 @@
-"""The program of a batch step's warm container: a shell loop that starts the items which the agent queues.
+"""Defines the program of a batch step's warm container: a shell loop that starts the items which the agent queues.
 
 The agent writes `start ITEM SLOT` or `stop ITEM` to the pipe `queue`. ITEM is a directory with the script `run`. The
 loop adds `pid`, `stdout`, `stderr` and `status`, and writes ITEM to the pipe `done`. Items stay in the loop's process
@@ -110,14 +110,15 @@ done
 
 
 def with_loop(container: Container) -> Container:
-    """For a container of a workload with `spec.batch`, before the runtime is chosen."""
+    """Returns the container with the batch loop as its program. Applies before the runtime is chosen."""
     words = ("sh", "-c", _LOOP, "cloudless-batch")
     command, process = (words if container.image else ()), (words if container.process else ())
     return replace(container, command=command, process=process, args=(), substitution=None)
 
 
 def open_pipe(directory: int, name: str) -> int:
-    """For reading and writing, so that neither end waits for the other. The replica may have replaced it."""
+    """Opens a named pipe for reading and writing, so that neither end waits for the other. Raises OSError if the
+    replica has replaced it."""
     if not stat.S_ISFIFO(os.stat(name, dir_fd=directory, follow_symlinks=False).st_mode):
         raise OSError(errno.EINVAL, f"{name} is no pipe")
     pipe = os.open(name, os.O_RDWR | os.O_NONBLOCK | os.O_NOFOLLOW, dir_fd=directory)
@@ -128,7 +129,7 @@ def open_pipe(directory: int, name: str) -> int:
 
 
 def make_pipes(path: Path) -> None:
-    """Idempotent. Raises OSError."""
+    """Creates the pipes `queue` and `done` in the directory, writable for all. Idempotent. Raises OSError."""
     with opened(path, os.O_RDONLY | os.O_DIRECTORY) as directory:
         for name in (QUEUE, DONE):
             with contextlib.suppress(FileExistsError):
@@ -141,21 +142,22 @@ def make_pipes(path: Path) -> None:
 
 
 def interpreter() -> str:
-    """The Python that a batch's process gets, and of which the built-in image has a copy."""
+    """Returns the path of the Python that a batch's process gets, and of which the built-in image has a copy."""
     return os.path.realpath(sys.executable)
 
 
 def interpreter_paths() -> list[str]:
-    """What the sandbox must let it read. Not its whole prefix, which may be ~/.local, with the node's key below it."""
+    """Returns the paths that the sandbox must let the interpreter read: not its whole prefix, which may be ~/.local,
+    with the node's key below it."""
     libraries = Path(sys.base_prefix, "lib").glob("*.so*")
     return [interpreter(), sysconfig.get_path("stdlib"), *map(str, () if sys.base_prefix == "/usr" else libraries)]
 
 
 @functools.cache
 def python_platform() -> str:
-    """Such as `3.11-x86_64-gnu`: what a wheel must be built for."""
+    """Returns the platform that a wheel must be built for, such as `3.11-x86_64-gnu`."""
     target = sysconfig.get_config_var("HOST_GNU_TYPE") or ""
-    library = next((each for each in ("android", "musl") if each in target), "gnu")
+    library = next((libc for libc in ("android", "musl") if libc in target), "gnu")
     machine = platform.machine()
     if sys.maxsize < 2**32:  # a 32-bit system on a 64-bit kernel
         machine = {"aarch64": "armv7l", "armv8l": "armv7l", "x86_64": "i686"}.get(machine, machine)

@@ -22,18 +22,21 @@ _SOURCES: Final = (EnvSource(config_map_ref=EnvReference(SOURCE)), EnvSource(sec
 
 class Endpoint(Protocol):
     def __call__(self, *, own_network: bool) -> Awaitable[str]:
-        """The URL of this node's S3 gateway, for a replica with or without a network of its own."""
+        """Returns the URL of this node's S3 gateway, for a replica with or without a network of its own."""
 
 
 async def no_endpoint(*, own_network: bool) -> str:
+    """Raises FailedPrecondition: it is the Endpoint of a runtime without an S3 gateway."""
     raise FailedPrecondition("this runtime has no S3 gateway", reason="StorageUnsupported")
 
 
 def with_sources(sandbox: Sandbox, container: Container) -> Container:
+    """Returns the container with the bucket's sources first in its `envFrom`, if the replica names a bucket."""
     return container if sandbox.spec.bucket is None else replace(container, env_from=_SOURCES + container.env_from)
 
 
 async def with_endpoint(sandbox: Sandbox, endpoint: Endpoint, *, own_network: bool) -> Sandbox:
+    """Returns the sandbox with a config map of the bucket's endpoint, region and name, if it names a bucket."""
     if sandbox.spec.bucket is None:
         return sandbox
     variables = {
@@ -45,5 +48,5 @@ async def with_endpoint(sandbox: Sandbox, endpoint: Endpoint, *, own_network: bo
 
 
 def key_variables(access_key_id: str, secret: str) -> Mapping[str, bytes]:
-    """The result of `ReadSecret` for `SOURCE`."""
+    """Returns the AWS variables of an access key, as the result of `ReadSecret` for `SOURCE`."""
     return {"AWS_ACCESS_KEY_ID": access_key_id.encode(), "AWS_SECRET_ACCESS_KEY": secret.encode()}

@@ -1,4 +1,4 @@
-"""Measures what directories take on their file systems."""
+"""Measures the disk usage of directories."""
 
 from __future__ import annotations
 
@@ -14,7 +14,8 @@ _TIMEOUT_S: Final = 60
 
 
 def measure(directories: Iterable[Path]) -> list[DiskUse]:
-    """Leaves out mounts below them, and a directory that is missing or takes too long. Blocks."""
+    """Returns the bytes and inodes that each directory uses, without mounts below it. Leaves out a directory that is
+    missing or takes too long. Blocks."""
     found = []
     for directory in directories:
         with contextlib.suppress(OSError, ValueError):
@@ -26,7 +27,7 @@ def measure(directories: Iterable[Path]) -> list[DiskUse]:
 
 
 def size_bytes(directory: Path) -> int:
-    """Blocks. Raises OSError, ValueError."""
+    """Returns a directory's disk usage. Blocks. Raises OSError, ValueError."""
     return 1024 * _du(directory, "-k")
 
 

@@ -20,8 +20,9 @@ from cloudless.errors import FailedPrecondition
 
 @dataclass(frozen=True, slots=True)
 class Resolved:
-    """`container` has final values and no references, except that command and args words that refer to a secret are
-    left unexpanded. In that case `secret_arguments` has all the expanded words; otherwise it is empty."""
+    """Holds a resolved container and, separately, its secret values. `container` has final values and no references,
+    except that command and args words that refer to a secret are left unexpanded. In that case `secret_arguments` has
+    all the expanded words; otherwise it is empty."""
 
     container: Container
     secrets: Mapping[str, str] = field(default_factory=dict, repr=False)
@@ -37,9 +38,9 @@ class _Definition:
 
 
 def secret_values(namespace: str, container: Container, data: Mapping[str, Mapping[str, bytes]]) -> dict[str, bytes]:
-    """The values that the container takes from secrets, keyed by a relative storage path for `resolve`. `data` has each
-    secret of its environment; a missing optional secret is empty. Raises FailedPrecondition (SecretKeyMissing), and the
-    errors of `variables.check_secrets`."""
+    """Returns the values that the container takes from secrets, keyed by a relative storage path for `resolve`. `data`
+    has each secret of its environment; a missing optional secret is empty. Raises FailedPrecondition
+    (SecretKeyMissing), and the errors of `variables.check_secrets`."""
     stored, final = {}, {}
     for index, source in enumerate(container.env_from):
         for key, value in data[source.secret_ref.name].items() if source.secret_ref is not None else ():
@@ -60,7 +61,7 @@ def secret_values(namespace: str, container: Container, data: Mapping[str, Mappi
 
 
 def identity(sandbox: Sandbox, *, node_name: str) -> dict[str, str]:
-    """The variables that name a replica, on every runtime."""
+    """Returns the variables that name a replica, on every runtime."""
     return {
         "CLOUDLESS_REPLICA": sandbox.replica_id,
         "CLOUDLESS_WORKLOAD": sandbox.workload,
@@ -77,8 +78,9 @@ def resolve(
     known: Mapping[str, str],
     secrets: Mapping[str, bytes],
 ) -> Resolved:
-    """`known`: the fabric's own variables. `secrets`: as `secret_values` returned them. Raises FailedPrecondition for a
-    missing config map or a bad subPathExpr, and InvalidArgument (BadEnvironment, EnvironmentTooLarge)."""
+    """Resolves a container's variables, arguments and subPaths. `known`: the fabric's own variables. `secrets`: as
+    `secret_values` returned them. Raises FailedPrecondition for a missing config map or a bad subPathExpr, and
+    InvalidArgument (BadEnvironment, EnvironmentTooLarge)."""
     known = {**variables.NO_PROXY, **known}
     definitions = list(_definitions(sandbox, container, facts, secrets))
     if container.substitution is None:
@@ -87,16 +89,16 @@ def resolve(
     scope = ChainMap(values, known)
     hidden: set[str] = set()
     total_bytes = 0
-    for each in definitions:
-        value, is_secret = each.value, each.is_secret
-        if each.is_literal and container.substitution is Substitution.KUBERNETES:
-            value, used = variables.expand(value, scope, what=f"environment variable {each.name}")
+    for definition in definitions:
+        value, is_secret = definition.value, definition.is_secret
+        if definition.is_literal and container.substitution is Substitution.KUBERNETES:
+            value, used = variables.expand(value, scope, what=f"environment variable {definition.name}")
             is_secret = not hidden.isdisjoint(used)
-        if each.name in values:
-            total_bytes -= variables.counted(each.name, values[each.name], total_bytes=0)
-        total_bytes = variables.counted(each.name, value, total_bytes=total_bytes)
-        values[each.name] = value
-        (hidden.add if is_secret else hidden.discard)(each.name)
+        if definition.name in values:
+            total_bytes -= variables.counted(definition.name, values[definition.name], total_bytes=0)
+        total_bytes = variables.counted(definition.name, value, total_bytes=total_bytes)
+        values[definition.name] = value
+        (hidden.add if is_secret else hidden.discard)(definition.name)
     secret = {name: value for name, value in values.items() if name in hidden}
     variables.check_secrets({name: value.encode(errors="surrogateescape") for name, value in secret.items()})
     resolved = replace(
@@ -104,7 +106,7 @@ def resolve(
         env=tuple(EnvVar(name, value) for name, value in values.items() if name not in hidden),
         env_from=(),
         substitution=Substitution.NONE,
-        volume_mounts=tuple(_mount(each, scope, hidden) for each in container.volume_mounts),
+        volume_mounts=tuple(_mount(mount, scope, hidden) for mount in container.volume_mounts),
     )
     if container.substitution is not Substitution.KUBERNETES:
         return Resolved(resolved, secret)
@@ -117,8 +119,8 @@ def resolve(
 
 
 def _slot(container: Container, index: int) -> str:
-    """The storage key of a variable. A name that is a unique file name is its own key, for compatibility with replicas
-    that an earlier agent started."""
+    """Returns the storage key of a variable. A name that is a unique file name is its own key, for compatibility with
+    replicas that an earlier agent started."""
     name = container.env[index].name
     return name if is_key(name) and container.substitution is not Substitution.KUBERNETES else f"=env/{index}"
 
@@ -126,7 +128,7 @@ def _slot(container: Container, index: int) -> str:
 def _definitions(
     sandbox: Sandbox, container: Container, facts: ReplicaFacts, secrets: Mapping[str, bytes]
 ) -> Iterator[_Definition]:
-    """The variable definitions, in order; later definitions override earlier ones."""
+    """Yields the variable definitions, in order; later definitions override earlier ones."""
     texts = {slot: value.decode(errors="surrogateescape") for slot, value in sorted(secrets.items())}
     verbatim = frozenset(sandbox.spec.step.verbatim if sandbox.spec.step else ())  # values of a workflow's run
     for index, source in enumerate(container.env_from):
@@ -148,6 +150,7 @@ def _definitions(
 
 
 def _value(source: ValueSource, sandbox: Sandbox, container: Container, facts: ReplicaFacts) -> str | None:
+    """Returns the value of a config map, field or resource reference; None if there is none."""
     if source.config_map_key_ref is not None:
         return sources.config_map_value(sandbox, source.config_map_key_ref)
     if source.field_ref is not None:
@@ -158,17 +161,19 @@ def _value(source: ValueSource, sandbox: Sandbox, container: Container, facts: R
 
 
 def _expanded_by_default(definitions: list[_Definition], known: Mapping[str, str]) -> list[_Definition]:
-    """Without `substitution`, a value may refer to the fabric's variables and to secrets, in any order."""
-    last = {each.name: each for each in definitions}
-    literals = [EnvVar(each.name, each.value) for each in last.values() if each.is_literal]
+    """Expands the definitions of a container without `substitution`: a value may refer to the fabric's variables and to
+    secrets, in any order."""
+    last = {entry.name: entry for entry in definitions}
+    literals = [EnvVar(entry.name, entry.value) for entry in last.values() if entry.is_literal]
     shown, hidden = variables.apart(
-        literals, {each.name: each.value for each in last.values() if each.is_secret}, known
+        literals, {entry.name: entry.value for entry in last.values() if entry.is_secret}, known
     )
     expanded = variables.values(shown, known) | hidden
-    return [_Definition(name, expanded.get(name, each.value), name in hidden) for name, each in last.items()]
+    return [_Definition(name, expanded.get(name, entry.value), name in hidden) for name, entry in last.items()]
 
 
 def _mount(mount: VolumeMount, scope: Mapping[str, str], hidden: set[str]) -> VolumeMount:
+    """Returns the mount with its `subPathExpr` expanded into `subPath`. Raises FailedPrecondition (BadSubPath)."""
     if not mount.sub_path_expr:
         return mount
     what = f"the subPathExpr of the mount at {mount.mount_path}"

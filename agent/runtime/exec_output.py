@@ -13,7 +13,8 @@ _REST_BYTES_MAX: Final = 4 * 2**20  # more than the pipes of a process can hold
 
 
 class ExecOutput:
-    """`sources`: a function that reads a stream's next chunk, by whether the stream is stderr."""
+    """Buffers an exec's output. `sources`: a function that reads a stream's next chunk, by whether the stream is
+    stderr."""
 
     def __init__(self, sources: Mapping[bool, Callable[[], Awaitable[bytes]]]) -> None:
         self._chunks: asyncio.Queue[tuple[bool, bytes] | None] = asyncio.Queue()
@@ -23,7 +24,7 @@ class ExecOutput:
         self._pumps = [asyncio.ensure_future(self._pump(*source)) for source in sources.items()]
 
     async def chunks(self) -> AsyncIterator[tuple[bool, bytes]]:
-        """Ends when all streams have closed."""
+        """Yields (is_stderr, data) pairs until all streams have closed."""
         while (chunk := await self._chunks.get()) is not None:
             self._room.set()
             yield chunk

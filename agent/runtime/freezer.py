@@ -21,12 +21,13 @@ _ROUNDS_MAX: Final = 20  # a process may fork between being listed and being sto
 
 
 def set_frozen(replica_id: str, roots: Sequence[int], frozen: bool) -> None:
-    """`roots`: as from `Runtime.processes`. Idempotent. Raises Unavailable."""
+    """Freezes or thaws the process trees of `roots`, as from `Runtime.processes`. Idempotent. Raises Unavailable."""
     try:
         switches = {pid: _switch_of(pid, replica_id) for pid in roots}
         for switch in set(filter(None, switches.values())):
             with contextlib.suppress(FileNotFoundError):  # the container has exited
-                switch.write_text(_WORDS[switch.name][frozen])
+                thaw_word, freeze_word = _WORDS[switch.name]
+                switch.write_text(freeze_word if frozen else thaw_word)
         if frozen:
             _stop([pid for pid in roots if switches[pid] is None])
         elif any(map(process_trees.is_stopped, pids := process_trees.members(roots))):
@@ -37,13 +38,15 @@ def set_frozen(replica_id: str, roots: Sequence[int], frozen: bool) -> None:
 
 
 def thaw_cgroups(prefix: str) -> None:
-    """Before a purge: a process in a frozen cgroup v1 does not even die of SIGKILL."""
+    """Thaws all v1 cgroups under `prefix`. A purge needs that, as a process in a frozen one does not even die of
+    SIGKILL."""
     for switch in (_MOUNT / "freezer" / prefix.strip("/")).glob("*/freezer.state"):
         with contextlib.suppress(OSError):
             switch.write_text("THAWED")
 
 
 def _stop(roots: Sequence[int]) -> None:
+    """Stops the process trees with signals, repeating until no new process appears."""
     stopped: set[int] = set()
     for _ in range(_ROUNDS_MAX):
         fresh = [pid for pid in process_trees.members(roots) if pid not in stopped]
@@ -54,7 +57,8 @@ def _stop(roots: Sequence[int]) -> None:
 
 
 def _switch_of(pid: int, replica_id: str) -> Path | None:
-    """The file that freezes the process's cgroup. Both runtimes name a container's cgroup after its replica."""
+    """Returns the file that freezes the process's own cgroup, or None. Both runtimes name that cgroup after the
+    replica."""
     try:
         lines = Path(f"/proc/{pid}/cgroup").read_text().splitlines()
         shared = Path("/proc/self/cgroup").read_text().splitlines()

@@ -25,7 +25,8 @@ NOT_ALLOWED: Final = "HostAccessDenied"
 
 
 class HostAccess:
-    """Blocks: call it in a thread. `terms` returns the owner's current terms; without them, nothing is allowed.
+    """Checks access to host paths and devices. Blocks: call it in a thread. `terms` returns the owner's current terms;
+    without them, nothing is allowed.
 
     `protected` are the agent's own files and directories, which no entry can allow. `owners_only` are those that the
     owner can list, and no grant can. `volume_directories` are those that containers write as volumes, and
@@ -52,7 +53,8 @@ class HostAccess:
         self._others, self._is_grant = of_others or (), of_others is not None
 
     def of(self, sandbox: Sandbox) -> HostAccess:
-        """What this replica may use. On a dedicated device, its grant takes the place of the owner's lists."""
+        """Returns the access rules for this replica. On a dedicated node, its grant takes the place of the owner's
+        lists."""
         if (grant := sandbox.host_grant) is None or not self.is_dedicated():
             return self
         return HostAccess(
@@ -64,14 +66,15 @@ class HostAccess:
         )
 
     def path(self, path: str, *, writes: bool) -> str:
-        """The path without symbolic links. The caller must not follow links when opening it, because a container may
-        plant one at any moment. Raises FailedPrecondition (HostAccessDenied)."""
+        """Checks that a host path is allowed, and returns it without symbolic links. The caller must not follow links
+        when opening it, because a container may plant one at any moment. Raises FailedPrecondition
+        (HostAccessDenied)."""
         real = self._listed(path, writes=writes)
         _refuse_exposure(path, real, (*map(os.path.realpath, self._protected), *self.volume_homes()))
         return real
 
     def volume_path(self, path: str, *, writes: bool, is_home: bool = False) -> str:
-        """As `path`, for a volume that an admin has created. `is_home`: it is for the images of volumes."""
+        """Works like `path`, for a volume that an admin has created. `is_home`: it is for the images of volumes."""
         protected = self._protected
         if not self.is_dedicated():
             if refusal := path_refusal(path, entries := self.terms().host_paths, writes=writes):
@@ -93,6 +96,8 @@ class HostAccess:
             raise FailedPrecondition("the node's owner does not allow shares", reason=NOT_ALLOWED, remedy=remedy)
 
     def _listed(self, path: str, *, writes: bool) -> str:
+        """Returns the real path if the entries allow both it and the path as written. Raises FailedPrecondition
+        otherwise."""
         entries = self.terms().host_paths
         if refusal := path_refusal(path, entries, writes=writes):
             raise self._denied(refusal, "--host-paths")
@@ -104,7 +109,8 @@ class HostAccess:
         return real
 
     def device(self, name: str) -> str:
-        """A CDI name, or a device's path without symbolic links. Raises FailedPrecondition (HostAccessDenied)."""
+        """Checks that a device is allowed, and returns its CDI name or its path without symbolic links. Raises
+        FailedPrecondition (HostAccessDenied)."""
         terms = self.terms()
         if not is_device_listed(name, terms.devices):
             raise self._denied(f"device {name} is not listed by the node's owner", "--devices")
@@ -117,7 +123,8 @@ class HostAccess:
         return real
 
     def gpu(self, device: CdiDevice) -> str:
-        """The name of a device that the scheduler selected. Raises FailedPrecondition (HostAccessDenied)."""
+        """Returns the name of a device that the scheduler selected. Raises FailedPrecondition (HostAccessDenied) unless
+        it is lent."""
         if not is_lent(device, self.terms().devices, dedicated=self.is_dedicated()):
             raise self._denied(f"device {device.name} is not listed by the node's owner", "--devices")
         return device.name
@@ -131,23 +138,28 @@ class HostAccess:
 
 
 def _refuse_exposure(path: str, real: str, protected: Iterable[str]) -> None:
-    for own in protected:
-        if is_within(real, own) or is_within(own, real):
+    """Raises FailedPrecondition if `real` lies within a protected path, or contains one."""
+    for private in protected:
+        if is_within(real, private) or is_within(private, real):
             raise FailedPrecondition(
-                f"host path {path} would expose {own}, which belongs to the agent",
+                f"host path {path} would expose {private}, which belongs to the agent",
                 reason=NOT_ALLOWED,
                 remedy="mount a narrower path",
             )
 
 
 def _outermost(entries: tuple[str, ...]) -> tuple[str, ...]:
-    """Without the read-only entries inside a writable one: those of a grant add up, and none restricts another."""
+    """Drops the read-only entries inside a writable one: those of a grant add up, and none restricts another."""
     writable = [root for root, read_only in map(split_entry, entries) if not read_only]
-    return tuple(e for e in entries if e in writable or not any(is_within(split_entry(e)[0], w) for w in writable))
+    return tuple(
+        entry
+        for entry in entries
+        if entry in writable or not any(is_within(split_entry(entry)[0], root) for root in writable)
+    )
 
 
 def _resolved(entries: tuple[str, ...], others: tuple[str, ...], volumes: Iterable[str]) -> list[str]:
-    """The entries with the owner's own links resolved, such as /etc/localtime."""
+    """Returns the entries with the owner's own links resolved, such as /etc/localtime."""
     found = []
     for entry in entries:
         path, _ = split_entry(entry)
@@ -160,7 +172,7 @@ def _resolved(entries: tuple[str, ...], others: tuple[str, ...], volumes: Iterab
 
 
 def _may_be_planted(path: str, entries: Iterable[str], volumes: Iterable[str]) -> bool:
-    """Whether containers may write to any parent directory of this path."""
+    """Returns whether containers may write to any parent directory of this path."""
     writable = [os.path.realpath(root) for root, read_only in map(split_entry, entries) if not read_only]
     writable += volumes
     return any(is_within(os.path.realpath(parent), root) for parent in Path(path).parents for root in writable)

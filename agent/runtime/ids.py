@@ -31,12 +31,13 @@ class IdAllocator:
         self._of: dict[str, int] = {}
 
     def allocate(self, replica_id: str) -> int:
-        """The replica's id, or the first id of its range. Idempotent. Raises ResourceExhausted."""
+        """Allocates and returns the replica's user id, or the first id of its range. Idempotent. Raises
+        ResourceExhausted."""
         if replica_id not in self._of:
             taken = set(self._of.values())
             start = int.from_bytes(hashlib.sha256(replica_id.encode()).digest()[:4])
             places = (self._ids[(start + step) % len(self._ids)] for step in range(len(self._ids)))
-            free = next((each for each in places if each not in taken), None)
+            free = next((uid for uid in places if uid not in taken), None)
             if free is None:
                 raise ResourceExhausted("no user ids are left for another replica", reason="NoUserIds")
             self._of[replica_id] = free

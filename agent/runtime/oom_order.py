@@ -22,7 +22,7 @@ _DIVISOR: Final = 100
 
 
 def adjusted(score: int, *, is_batch: bool, beside_batch: bool) -> int:
-    """The `oom_score_adj` that a process with `score` should have."""
+    """Returns the `oom_score_adj` that a process with `score` should have."""
     if is_batch:
         return OOM_SCORE_ADJ_MAX
     if beside_batch:
@@ -31,7 +31,7 @@ def adjusted(score: int, *, is_batch: bool, beside_batch: bool) -> int:
 
 
 class OomOrder:
-    """Event loop only. It does nothing on a node that runs no batch."""
+    """Keeps the OOM scores of replicas adjusted while a batch runs, and otherwise does nothing. Event loop only."""
 
     def __init__(self, runtime: Runtime) -> None:
         self._runtime = runtime
@@ -41,7 +41,8 @@ class OomOrder:
         self._changed = asyncio.Event()
 
     def note(self, replica_id: str, *, is_batch: bool, has_processes: bool) -> None:
-        """Call when the status of a replica changes. Its later processes inherit their values."""
+        """Records a change of a replica's status, and schedules the adjustments that follow. Later processes inherit
+        them."""
         had_batches = bool(self._batches)
         (self._running.add if has_processes else self._running.discard)(replica_id)
         (self._batches.add if has_processes and is_batch else self._batches.discard)(replica_id)
@@ -53,7 +54,7 @@ class OomOrder:
             self._changed.set()
 
     async def run(self) -> None:
-        """Runs until cancelled."""
+        """Applies the scheduled adjustments until cancelled."""
         while True:
             await self._changed.wait()
             self._changed.clear()

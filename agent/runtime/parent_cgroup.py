@@ -32,18 +32,21 @@ class Bounds:
 
     @property
     def pids_of_unlimited(self) -> int:
-        """Half of the total, so that other containers can still start processes after a fork bomb."""
+        """Returns the pids limit of an unlimited container: half of the total, so that other containers can still start
+        processes after a fork bomb."""
         return self.pids // 2 or PIDS_WITHOUT_PARENT
 
     def oom_score_adj(self, limit_bytes: int) -> int:
-        """The kernel kills the process with the highest sum of this value and its share of memory, in thousandths.
-        Subtracting the limit's share ranks every limited container below every unlimited container."""
+        """Returns the `oom_score_adj` of a container with this memory limit. The kernel kills the process with the
+        highest sum of this value and its share of memory, in thousandths. Subtracting the limit's share ranks every
+        limited container below every unlimited container."""
         share = -(-1000 * limit_bytes // self.memory_bytes) if self.memory_bytes else 0
         return max(OOM_SCORE_ADJ_MIN, OOM_SCORE_ADJ_MAX - share)
 
 
 class ParentCgroup:
-    """Blocks on small files of the kernel. `root` is the root of the file system."""
+    """Reads and sets the parent cgroup's limits. Blocks on small files of the kernel. `root` is the root of the file
+    system."""
 
     def __init__(self, prefix: str, *, root: Path = Path("/")) -> None:
         self._root = root
@@ -68,7 +71,7 @@ class ParentCgroup:
         return Bounds(memory_bytes if memory_bytes < _NO_LIMIT_BYTES else 0, pids, quota_millis(self._cpu))
 
     def contains(self, cgroup: str) -> bool:
-        """`cgroup`: a path as in /proc/PID/cgroup."""
+        """Returns whether `cgroup`, a path as in /proc/PID/cgroup, lies within the parent cgroup."""
         return Path(cgroup).is_relative_to("/" / self._prefix)
 
     def start_yielding(self, limit_millis: int, own_limits: Mapping[str, int]) -> None:
@@ -86,7 +89,7 @@ class ParentCgroup:
             self._set_idle(False)
 
     def _priority(self) -> tuple[Path, int, int]:
-        """The file, with its idle and its normal value."""
+        """Returns the file that sets the CPU priority, with its idle and its normal value."""
         group = self._cpu
         if os.path.exists(group / "cpu.idle"):  # since Linux 5.15
             return group / "cpu.idle", 1, 0
@@ -101,7 +104,7 @@ class ParentCgroup:
             (self._cpu / "cpu.max").write_text(f"{_quota_us(limit_millis) if limit_millis else 'max'} {_PERIOD_US}")
             return
         (self._cpu / "cpu.cfs_quota_us").write_text("-1")
-        for group in (each.parent for each in self._cpu.glob("*/**/cpu.cfs_quota_us")):
+        for group in (quota.parent for quota in self._cpu.glob("*/**/cpu.cfs_quota_us")):
             if own := own_limits.get(group.name) or quota_millis(group):
                 with contextlib.suppress(FileNotFoundError):  # the container has exited
                     period_us = _number(group / "cpu.cfs_period_us")
@@ -111,7 +114,7 @@ class ParentCgroup:
             (self._cpu / "cpu.cfs_quota_us").write_text(str(_quota_us(limit_millis)))
 
     def used_bytes(self) -> int:
-        """The memory that the kernel cannot reclaim from the containers; 0 if that is not known."""
+        """Returns the memory that the kernel cannot reclaim from the containers; 0 if that is not known."""
         keys = ("anon", "shmem") if self._is_unified else ("total_rss", "total_shmem")
         try:
             lines = (self._memory / "memory.stat").read_text().splitlines()
@@ -120,7 +123,8 @@ class ParentCgroup:
         return sum(int(value) for key, _, value in (line.partition(" ") for line in lines) if key in keys)
 
     def limit_memory(self, limit_bytes: int) -> None:
-        """Swap counts against the limit. Raises OSError, on cgroup v1 also for a limit below the current use."""
+        """Limits the containers' memory, including swap. Raises OSError, on cgroup v1 also for a limit below the
+        current use."""
         self._create(self._memory, "memory")
         if self._is_unified:
             self._memory_limit.write_text(str(limit_bytes))
@@ -137,7 +141,8 @@ class ParentCgroup:
             file.write_text(str(limit_bytes))
 
     def limit_pids(self, lent: int) -> None:
-        """A quarter of the kernel's processes always stays with the owner and the agent. Raises OSError."""
+        """Limits the containers' processes. A quarter of the kernel's always stays with the owner and the agent. Raises
+        OSError."""
         self._create(self._pids, "pids")
         kernel = [_number(self._root / "proc/sys/kernel" / name) for name in ("pid_max", "threads-max")]
         (self._pids / "pids.max").write_text(str(min([lent, *(most * 3 // 4 for most in kernel if most)])))
@@ -162,7 +167,7 @@ def _words(file: Path) -> list[str]:
 
 
 def quota_millis(group: Path) -> int:
-    """The CPU limit of a cgroup v1; 0: none."""
+    """Returns the CPU limit of a cgroup v1; 0 if it has none."""
     return max(0, _number(group / "cpu.cfs_quota_us")) * 1000 // (_number(group / "cpu.cfs_period_us") or _PERIOD_US)
 
 
@@ -171,7 +176,7 @@ def _quota_us(millis: int, period_us: int = _PERIOD_US) -> int:
 
 
 def _number(file: Path) -> int:
-    """0 for `max` and for a file that cannot be read."""
+    """Reads an integer from a file; returns 0 for `max` and for a file that cannot be read."""
     try:
         return int(file.read_text())
     except (OSError, ValueError):

@@ -40,7 +40,7 @@ def lower(pids: Iterable[int], *, cpu: bool) -> bool:
 
 
 def _lower_threads(pid: int, *, cpu: bool) -> None:
-    """Raises PermissionError."""
+    """Lowers the I/O priority of a process's threads, and with `cpu` that too. Raises PermissionError."""
     for thread in process_trees.threads(pid):
         try:
             if cpu and os.sched_getscheduler(thread) != os.SCHED_IDLE:
@@ -55,9 +55,11 @@ def _lower_threads(pid: int, *, cpu: bool) -> None:
 
 
 def _lower_as_its_user(pid: int, *, cpu: bool) -> None:
-    """Root of a user namespace, as on a rootless node, may not change the scheduling of the namespace's other users."""
+    """Lowers a process's priority by commands that run as its user. Root of a user namespace, as on a rootless node,
+    may not change the scheduling of the namespace's other users."""
     commands = [["ionice", "--class", "idle", "--pid", *map(str, process_trees.threads(pid))]]
-    commands += [["chrt", "--idle", "--all-tasks", "--pid", "0", str(pid)]] * cpu
+    if cpu:
+        commands.append(["chrt", "--idle", "--all-tasks", "--pid", "0", str(pid)])
     for command in commands if os.geteuid() == 0 else ():
         with contextlib.suppress(OSError, IndexError, subprocess.TimeoutExpired):
             user = int(Path(f"/proc/{pid}/status").read_text().split("\nUid:")[1].split()[0])
@@ -67,7 +69,8 @@ def _lower_as_its_user(pid: int, *, cpu: bool) -> None:
 
 
 def restore_io(pids: Iterable[int]) -> None:
-    """A process's own CPU priority stays low, because raising it needs privileges."""
+    """Restores the processes' default I/O priority. Their CPU priority stays low, because raising it needs
+    privileges."""
     for pid in pids:
         for thread in process_trees.threads(pid):
             with contextlib.suppress(OSError):
@@ -75,7 +78,8 @@ def restore_io(pids: Iterable[int]) -> None:
 
 
 def cpu_ticks() -> tuple[int, int]:
-    """The device's time in programs that are not niced, and all its time. Both are 0 on Android, which hides them."""
+    """Returns the machine's CPU ticks in programs that are not niced, and in all. Both are 0 on Android, which hides
+    them."""
     try:
         with open("/proc/stat", "rb") as file:
             user, *others = map(int, file.readline().split()[1:8])  # without the time that a hypervisor has taken
@@ -85,7 +89,8 @@ def cpu_ticks() -> tuple[int, int]:
 
 
 def cpu_cgroup(pid: int | str) -> str:
-    """The cgroup by which the scheduler groups the process: `/` if it does not; empty if the process is gone."""
+    """Returns the cgroup by which the scheduler groups the process: `/` if it does not; empty if the process is
+    gone."""
     try:
         entries = [line.split(":", 2) for line in Path(f"/proc/{pid}/cgroup").read_text().splitlines()]
     except OSError:
@@ -94,12 +99,12 @@ def cpu_cgroup(pid: int | str) -> str:
         if "cpu" in controllers.split(","):
             return path
     unified = Path(next((path for _, controllers, path in entries if not controllers), "/"))
-    scheduled = (each for each in (unified, *unified.parents) if os.path.exists(f"{_MOUNT}{each}/cpu.weight"))
+    scheduled = (group for group in (unified, *unified.parents) if os.path.exists(f"{_MOUNT}{group}/cpu.weight"))
     return str(next(scheduled, "/"))
 
 
 def _autogroup(pid: int | str) -> list[str]:
-    """Its name, `nice` and the value; only an empty name if it has none."""
+    """Returns the words of a process's autogroup: its name, `nice` and the value; only an empty name if it has none."""
     try:
         return Path(f"/proc/{pid}/autogroup").read_text().split() or [""]
     except OSError:

@@ -26,7 +26,7 @@ def children(pid: int) -> list[int]:
 
 
 def members(roots: Iterable[int]) -> list[int]:
-    """These processes and their descendants, each after its parent."""
+    """Returns these processes and their descendants, each after its parent."""
     found = list(dict.fromkeys(roots))
     known = set(found)
     by_parent = None if _HAS_CHILDREN_FILES or not found else _children_by_parent()
@@ -38,18 +38,22 @@ def members(roots: Iterable[int]) -> list[int]:
 
 
 def container_roots(pid: int) -> list[int]:
-    """A container's first process and its execs, which are its siblings in the same mount namespace."""
+    """Returns a container's first process and its execs, which are its siblings in the same mount namespace."""
     fields, own = _stat(pid), _mount_namespace(pid)
     if not fields:
         return []
     if own in ("", _mount_namespace(os.getpid())):  # the siblings could then be any programs of the device
         return [pid]
-    return [pid, *(each for each in children(int(fields[1])) if each != pid and _mount_namespace(each) == own)]
+    return [
+        pid,
+        *(sibling for sibling in children(int(fields[1])) if sibling != pid and _mount_namespace(sibling) == own),
+    ]
 
 
 def stop(pids: Sequence[int], *, patience_s: float) -> None:
-    """Parents first: a tracer such as proot would restart its child, and a shell with job control would report it as
-    stopped. A signal takes effect later, so this waits for such a shell, for at most `patience_s` in all."""
+    """Sends SIGSTOP to the processes, parents first: a tracer such as proot would restart its child, and a shell with
+    job control would report it as stopped. A signal takes effect later, so this waits for such a shell, for at most
+    `patience_s` in all."""
     deadline_s = time.monotonic() + patience_s
     for pid in pids:
         _, parent, group, session = _stat(pid) or [b""] * 4
@@ -60,12 +64,12 @@ def stop(pids: Sequence[int], *, patience_s: float) -> None:
 
 
 def resume(pids: Sequence[int]) -> None:
-    """Children first, for the same reason."""
+    """Sends SIGCONT to the processes, children first, so that no tracer or shell sees a stopped child."""
     _send(reversed(pids), signal.SIGCONT)
 
 
 def is_stopped(pid: int) -> bool:
-    """Also True for a process that waits for its tracer."""
+    """Returns whether the process is stopped, or waits for its tracer."""
     return _stat(pid)[:1] in ([b"T"], [b"t"])
 
 
@@ -92,7 +96,7 @@ def _children_by_parent() -> dict[int, list[int]]:
 
 
 def _stat(pid: int | str) -> list[bytes]:
-    """The state, parent, process group and session; empty if the process is gone."""
+    """Returns a process's state, parent, process group and session; empty if it is gone."""
     try:
         return Path(f"/proc/{pid}/stat").read_bytes().rpartition(b")")[2].split()[:4]
     except OSError:

@@ -52,9 +52,9 @@ _NO_IMAGE = ("BadManifest", "PlatformMissing", "FeatureMissing")
 
 
 class RouterRuntime:
-    """`runtimes` is in order of preference. Processes go to `process`, modules to `wasm`, and images to the first other
-    runtime. If a replica names several sources, the most isolated source that this device can run is used. proot
-    is the last resort."""
+    """Routes replicas to `runtimes`, which is in order of preference. Processes go to `process`, modules to `wasm`, and
+    images to the first other runtime. If a replica names several sources, the most isolated source that this node can
+    run is used. proot is the last resort."""
 
     name = "router"
 
@@ -93,30 +93,31 @@ class RouterRuntime:
             await runtime.close()
 
     async def describe(self) -> tuple[RuntimeInfo, tuple[Feature, ...]]:
-        """The router's own summary; `describe_all` describes the runtimes."""
+        """Returns the router's own summary; `describe_all` describes the runtimes."""
         infos, features = await self.describe_all()
         available = any(info.available for info in infos)
         return RuntimeInfo(self.name, "", available, ", ".join(info.name for info in infos if info.available)), features
 
     async def describe_all(self) -> tuple[tuple[RuntimeInfo, ...], tuple[Feature, ...]]:
-        """Every runtime, and their combined features: a feature is available if any runtime enforces it."""
+        """Returns every runtime's info, and their combined features: a feature is available if any runtime enforces
+        it."""
         described = [await _described(runtime) for runtime in self._runtimes]
         features: dict[str, Feature] = {}
-        for _, found in described:
-            for feature in found:
+        for _, offered in described:
+            for feature in offered:
                 known = features.get(feature.name)
                 if known is None or (feature.available and not known.available):
                     features[feature.name] = feature
         return tuple(info for info, _ in described), tuple(features[name] for name in sorted(features))
 
     def runtime_name(self, spec: WorkloadSpec) -> str:
-        """The name of the runtime that runs this spec; empty if this node has no suitable runtime."""
+        """Returns the name of the runtime that runs this spec; empty if this node has no suitable runtime."""
         try:
-            return self._for(spec).name
+            return self._choose_runtime(spec).name
         except CloudlessError:
             return ""
 
-    def _for(self, spec: WorkloadSpec) -> Runtime:
+    def _choose_runtime(self, spec: WorkloadSpec) -> Runtime:
         sources = sources_for(spec)
         if not sources:
             raise InvalidArgument("one replica cannot mix images, modules and processes", reason="MixedRuntimes")
@@ -130,7 +131,9 @@ class RouterRuntime:
     def _runtime_of(self, source: Source) -> Runtime | None:
         wanted = _OWN_RUNTIME.get(source)
         taken = _OWN_RUNTIME.values()
-        found = (r for r in self._runtimes if (r.name == wanted if wanted else r.name not in taken))
+        found = (
+            runtime for runtime in self._runtimes if (runtime.name == wanted if wanted else runtime.name not in taken)
+        )
         return min(found, key=lambda runtime: runtime.name == _UNSANDBOXED, default=None)
 
     @staticmethod
@@ -138,6 +141,7 @@ class RouterRuntime:
         return next((source for source, name in _OWN_RUNTIME.items() if name == runtime.name), Source.IMAGE)
 
     def _holding(self, replica_id: str) -> Runtime:
+        """Returns the runtime that has the replica's sandbox. Raises NotFound."""
         runtime = self._holders.get(replica_id)
         if runtime is None:
             raise NotFound(f"replica {replica_id} has no sandbox on this node", reason="ReplicaNotFound")
@@ -170,7 +174,7 @@ class RouterRuntime:
         raise error
 
     async def ensure_sandbox(self, sandbox: Sandbox) -> SandboxView:
-        runtime = self._holders.get(sandbox.replica_id) or self._for(sandbox.spec)
+        runtime = self._holders.get(sandbox.replica_id) or self._choose_runtime(sandbox.spec)
         try:
             view = await runtime.ensure_sandbox(_narrowed(sandbox, self._source(runtime)))
         except BaseException:
@@ -180,7 +184,7 @@ class RouterRuntime:
         return view
 
     async def prepare_image(self, sandbox: Sandbox, container: Container, *, tell: Callable[[str, str], None]) -> str:
-        runtime = self._holders.get(sandbox.replica_id) or self._for(sandbox.spec)
+        runtime = self._holders.get(sandbox.replica_id) or self._choose_runtime(sandbox.spec)
         source = self._source(runtime)
         note = await runtime.prepare_image(
             _narrowed(sandbox, source), _container(sandbox, container, source), tell=tell
@@ -191,7 +195,7 @@ class RouterRuntime:
         return note
 
     async def start_container(self, sandbox: Sandbox, container: Container, *, attempt: int) -> ContainerView:
-        runtime = self._holders.get(sandbox.replica_id) or self._for(sandbox.spec)
+        runtime = self._holders.get(sandbox.replica_id) or self._choose_runtime(sandbox.spec)
         source = self._source(runtime)
         context = sandbox.spec.security_context
         own_network = source is Source.IMAGE and runtime.name != _UNSANDBOXED and not (context and context.host_network)
@@ -208,8 +212,8 @@ class RouterRuntime:
 
     async def remove_sandbox(self, replica_id: str) -> None:
         runtime = self._holders.get(replica_id)
-        for each in (runtime,) if runtime is not None else self._runtimes:
-            await each.remove_sandbox(replica_id)
+        for target in (runtime,) if runtime is not None else self._runtimes:
+            await target.remove_sandbox(replica_id)
         self._holders.pop(replica_id, None)
         self._tried.pop(replica_id, None)
 
@@ -258,7 +262,7 @@ class RouterRuntime:
         return await runtime.step_directory(_narrowed(sandbox, self._source(runtime)))
 
     async def events(self) -> AsyncIterator[RuntimeEvent]:
-        """The merged events of all runtimes, until one of their streams ends or fails."""
+        """Yields the merged events of all runtimes, until one of their streams ends or fails."""
         queue: asyncio.Queue[RuntimeEvent | Exception | None] = asyncio.Queue()
 
         async def pump(runtime: Runtime) -> None:
@@ -304,7 +308,7 @@ class RouterRuntime:
 
     async def fetch_ahead(self, sandbox: Sandbox, *, tell: Callable[[str, str], None]) -> str:
         with _redacted_errors(replica=""):
-            return await ahead.fetch_ahead(self._for(sandbox.spec), sandbox, tell=tell)
+            return await ahead.fetch_ahead(self._choose_runtime(sandbox.spec), sandbox, tell=tell)
 
     async def was_pulled(self, reference: str) -> bool:
         return await holds.was_pulled(self._runtime_of(Source.IMAGE), reference)
@@ -324,7 +328,7 @@ class RouterRuntime:
             await pinning(self._runtime_of(Source.IMAGE)).pull_digest(reference, digest, tell=tell, secrets=secrets)
 
     async def _pull(self, reference: str, *, tell: Callable[[str, str], None]) -> Image:
-        """Only the registry's response shows whether the name is an image or a module."""
+        """Pulls a name as an image, or failing that as a module: only the registry's response shows which it is."""
         images, modules = self._runtime_of(Source.IMAGE), self._runtime_of(Source.MODULE)
         if images is None and modules is None:
             raise FailedPrecondition("this node has no runtime that stores images", reason="RuntimeUnavailable")
@@ -365,7 +369,8 @@ class RouterRuntime:
 
 @contextlib.contextmanager
 def _redacted_errors(*, replica: str) -> Iterator[None]:
-    """For calls whose errors go to a user through a coordinator, not through the replica's status."""
+    """Redacts secrets from errors in the block that go to a user through a coordinator, not through the replica's
+    status."""
     try:
         yield
     except CloudlessError as error:
@@ -375,7 +380,8 @@ def _redacted_errors(*, replica: str) -> Iterator[None]:
 
 
 async def _described(runtime: Runtime) -> tuple[RuntimeInfo, tuple[Feature, ...]]:
-    """A runtime whose probes the device denies has not been shown to work, so it gets no new replicas."""
+    """Describes a runtime, as unavailable if its probes fail: it has not been shown to work, so it gets no new
+    replicas."""
     try:
         return await runtime.describe()
     except (OSError, CloudlessError) as error:
@@ -383,6 +389,7 @@ async def _described(runtime: Runtime) -> tuple[RuntimeInfo, tuple[Feature, ...]
 
 
 async def _views(runtime: Runtime) -> Sequence[SandboxView] | CloudlessError:
+    """Returns a runtime's sandboxes, or the error if it fails or times out."""
     try:
         async with asyncio.timeout(_LIST_TIMEOUT_S):
             return await runtime.list()
@@ -393,11 +400,14 @@ async def _views(runtime: Runtime) -> Sequence[SandboxView] | CloudlessError:
 
 
 def _container(sandbox: Sandbox, container: Container, source: Source) -> Container:
+    """Returns the container as its runtime gets it: with one source, and with the additions for buckets, steps and
+    batches."""
     container = bucket_variables.with_sources(sandbox, narrowed(step_variables.with_loop(sandbox, container), source))
     return step_variables.with_source(sandbox, container, mounted=source is Source.IMAGE)
 
 
 def _narrowed(sandbox: Sandbox, source: Source) -> Sandbox:
+    """Returns the sandbox with every container narrowed to one source, and with its step's volume."""
     sandbox = step_variables.with_volume(sandbox, mounted=source is Source.IMAGE)
     containers = tuple(narrowed(container, source) for container in sandbox.spec.containers)
     init_containers = tuple(narrowed(container, source) for container in sandbox.spec.init_containers)

@@ -1,4 +1,4 @@
-"""How a runtime fetches the secrets of a replica."""
+"""Defines how a runtime fetches the secrets of a replica."""
 
 from __future__ import annotations
 
@@ -14,6 +14,7 @@ CloudlessError (SecretMissing, SecretUnavailable, SecretExpired, SecretWrongAudi
 
 
 async def no_secrets(namespace: str, name: str, replica_id: str) -> Mapping[str, bytes]:
+    """Raises FailedPrecondition: it is the ReadSecret of a runtime without a secret source."""
     raise FailedPrecondition(
         f"cannot fetch secret {namespace}/{name}: this runtime has no secret source", reason="SecretUnavailable"
     )
@@ -22,7 +23,8 @@ async def no_secrets(namespace: str, name: str, replica_id: str) -> Mapping[str,
 async def read_all(
     read_secret: ReadSecret, sandbox: Sandbox, references: Iterable[tuple[str, bool]]
 ) -> dict[str, Mapping[str, bytes]]:
-    """`references`: names, each with whether it is optional. A missing optional secret is empty."""
+    """Fetches secrets by name. `references`: names, each with whether it is optional. A missing optional secret is
+    empty."""
     data: dict[str, Mapping[str, bytes]] = {}
     for name, optional in sorted(set(references)):  # a required reference sorts before an optional one
         try:

@@ -32,7 +32,7 @@ log = structlog.get_logger(__name__)
 
 @dataclass(frozen=True, slots=True)
 class TokenSource:
-    """`issue` returns a replica's new token and its lifetime in ms, or raises a CloudlessError."""
+    """Supplies tokens. `issue` returns a replica's new token and its lifetime in ms, or raises a CloudlessError."""
 
     issue: Callable[[str], Awaitable[tuple[str, int]]]
     credentials: Callable[[], Credentials]
@@ -61,15 +61,16 @@ class ServiceAccounts:
         self._accounts: dict[str, _Account] = {}  # by replica
 
     def outdated(self, sandbox: Sandbox) -> bool:
-        """Whether `prepare` has work to do, as after a restart of the agent or a change of the trust bundle."""
+        """Returns whether `prepare` has work to do, as after a restart of the agent or a change of the trust bundle."""
         if not sandbox.spec.service_account or self.fabric is None:
             return False
         account = self._accounts.get(sandbox.replica_id)
         return account is None or account.renewal is None or account.bundle != self.fabric.credentials().bundle_pem
 
     async def prepare(self, replica_id: str, directory: Path, *, network_namespace: Path | None = None) -> None:
-        """Idempotent. Needs a coordinator only if the directory has no token yet. Raises FailedPrecondition
-        (ServiceAccountUnavailable), NotFound (ServiceAccountMissing), PermissionDenied."""
+        """Starts a replica's API relay and token renewal, and writes its files. Idempotent. Needs a coordinator only if
+        the directory has no token yet. Raises FailedPrecondition (ServiceAccountUnavailable), NotFound
+        (ServiceAccountMissing), PermissionDenied."""
         fabric = self._fabric()
         try:
             network = _inode(network_namespace)
@@ -90,7 +91,8 @@ class ServiceAccounts:
             raise FailedPrecondition(f"cannot set up the service account: {error}", reason=_UNAVAILABLE) from None
 
     def variables(self, sandbox: Sandbox, path: str) -> dict[str, str]:
-        """The variables for `contexts.select`; empty unless prepared. `path`: where the replica sees its directory."""
+        """Returns the variables for `contexts.select`; empty unless prepared. `path`: where the replica sees its
+        directory."""
         account = self._accounts.get(sandbox.replica_id)
         if account is None:
             return {}
@@ -119,7 +121,7 @@ class ServiceAccounts:
         return self.fabric
 
     async def _renew(self, replica_id: str, account: _Account) -> float:
-        """Returns the seconds until the next renewal."""
+        """Fetches and writes a new token, and returns the seconds until the next renewal."""
         try:
             token, ttl_ms = await self._fabric().issue(replica_id)
         except (Unavailable, DeadlineExceeded) as error:
@@ -134,6 +136,7 @@ class ServiceAccounts:
         return max(ttl_ms / 2000, _RETRY_S)
 
     async def _keep(self, replica_id: str, account: _Account, delay_s: float) -> None:
+        """Renews a replica's token after `delay_s`, and from then on until cancelled, with backoff after failures."""
         backoff = Backoff(first_s=_RETRY_S, max_s=10.0)
         while True:
             await asyncio.sleep(delay_s)
@@ -151,7 +154,7 @@ def _inode(network_namespace: Path | None) -> int:
 
 
 def _earlier_port(directory: Path) -> int:
-    """The port that was given to running programs; 0 if there is none."""
+    """Returns the relay port that was given to running programs; 0 if there is none."""
     with contextlib.suppress(FileNotFoundError, ValueError):
         return int((directory / "address").read_text().rpartition(":")[2])
     return 0

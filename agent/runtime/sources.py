@@ -27,7 +27,7 @@ def facts_of(sandbox: Sandbox, node: NodeFacts, *, address: str) -> ReplicaFacts
 
 
 def mounted_volumes(sandbox: Sandbox, container: Container) -> list[Volume]:
-    """The volumes that the container mounts, without duplicates. Raises InvalidArgument (UnknownVolume)."""
+    """Returns the volumes that the container mounts, without duplicates. Raises InvalidArgument (UnknownVolume)."""
     volumes = {volume.name: volume for volume in sandbox.spec.volumes}
     for mount in container.volume_mounts:
         if mount.name not in volumes:
@@ -36,9 +36,11 @@ def mounted_volumes(sandbox: Sandbox, container: Container) -> list[Volume]:
 
 
 def file_volumes(sandbox: Sandbox, container: Container) -> list[Volume]:
-    """The file volumes that the container mounts, or that are copied into its persistent volumes."""
+    """Returns the file volumes that the container mounts, or that are copied into its persistent volumes."""
     mounted = mounted_volumes(sandbox, container)
-    names = {each.name for each in mounted} | {each.persistent.copy_from for each in mounted if each.persistent}
+    names = {volume.name for volume in mounted} | {
+        volume.persistent.copy_from for volume in mounted if volume.persistent
+    }
     return [volume for volume in volumes_at_start(sandbox.spec) if volume.name in names and is_file_volume(volume)]
 
 
@@ -59,17 +61,17 @@ def check_config_maps(sandbox: Sandbox, container: Container) -> None:
 
 
 def secrets_of(sandbox: Sandbox, volume: Volume) -> list[tuple[str, bool]]:
-    """The names of the volume's secrets, each with whether the container may start without it."""
-    return [(each.name, each.optional) for each in secret_sources(_awaited(sandbox, volume))]
+    """Returns the names of the volume's secrets, each with whether the container may start without it."""
+    return [(source.name, source.optional) for source in secret_sources(_awaited(sandbox, volume))]
 
 
 def config_map_text(sandbox: Sandbox, reference: EnvReference) -> Mapping[str, str]:
-    """As in Kubernetes, binary values never become variables."""
+    """Returns a config map's text values. As in Kubernetes, binary values never become variables."""
     return _config_map(sandbox, reference.name, optional=reference.optional).data
 
 
 def config_map_value(sandbox: Sandbox, reference: ConfigMapKeyReference) -> str | None:
-    """None: the value is optional and missing."""
+    """Returns one value of a config map; None if it is optional and missing."""
     data = _config_map(sandbox, reference.name, optional=reference.optional).data
     source = f"config map {sandbox.namespace}/{reference.name}"
     found = selected(data, [reference.key], optional=reference.optional, source=source, reason="ConfigMapKeyMissing")
@@ -77,14 +79,14 @@ def config_map_value(sandbox: Sandbox, reference: ConfigMapKeyReference) -> str 
 
 
 def config_map_files(sandbox: Sandbox, source: ConfigMapVolume) -> dict[str, bytes]:
-    """The values that the volume exposes, by key."""
+    """Returns the values that the volume exposes, by key."""
     binary = _config_map(sandbox, source.name, optional=source.optional).binary_data
     values = _config_map_keys(sandbox, source)
     return {key: base64.b64decode(text) if key in binary else text.encode() for key, text in values.items()}
 
 
 def selected(data: Mapping[str, V], keys: Iterable[str], *, optional: bool, source: str, reason: str) -> dict[str, V]:
-    """The values of these keys. Raises FailedPrecondition with `reason` for a missing required key."""
+    """Returns the values of these keys. Raises FailedPrecondition with `reason` for a missing required key."""
     found = {}
     for key in keys:
         if key in data:
@@ -95,10 +97,12 @@ def selected(data: Mapping[str, V], keys: Iterable[str], *, optional: bool, sour
 
 
 def _awaited(sandbox: Sandbox, volume: Volume) -> Volume:
-    return next(each for each in volumes_awaited(sandbox.spec) if each.name == volume.name)
+    """Returns the volume as `volumes_awaited` has it, which determines what a start waits for."""
+    return next(awaited for awaited in volumes_awaited(sandbox.spec) if awaited.name == volume.name)
 
 
 def _config_map_keys(sandbox: Sandbox, source: ConfigMapVolume) -> dict[str, str]:
+    """Returns the undecoded values that the volume selects, by key. Raises FailedPrecondition for a missing one."""
     found = _config_map(sandbox, source.name, optional=source.optional)
     data = {**found.data, **found.binary_data}
     keys, name = [item.key for item in source.items] or data, f"config map {sandbox.namespace}/{source.name}"
@@ -106,7 +110,7 @@ def _config_map_keys(sandbox: Sandbox, source: ConfigMapVolume) -> dict[str, str
 
 
 def _config_map(sandbox: Sandbox, name: str, *, optional: bool) -> ConfigMapData:
-    found = next((each for each in sandbox.config_maps if each.name == name), None)
+    found = next((data for data in sandbox.config_maps if data.name == name), None)
     if found is None and not optional:
         raise FailedPrecondition(
             f"config map {sandbox.namespace}/{name} does not exist",

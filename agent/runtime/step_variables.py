@@ -46,6 +46,7 @@ Download: TypeAlias = Callable[[Sandbox, Callable[[str, str], None]], Awaitable[
 
 
 async def no_input(replica_id: str) -> str:
+    """Raises FailedPrecondition: it is the ReadInput of a runtime without step inputs."""
     raise FailedPrecondition("this runtime has no source of step inputs")
 
 
@@ -54,12 +55,14 @@ def has_directory(spec: WorkloadSpec) -> bool:
 
 
 def with_loop(sandbox: Sandbox, container: Container) -> Container:
+    """Returns the container with the batch loop as its program, if it is the warm container of a batch."""
     is_warm = sandbox.spec.batch is not None and container.name == sandbox.spec.containers[0].name
     return batch_shell.with_loop(container) if is_warm else container
 
 
 def with_source(sandbox: Sandbox, container: Container, *, mounted: bool) -> Container:
-    """`mounted`: the replica runs images, so its directory is a volume."""
+    """Returns the container with the step's variables in its `envFrom`. `mounted`: the replica runs images, so its
+    directory is a volume, which is mounted too."""
     if not has_directory(sandbox.spec):
         return container
     mounts = (VolumeMount(step_jobs.VOLUME, MOUNT_PATH),) if mounted else ()
@@ -68,16 +71,18 @@ def with_source(sandbox: Sandbox, container: Container, *, mounted: bool) -> Con
 
 
 def with_volume(sandbox: Sandbox, *, mounted: bool) -> Sandbox:
-    """The volume gets the largest limit of the writable layers, or no limit if any container has none."""
+    """Returns the sandbox with the step's volume, if it needs one. The volume gets the largest limit of the writable
+    layers, or no limit if any container has none."""
     if not has_directory(sandbox.spec) or not mounted:
         return sandbox
-    limits = [each.resources.limits.storage_bytes for each in all_containers(sandbox.spec)]
+    limits = [container.resources.limits.storage_bytes for container in all_containers(sandbox.spec)]
     volume = Volume(step_jobs.VOLUME, EphemeralVolume(size_limit_bytes=max(limits) if all(limits) else 0))
     return replace(sandbox, spec=replace(sandbox.spec, volumes=(*sandbox.spec.volumes, volume)))
 
 
 async def prepared(sandbox: Sandbox, directory: StepDirectory, read_input: ReadInput) -> Sandbox:
-    """Idempotent; needs a coordinator only the first time. Raises FailedPrecondition (StepInputUnavailable)."""
+    """Writes a step's input and directories, or a batch's pipes, and returns the sandbox with their variables.
+    Idempotent; needs a coordinator only the first time. Raises FailedPrecondition (StepInputUnavailable)."""
     step = sandbox.spec.step
     if step is None:
         return await _prepared_for_batch(sandbox, directory)
@@ -117,7 +122,7 @@ async def _prepared_for_batch(sandbox: Sandbox, directory: StepDirectory) -> San
 
 
 def _make_shared(path: Path) -> None:
-    """Follows no links, because another container of the replica may be running."""
+    """Creates a world-writable directory. Follows no links, because another container of the replica may be running."""
     with contextlib.suppress(FileExistsError):
         path.mkdir()
     made = os.open(path, os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC)

@@ -34,38 +34,39 @@ def apart(
     secret too. `secrets` are decoded with `surrogateescape`; `known` is as for `values`. Raises as `check_secrets` and
     `values` do."""
     check_secrets({name: _encoded(value) for name, value in secrets.items()})
-    others = [each for each in variables if each.name not in secrets]
+    others = [variable for variable in variables if variable.name not in secrets]
     expanded = _expand(others, {**NO_PROXY, **known, **secrets}, beside=secrets)
     shown, hidden = [], dict(secrets)
-    for each in others:
-        if any(found[1] in secrets for found in _REFERENCE.finditer(each.value)):
-            hidden[each.name] = expanded[each.name]
+    for variable in others:
+        if any(match[1] in secrets for match in _REFERENCE.finditer(variable.value)):
+            hidden[variable.name] = expanded[variable.name]
         else:
-            shown.append(each)
+            shown.append(variable)
     return tuple(shown), hidden
 
 
 def values(variables: Iterable[EnvVar], known: Mapping[str, str]) -> dict[str, str]:
-    """The expanded values, by name. References to names not in `known` are unchanged. Raises InvalidArgument
+    """Returns the expanded values, by name. References to names not in `known` are unchanged. Raises InvalidArgument
     (EnvironmentTooLarge) before it builds a value that exceeds a limit."""
     return _expand(variables, known, beside={})
 
 
 def values_of(container: Container, known: Mapping[str, str]) -> dict[str, str]:
-    """As `values`, but skips expansion if the container's values are final, as after `environment.resolve`."""
+    """Works like `values`, but skips expansion if the container's values are final, as after `environment.resolve`."""
     return values(container.env, {} if container.substitution is Substitution.NONE else known)
 
 
 def expand(text: str, known: Mapping[str, str], *, what: str) -> tuple[str, set[str]]:
-    """The text as Kubernetes expands it, and the names that it refers to. `$$` is `$`, a reference to an unknown name
-    stays, and values are not expanded again. Raises InvalidArgument (EnvironmentTooLarge), which names `what`."""
+    """Returns the text as Kubernetes expands it, and the names that it refers to. `$$` is `$`, a reference to an
+    unknown name stays, and values are not expanded again. Raises InvalidArgument (EnvironmentTooLarge), which names
+    `what`."""
     end = text.rfind(")") + 1  # no reference begins after this; searching there would take quadratic time
     pieces, names, at = [], set(), 0
-    for found in _KUBERNETES.finditer(text, 0, end):
-        pieces += [text[at : found.start()], "$" if found[1] is None else known.get(found[1], found[0])]
-        if found[1] is not None:
-            names.add(found[1])
-        at = found.end()
+    for match in _KUBERNETES.finditer(text, 0, end):
+        pieces += [text[at : match.start()], "$" if match[1] is None else known.get(match[1], match[0])]
+        if match[1] is not None:
+            names.add(match[1])
+        at = match.end()
     pieces += [text[at:end], text[end:].replace("$$", "$")]
     if sum(map(len, pieces)) >= VARIABLE_BYTES_MAX:
         what = f"{what} exceeds the limit of {VARIABLE_BYTES_MAX >> 10} KiB; use fewer $(NAME) references"
@@ -74,8 +75,8 @@ def expand(text: str, known: Mapping[str, str], *, what: str) -> tuple[str, set[
 
 
 def probe_command(container: Container, command: Sequence[str]) -> Sequence[str]:
-    """Kubernetes expands an exec probe from the values as written; a variable with a source counts as empty. Raises as
-    `expand` does."""
+    """Expands an exec probe's command as Kubernetes does, from the values as written; a variable with a source counts
+    as empty. Raises as `expand` does."""
     if container.substitution is not Substitution.KUBERNETES:
         return command
     written = {variable.name: variable.value for variable in container.env}
@@ -96,7 +97,8 @@ def expand_arguments(words: Sequence[str], known: Mapping[str, str], *, what: st
 
 
 def counted(name: str, value: str, *, total_bytes: int) -> int:
-    """`total_bytes` of an environment with this variable added. Raises InvalidArgument (EnvironmentTooLarge)."""
+    """Returns the `total_bytes` of an environment with this variable added. Raises InvalidArgument
+    (EnvironmentTooLarge)."""
     return _counted(name, len(_encoded(value)), total_bytes=total_bytes)
 
 
@@ -115,21 +117,25 @@ def check_secrets(secrets: Mapping[str, bytes]) -> None:
 
 
 def _expand(variables: Iterable[EnvVar], known: Mapping[str, str], *, beside: Mapping[str, str]) -> dict[str, str]:
-    """`beside`: other variables of the same environment, which count towards its limit."""
+    """Returns the expanded values by name. `beside`: other variables of the environment, which count towards its
+    limit."""
     sizes = {name: len(_encoded(value)) for name, value in known.items()}
     total_bytes = 0
     for name, value in beside.items():
         total_bytes = _counted(name, len(_encoded(value)), total_bytes=total_bytes)
     expanded = {}
-    for each in variables:
-        growth = sum(sizes[found[1]] - len(found[0]) for found in _REFERENCE.finditer(each.value) if found[1] in known)
-        total_bytes = _counted(each.name, len(_encoded(each.value)) + growth, total_bytes=total_bytes)
-        expanded[each.name] = _REFERENCE.sub(lambda found: known.get(found[1], found[0]), each.value)
+    for variable in variables:
+        growth = sum(
+            sizes[match[1]] - len(match[0]) for match in _REFERENCE.finditer(variable.value) if match[1] in known
+        )
+        total_bytes = _counted(variable.name, len(_encoded(variable.value)) + growth, total_bytes=total_bytes)
+        expanded[variable.name] = _REFERENCE.sub(lambda found: known.get(found[1], found[0]), variable.value)
     return expanded
 
 
 def _counted(name: str, value_bytes: int, *, total_bytes: int) -> int:
-    """`total_bytes` with this variable added. Errors omit sizes, which could reveal a secret's length."""
+    """Returns `total_bytes` with this variable added, or raises. Errors omit sizes, which could reveal a secret's
+    length."""
     size_bytes = len(_encoded(name)) + len("=") + value_bytes + len("\0")
     if size_bytes > VARIABLE_BYTES_MAX:
         what = f"environment variable {name} exceeds the limit of {VARIABLE_BYTES_MAX >> 10} KiB for one variable"

@@ -1,4 +1,4 @@
-"""The session with a coordinator: connection, heartbeats, assignments and status reports.
+"""Maintains the session with a coordinator: connection, heartbeats, assignments and status reports.
 
 May import: `device`, `images`, `metrics`, `network`, `overlay`, `owner`, `runtime`, `runtime_discovery`, `state` and
 `supervisor`.

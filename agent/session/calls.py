@@ -18,7 +18,8 @@ _REMEDY = "wait until a coordinator is reachable"
 
 
 class CoordinatorCalls:
-    """Event loop only. `session` is a function, because the session needs the parts that make these calls."""
+    """Calls the connected coordinator. Event loop only. `session` is a function, because the session needs the parts
+    that make these calls."""
 
     def __init__(self, session: Callable[[], Session]) -> None:
         self._session = session
@@ -27,23 +28,24 @@ class CoordinatorCalls:
         return self._session().connected
 
     def connection(self) -> Connection:
-        """The current session's connection. Raises Unavailable."""
+        """Returns the current session's connection. Raises Unavailable."""
         stream = self._session().stream
         if not isinstance(stream, GrpcStream):
             raise Unavailable("no coordinator is connected", reason="CoordinatorUnreachable")
         return stream.connection
 
     def connected_first(self, addresses: Sequence[str]) -> tuple[str, ...]:
+        """Returns the addresses with that of the connected coordinator first."""
         with contextlib.suppress(Unavailable):
             return tuple(dict.fromkeys([self.connection().address, *addresses]))
         return tuple(addresses)
 
     async def held_images(self, references: Sequence[str]) -> Sequence[str]:
-        """Implements `AskHeld`."""
+        """Asks the coordinator which of these images the fabric holds. Implements `AskHeld`."""
         return await self.connection().held_images(references)
 
     async def pull_credentials(self, secrets: PullSecrets) -> Mapping[str, Credential]:
-        """Implements `AskSecrets`. The credentials are fetched on every call, and never stored."""
+        """Fetches registry credentials on every call, and never stores them. Implements `AskSecrets`."""
         try:
             return await self.connection().pull_credentials(secrets)
         except (Unavailable, DeadlineExceeded) as error:
@@ -58,7 +60,7 @@ class CoordinatorCalls:
         return await self.connection().secret_revisions(uses)
 
     async def secret(self, namespace: str, name: str, replica_id: str) -> GetSecretDataResponse:
-        """Raises as `ReadSecret` does."""
+        """Fetches a secret's data, or the access key of the replica's bucket. Raises as `ReadSecret` does."""
         of_bucket = name == bucket_variables.SOURCE
         try:
             if of_bucket:

@@ -6,7 +6,8 @@ from cloudless.api.v1 import session_pb2 as pb
 
 
 class CataloguePosition:
-    """Shared by the links of one session. A digest is valid only while the copy was built from one link's messages."""
+    """Holds the catalog's digest and revision for all links of one session. A digest is valid only while the copy was
+    built from one link's messages."""
 
     def __init__(self) -> None:
         self.running = 0  # the number of running links
@@ -21,6 +22,8 @@ class CataloguePosition:
             self._source = link
 
     def took(self, last_part: pb.Catalogue, link: object) -> None:
+        """Records the position after a received catalog, or forgets it if a delta does not continue this link's
+        copy."""
         if last_part.full or (self._source is link and last_part.revision >= self._revision):
             self._digest, self._revision, self._source = last_part.digest, last_part.revision, link
         else:

@@ -62,7 +62,8 @@ class _OpenLink:
 
 @dataclass(eq=False)
 class Session:
-    """One per agent. `addresses` returns the known coordinator addresses; `jitter` returns numbers in [0, 1).
+    """Keeps the agent's one session open. `addresses` returns the known coordinator addresses; `jitter` returns numbers
+    in [0, 1).
 
     `connect` opens a stream to one address with the current credentials, and raises a CloudlessError or OSError.
     `on_established` gets the address of each new link. `on_removed` is called when, with no link open, a coordinator
@@ -92,7 +93,7 @@ class Session:
 
     @property
     def connected(self) -> bool:
-        """Whether a coordinator has sent Welcome and the link is still open."""
+        """Returns whether a coordinator has sent Welcome and the link is still open."""
         return self._live is not None and not self._live.task.done()
 
     @property
@@ -105,9 +106,9 @@ class Session:
     def prefer(self, address: str) -> None:
         """Makes this address, at which a coordinator has just been found, the next to be tried. Ends a backoff."""
         self._preferred = address
-        self._resume()
+        self._end_backoff()
 
-    def _resume(self) -> None:
+    def _end_backoff(self) -> None:
         if self._paused is not None and not self._paused.done():
             self._paused.set_result(None)
 
@@ -116,7 +117,7 @@ class Session:
         serves until the new link gets Welcome."""
         self._rotate = True
         self._wake.set()
-        self._resume()
+        self._end_backoff()
 
     def device_changed(self) -> None:
         """Sends the current `services.device()` to the coordinator."""
@@ -124,7 +125,7 @@ class Session:
             self._live.link.device_changed()
 
     def is_served(self) -> bool:
-        """Whether the connected coordinator answers, and knows a leader."""
+        """Returns whether the connected coordinator answers, and knows a leader."""
         return self.connected and self._live is not None and not self._live.link.suspicion
 
     def endpoints_changed(self) -> None:
@@ -145,6 +146,7 @@ class Session:
         self._note(pb.ConnectRequest(wake=request))
 
     def _note(self, message: pb.ConnectRequest) -> None:
+        """Queues a message on the open link, or drops it if there is none."""
         if self._live is not None:
             self._live.link.note(message)
 
@@ -226,6 +228,8 @@ class Session:
         return failures + 1
 
     async def _yield_to_other(self, address: str, error: CloudlessError) -> None:
+        """Logs that another agent has this identity, or that this one is held back, and waits before the next
+        attempt."""
         if self.services.guard is not None:
             self.services.guard.judged(error.message)
         if error.reason == NODE_OLDER:
@@ -260,13 +264,14 @@ class Session:
         if until is not None:
             await asyncio.wait([until, self._paused], timeout=delay_s, return_when=asyncio.FIRST_COMPLETED)
             return
-        timer = loop.call_later(delay_s, self._resume)
+        timer = loop.call_later(delay_s, self._end_backoff)
         try:
             await self._paused
         finally:
             timer.cancel()
 
     async def _open_next(self, failures: int) -> _OpenLink | None:
+        """Opens and starts a link to the next address. Returns None if that fails."""
         addresses = tuple(dict.fromkeys(self.addresses()))
         if not addresses:
             log.error("session.no_address", cause="no coordinator is known", remedy="set coordinators")
@@ -302,15 +307,15 @@ class Session:
         return _OpenLink(link, task, address, asyncio.get_running_loop().time())
 
     def _suspicion(self) -> str:
-        """Why the session should switch coordinators; empty if it should not, or no other is known."""
+        """Returns why the session should switch coordinators; empty if it should not, or no other is known."""
         live = self._live
         if live is None or live.task.done() or self._rotate:
             return ""
         return live.link.suspicion if any(address != live.address for address in self.addresses()) else ""
 
     def _next_address(self, addresses: Sequence[str], suspicion: str) -> str:
-        """The next address of this round. A new round shuffles all addresses and puts the last failed address at the
-        end. The current coordinator comes first for a certificate rotation, and is omitted if it is suspect."""
+        """Returns the next address of this round. A new round shuffles all addresses and puts the last failed address
+        at the end. The current coordinator comes first for a certificate rotation, and is omitted if it is suspect."""
         preferred, self._preferred = self._preferred, ""
         if preferred in addresses:
             return preferred
@@ -340,6 +345,7 @@ class Session:
 
 
 async def _end(live: _OpenLink) -> None:
+    """Cancels a link's task, waits for it, and closes the link."""
     live.task.cancel()
     await asyncio.wait([live.task])
     _failure(live.task)  # only to log an unexpected exception
@@ -347,7 +353,7 @@ async def _end(live: _OpenLink) -> None:
 
 
 def _failure(task: asyncio.Task[None]) -> BaseException | None:
-    """The error that ended a link; None if the coordinator closed the stream."""
+    """Returns the error that ended a link, or None if the coordinator closed the stream. Logs an unexpected one."""
     error: BaseException | None = None if task.cancelled() else task.exception()
     while isinstance(error, BaseExceptionGroup):
         error = error.exceptions[0]

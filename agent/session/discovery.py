@@ -35,7 +35,8 @@ _QUERY_TIMEOUT_S: Final = 60.0
 
 
 class Discovery:
-    """Event loop only. `learnt` returns the addresses that a coordinator last advertised."""
+    """Runs the enabled discovery methods. Event loop only. `learnt` returns the addresses that a coordinator last
+    advertised."""
 
     def __init__(
         self,
@@ -56,6 +57,7 @@ class Discovery:
         }
 
         def reachable() -> Sequence[str]:  # the storage process dials them too
+            """Returns the learnt addresses, after making them reachable on the host's network."""
             host_network.reach(known := learnt())
             return known
 
@@ -68,13 +70,14 @@ class Discovery:
         )
 
     def call_port(self) -> int:
-        """The UDP port at which this node takes a coordinator's calls; 0: none."""
+        """Returns the UDP port at which this node takes a coordinator's calls, or 0 for none."""
         if choice.CALLS not in self._methods:
             return 0
         return self._socket.port if self._socket is not None else self._network.membership.port
 
     async def run(self, session: Session) -> None:
-        """Runs until cancelled. Start it, and the overlay, before the session: Hello names the port."""
+        """Listens for calls and searches for coordinators and peers until cancelled. Start it, and the overlay, before
+        the session: Hello names the port."""
         overlay = self._network.overlay
         with contextlib.ExitStack() as stack:
             if choice.CALLS in self._methods and self._config.mesh.listen and not (overlay and overlay.available):
@@ -82,7 +85,9 @@ class Discovery:
             async with asyncio.TaskGroup() as group:
                 if overlay is not None and choice.MDNS in self._methods:
                     membership = self._network.membership
-                    nearby = NearbyPeers(membership, self._key_sha256, session.is_served, self._own, overlay.found_at)
+                    nearby = NearbyPeers(
+                        membership, self._key_sha256, session.is_served, self._own_addresses, overlay.found_at
+                    )
                     group.create_task(nearby.run())
                 await self.finder.run(session)
 
@@ -90,7 +95,7 @@ class Discovery:
         """Returns the coordinators' addresses that this node tells a peer which asks."""
         return self.finder.addresses() if choice.PEERS in self._methods and session.connected else ()
 
-    def _own(self) -> Sequence[str]:
+    def _own_addresses(self) -> Sequence[str]:
         return addresses(System.here(), bridge=self._config.runtime.bridge) or (multicast_source(),)
 
     def _listen(self, stack: contextlib.ExitStack) -> None:
@@ -128,7 +133,8 @@ class Discovery:
         return () if overlay is None else await overlay.ask_for_coordinators()
 
     async def _over_mdns(self) -> Sequence[str]:
-        """In a child process, because the agent would never get the memory of the library back."""
+        """Queries mDNS for coordinators in a child process, because the agent would never get the library's memory
+        back."""
         if not choice.any_on_lan(self.finder.addresses()):
             return ()
         return await host_network.run(self._ask_mdns(choice.fabric_tags(self._credentials().history_pem)))

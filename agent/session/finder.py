@@ -26,8 +26,9 @@ Source: TypeAlias = Callable[[], Awaitable[Iterable[str]]]
 
 @dataclass(eq=False, kw_only=True)
 class Finder:
-    """Event loop only. `learnt` returns what a coordinator last advertised. `verify` checks that a coordinator of this
-    fabric is at an address. `sources` return hints, by method, and may raise CloudlessError or OSError."""
+    """Finds and verifies coordinator addresses. Event loop only. `learnt` returns what a coordinator last advertised.
+    `verify` checks that a coordinator of this fabric is at an address. `sources` return hints, by method, and may raise
+    CloudlessError or OSError."""
 
     configured: Sequence[str]
     learnt: Callable[[], Sequence[str]]
@@ -45,8 +46,9 @@ class Finder:
         return choice.to_dial(configured=self.configured, learnt=self.learnt(), found=self._found)
 
     def established(self, address: str) -> None:
-        """Call after each Welcome. Of the found addresses, only one that is in use and not advertised stays."""
-        self._found = tuple(each for each in self._found if each == address and each not in self.learnt())
+        """Stops the search and forgets the found addresses, except one that is in use and not advertised. Call it after
+        each Welcome."""
+        self._found = tuple(found for found in self._found if found == address and found not in self.learnt())
         self._established.set()
 
     def called(self, address: str) -> None:
@@ -55,14 +57,14 @@ class Finder:
         self._called.set()
 
     async def run(self, session: Session) -> None:
-        """Runs until cancelled. Each method has its own task, so that a slow one delays no other."""
+        """Searches until cancelled. Each method has its own task, so that a slow one delays no other."""
         async with asyncio.TaskGroup() as group:
             group.create_task(self._answer_calls(session))
             for method, source in self.sources.items():
                 group.create_task(self._search(session, method, source))
 
     async def _answer_calls(self, session: Session) -> None:
-        """Also with a session, which may have fallen silent."""
+        """Verifies the addresses from coordinators' calls, also during a session, which may have fallen silent."""
         while True:
             await self._called.wait()
             self._called.clear()
@@ -88,7 +90,10 @@ class Finder:
                 searches = 0
 
     async def _try(self, session: Session, method: str, hints: Iterable[str]) -> None:
+        """Verifies the hints, and makes the session prefer each new address that has a coordinator."""
+
         async def one(address: str) -> None:
+            """Verifies one address, and offers it to the session if it is new."""
             if await self.verify(address) and address not in self.addresses():
                 log.info("discovery.found", coordinator=address, method=method)
                 self._found = choice.with_found(self._found, address)

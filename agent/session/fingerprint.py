@@ -36,7 +36,8 @@ _BY_DEFAULT_ROUTE: Final = "192.0.2.1:9"
 
 
 class DeviceWatch:
-    """Event loop only. `known` is the latest description, and `changed` is called after each change of it.
+    """Keeps the device description. Event loop only. `known` is the latest one, and `changed` is called after each
+    change.
 
     `runtimes` describes the runtimes. `features` returns those of the agent's other parts, given the disk space that
     the owner lends for chunks. Call `refresh` when they change.
@@ -76,7 +77,7 @@ class DeviceWatch:
             return await asyncio.to_thread(self._gpus.scan)
 
     async def _has_new_runtime(self) -> bool:
-        """Whether proot works now. Unlike other runtimes, it starts without its program, which may come later."""
+        """Returns whether proot has become available. Unlike other runtimes, it starts without its program."""
         if not any(runtime.name == unsandboxed.RUNTIME and not runtime.available for runtime in self.known.runtimes):
             return False
         return any(info.name == unsandboxed.RUNTIME and info.available for info, _ in await self._runtimes())
@@ -120,11 +121,13 @@ class DeviceWatch:
         changed, owner = asyncio.Event(), self._owner
 
         def note() -> None:
+            """Applies the owner's changed terms, and wakes the task that describes them."""
             rules.apply()
             on_terms()
             changed.set()
 
         async def report() -> None:
+            """Updates the description after each change of the owner's terms."""
             described = owner.limits, owner.refuses_processes
             while True:
                 await changed.wait()

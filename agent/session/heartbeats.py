@@ -35,7 +35,8 @@ LEADERLESS: Final = "leaderless"
 
 
 class Heartbeats:
-    """Event loop only. `on_suspicion` is called with each heartbeat while `suspicion` is not empty."""
+    """Sends heartbeats and judges the replies. Event loop only. `on_suspicion` is called with each heartbeat while
+    `suspicion` is not empty."""
 
     def __init__(self, clock: Clock, usage: Callable[[], NodeUsage], *, on_suspicion: Callable[[], None]) -> None:
         self._clock = clock
@@ -52,7 +53,7 @@ class Heartbeats:
 
     @property
     def suspicion(self) -> str:
-        """SILENT, LEADERLESS, or empty."""
+        """Returns SILENT or LEADERLESS if the coordinator is suspect, and "" otherwise."""
         now_s = _now_s()
         if now_s - self._heard_s > max(_SUSPECT_S_MIN, _SUSPECT_HEARTBEATS * self._interval_s) + self._stretch_s:
             return SILENT
@@ -66,7 +67,7 @@ class Heartbeats:
         self._learn_leader(leaderless=welcome.leaderless)
 
     def heard(self) -> None:
-        """Any message from the coordinator shows that it is alive."""
+        """Records that a message arrived from the coordinator, which shows that it is alive."""
         self._heard_s = _now_s()
 
     def acknowledged(self, ack: pb.HeartbeatAck) -> None:
@@ -78,7 +79,7 @@ class Heartbeats:
             metrics.SESSION_RTT.set(self._rtt_us / 1e6)
 
     async def run(self, send: Callable[[pb.ConnectRequest], Awaitable[None]]) -> None:
-        """Runs until cancelled. Raises Unavailable (CoordinatorSilent)."""
+        """Sends heartbeats until cancelled. Raises Unavailable (CoordinatorSilent)."""
         sequence = 0
         next_s = _now_s()
         while True:
@@ -121,8 +122,8 @@ class Heartbeats:
             self._leaderless_since_s = _now_s()
 
     def _learn_interval(self, next_heartbeat_ms: int) -> None:
-        """A longer interval starts with the next heartbeat, which announces it to the coordinator's failure
-        detector."""
+        """Records the interval that the coordinator requests. A longer one starts with the next heartbeat, which
+        announces it to the coordinator's failure detector."""
         self._asked_s = next_heartbeat_ms / 1000
         if self._next_stretch_s() < self._stretch_s:
             self._hurry.set()

@@ -28,8 +28,8 @@ _RETRY_DELAY_S: Final = 30.0
 
 @dataclass(eq=False, repr=False)
 class NearbyPeers:
-    """Event loop only. `is_served`: whether a coordinator with a leader is connected. `addresses` are the device's.
-    `found` gets a peer's id and its announced endpoints."""
+    """Searches the LAN for peers. Event loop only. `is_served` returns whether a coordinator with a leader is
+    connected. `addresses` are the device's. `found` gets a peer's id and its announced endpoints."""
 
     membership: Membership
     key_sha256: str
@@ -38,7 +38,7 @@ class NearbyPeers:
     found: Callable[[str, Sequence[Endpoint]], None]
 
     async def run(self) -> None:
-        """Runs until cancelled."""
+        """Searches for peers whenever no coordinator serves the node, until cancelled."""
         before: tuple[str, ...] = ()
         searching: list[asyncio.Task[None]] = []
         try:
@@ -53,10 +53,10 @@ class NearbyPeers:
             await cancel_all(searching)
 
     def _record(self) -> tuple[str, ...]:
-        """The node's name, port and addresses; empty while it has no reason to search."""
+        """Returns the node's name, port and addresses; empty while it has no reason to search."""
         if self.is_served() or not self.membership.peers or not self.membership.port:
             return ()
-        hosts = [each for each in self.addresses() if choice.is_on_lan(each)]
+        hosts = [address for address in self.addresses() if choice.is_on_lan(address)]
         return (choice.node_name(self.key_sha256), str(self.membership.port), *hosts) if hosts else ()
 
     async def _keep_searching(self, record: Sequence[str]) -> None:
@@ -71,7 +71,7 @@ class NearbyPeers:
             await asyncio.sleep(_RETRY_DELAY_S)
 
     def take(self, line: str) -> None:
-        """Takes a line of `cloudless.discovery.nodes`."""
+        """Parses a line of `cloudless.discovery.nodes`, and passes the endpoints of a known peer to `found`."""
         name, port, *hosts = line.split()
         for peer in self.membership.peers.values():
             if choice.node_name(peer.key_sha256) == name:
@@ -79,7 +79,7 @@ class NearbyPeers:
 
 
 async def _search(record: Sequence[str], take: Callable[[str], object]) -> str:
-    """Returns the cause if the child process ends."""
+    """Runs the mDNS search in a child process, and passes each line to `take`. Returns the cause if the child ends."""
     pipe, command = asyncio.subprocess.PIPE, ("-P", "-m", "cloudless.discovery.nodes", *record)
     child = await asyncio.create_subprocess_exec(sys.executable, *command, stdin=pipe, stdout=pipe, stderr=pipe)
     assert child.stdout is not None

@@ -48,7 +48,7 @@ _NOTES_WAITING: Final = 16
 
 
 class Node(Protocol):
-    """The supervisor, as used by a link."""
+    """Describes the part of the supervisor that a link uses."""
 
     reports: StatusReports
     ready: asyncio.Event
@@ -62,7 +62,7 @@ class Node(Protocol):
 
 
 class Access(Protocol):
-    """The node's gateway for private devices, as used by a link."""
+    """Describes the node's gateway for private devices, as a link uses it."""
 
     @property
     def running(self) -> bool: ...
@@ -73,7 +73,7 @@ class Access(Protocol):
 
 
 class Ingress(Protocol):
-    """The node's HTTP proxy, as used by a link."""
+    """Describes the node's HTTP proxy, as a link uses it."""
 
     @property
     def running(self) -> bool: ...
@@ -85,7 +85,7 @@ class Ingress(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class LinkServices:
-    """The dependencies that all links of a session share.
+    """Holds the dependencies that all links of a session share.
 
     `open_channel` must not block. With `grants`, the link requests signed assignments. `journal_refused` returns why
     the journal failed signature verification, if it did. With `learn_catalogue`, the link requests the service catalog,
@@ -121,8 +121,8 @@ class LinkServices:
 
 
 class Link:
-    """One stream of a session. Call `handshake`, then `run`, and always `close`. `on_suspicion` is called periodically
-    while `suspicion` is not empty."""
+    """Runs one stream of a session. Call `handshake`, then `run`, and always `close`. `on_suspicion` is called
+    periodically while `suspicion` is not empty."""
 
     def __init__(self, stream: Stream, services: LinkServices, *, on_suspicion: Callable[[], None]) -> None:
         self.coordinator_id = ""
@@ -148,7 +148,7 @@ class Link:
 
     @property
     def suspicion(self) -> str:
-        """Why this coordinator is suspect: `silent` or `leaderless`; empty if it is not."""
+        """Returns why this coordinator is suspect: `silent` or `leaderless`; empty if it is not."""
         return self._heartbeats.suspicion
 
     async def handshake(self, *, only_with_leader: bool = False) -> None:
@@ -195,7 +195,7 @@ class Link:
         services.learn_coordinators(tuple(welcome.coordinators))
 
     async def run(self) -> None:
-        """Returns when the coordinator ends the stream; raises Unavailable when it breaks or falls silent."""
+        """Serves the stream until the coordinator ends it. Raises Unavailable when it breaks or falls silent."""
         self._services.catalogue_position.running += 1
         try:
             await self._serve()
@@ -225,6 +225,7 @@ class Link:
             ]
 
             def ended(_: asyncio.Task[None]) -> None:
+                """Cancels the other tasks once receiving has ended."""
                 for helper in helpers:
                     helper.cancel()
 
@@ -253,6 +254,7 @@ class Link:
             await self.stream.send(message)
 
     async def _report(self) -> None:
+        """Sends a full replica report once the node is ready, and then each change."""
         node = self._services.node
         await node.ready.wait()  # an earlier report would wrongly say that nothing runs here
         version = await self._deliver(since=None)
@@ -298,7 +300,7 @@ class Link:
         while volumes is not None:
             await volumes.wait_beyond(version)
             version = volumes.version
-            observations = [to_proto(each, types_pb2.VolumeObservation) for each in volumes.reports()]
+            observations = [to_proto(report, types_pb2.VolumeObservation) for report in volumes.reports()]
             await self._send(pb.ConnectRequest(volumes=pb.VolumeReport(volumes=observations)))
 
     async def _report_generation(self) -> None:
@@ -353,6 +355,8 @@ class Link:
             await self._send(await self._notes.get())
 
     async def _take_assignments(self) -> None:
+        """Passes the newest queued assignment set, and any later lease renewal, to the supervisor. Runs until
+        cancelled."""
         while True:
             messages = [await self._assignments.get()]
             while not self._assignments.empty():
@@ -388,7 +392,7 @@ class Link:
             match message.WhichOneof("message"):
                 case "assignments":
                     plain = message.assignments
-                    return plain.revision, [from_proto(each, Assignment) for each in plain.assignments], None
+                    return plain.revision, [from_proto(item, Assignment) for item in plain.assignments], None
                 case "signed_assignments" if grants is not None:
                     self._fill_in_certificates(message.signed_assignments.lease)
                     granted = grants.granted(message.signed_assignments)
@@ -402,12 +406,14 @@ class Link:
         return None
 
     def _fill_in_certificates(self, lease: pb.SignedLease) -> None:
+        """Remembers the certificates of a lease, or gives the last ones to a lease that has none."""
         if lease.certificates:
             self._certificates = tuple(lease.certificates)
         else:
             lease.certificates.extend(self._certificates)
 
     async def _receive(self) -> None:
+        """Dispatches each message from the coordinator until the stream ends."""
         while True:
             message = await self.stream.receive()
             if message is None:
@@ -477,7 +483,7 @@ def in_parts(
 
 
 def _without_known(endpoints: pb.NodeEndpoints) -> pb.NodeEndpoints:
-    """A copy without `known`, the node's version of the network map, which matters only when connecting."""
+    """Returns a copy without `known`, the node's version of the network map, which matters only when connecting."""
     copy = pb.NodeEndpoints()
     copy.CopyFrom(endpoints)
     copy.known = b""

@@ -44,8 +44,8 @@ _SECRETS_TIMEOUT_S = 4.0  # below the registry timeout that applies to a start f
 
 
 class Connection:
-    """One connection to one coordinator under one certificate; closed with its last stream. `target` is dialled in
-    place of the address, and `on_error` sees the error of every failed call."""
+    """Connects to one coordinator under one certificate, and closes with its last stream. `target` is dialled in place
+    of the address, and `on_error` sees the error of every failed call."""
 
     def __init__(
         self,
@@ -67,7 +67,7 @@ class Connection:
         self._stub = session_pb2_grpc.SessionServiceStub(self._channel)  # type: ignore[no-untyped-call]
 
     def connect(self) -> GrpcStream[pb.ConnectRequest, pb.ConnectResponse]:
-        """The session's stream. Opens with its first message."""
+        """Returns the session's stream, which opens with its first message."""
         return self._open(self._stub.Connect)
 
     def channel(self) -> GrpcStream[pb.ChannelRequest, pb.ChannelResponse]:
@@ -106,17 +106,17 @@ class Connection:
         return answer
 
     async def pull_credentials(self, secrets: PullSecrets) -> Mapping[str, Credential]:
-        """The credentials in these secrets, by registry. Raises the coordinator's error: NotFound (SecretMissing),
-        PermissionDenied."""
+        """Fetches the credentials in these secrets, by registry. Raises the coordinator's error: NotFound
+        (SecretMissing), PermissionDenied."""
         request = pb.GetPullCredentialsRequest(namespace=secrets.namespace, secrets=secrets.names)
         answer = await self._ask(self._stub.GetPullCredentials, request)
         found: dict[str, Credential] = {}
-        for each in answer.credentials:
-            found.setdefault(each.registry, Credential(each.username, each.password, each.identity_token))
+        for entry in answer.credentials:
+            found.setdefault(entry.registry, Credential(entry.username, entry.password, entry.identity_token))
         return found
 
     async def secret(self, namespace: str, name: str, replica_id: str) -> pb.GetSecretDataResponse:
-        """Raises as `pull_credentials` does."""
+        """Fetches a secret's data for a replica. Raises as `pull_credentials` does."""
         request = pb.GetSecretDataRequest(namespace=namespace, name=name, replica_id=replica_id)
         answer: pb.GetSecretDataResponse = await self._ask(
             self._stub.GetSecretData, request, timeout_s=_SECRET_DATA_TIMEOUT_S
@@ -124,7 +124,7 @@ class Connection:
         return answer
 
     async def secret_revisions(self, uses: Sequence[tuple[str, str, str]]) -> list[int]:
-        """`uses`: the arguments of `secret`."""
+        """Fetches the revision of each secret in `uses`, whose items are the arguments of `secret`."""
         found: list[int] = []
         for at in range(0, len(uses), USES_MAX):
             request = pb.GetSecretRevisionsRequest()
@@ -134,7 +134,8 @@ class Connection:
         return found
 
     async def replica_token(self, replica_id: str) -> tuple[str, int]:
-        """A service account token and its lifetime in ms. Raises NotFound (ServiceAccountMissing), PermissionDenied."""
+        """Returns a service account token and its lifetime in ms. Raises NotFound (ServiceAccountMissing),
+        PermissionDenied."""
         from cloudless.api.v1 import auth_pb2, auth_pb2_grpc  # most nodes never need these modules
 
         stub = auth_pb2_grpc.ReplicaTokenServiceStub(self._channel)  # type: ignore[no-untyped-call]
@@ -188,16 +189,16 @@ class Connection:
 
         stub = last_lines_pb2_grpc.LastLinesServiceStub(self._channel)  # type: ignore[no-untyped-call]
         request = last_lines_pb2.SaveLastLinesRequest(
-            items=[to_proto(each, last_lines_pb2.LastLines) for each in items]
+            items=[to_proto(item, last_lines_pb2.LastLines) for item in items]
         )
         await self._ask(stub.SaveLastLines, request, timeout_s=_SECRET_DATA_TIMEOUT_S)
 
     async def bucket_key(self, replica_id: str) -> tuple[str, str]:
-        """The id and secret of a replica's S3 access key. Raises as `bucket_secret` does."""
+        """Returns the id and secret of a replica's S3 access key. Raises as `bucket_secret` does."""
         return REPLICA_KEY_PREFIX + replica_id, await self.bucket_secret(REPLICA_KEY_PREFIX + replica_id)
 
     async def bucket_secret(self, access_key_id: str) -> str:
-        """Raises NotFound (NoSuchBucket, InvalidAccessKeyId)."""
+        """Fetches the secret of an S3 access key. Raises NotFound (NoSuchBucket, InvalidAccessKeyId)."""
         from cloudless.api.v1 import s3_gateway_pb2, s3_gateway_pb2_grpc  # most nodes never need these modules
 
         stub = s3_gateway_pb2_grpc.S3GatewayServiceStub(self._channel)  # type: ignore[no-untyped-call]
@@ -220,6 +221,7 @@ class Connection:
             raise Unavailable(f"the connection to {self.address} was closed", reason="StreamClosed") from None
 
     def explain(self, error: grpc.aio.AioRpcError) -> CloudlessError:
+        """Converts a failed call to a CloudlessError, and passes that to `on_error`."""
         explained = error_from_rpc(error, credentials=self._credentials, now_ms=self._clock.now_ms())
         self._on_error(explained)
         return explained
@@ -231,7 +233,7 @@ class Connection:
         return GrpcStream(method(), self, linger_s=linger_s)
 
     async def release(self) -> None:
-        """Called when a stream ends. Closes the connection after the last one."""
+        """Counts a stream as ended, and closes the connection after the last one."""
         self._streams -= 1
         if self._streams <= 0:
             self._closed = True
@@ -239,7 +241,7 @@ class Connection:
 
 
 class GrpcStream(Generic[Out, In]):
-    """A `MessageStream` over one bidirectional call. `linger_s`: how long `close` waits for the peer to read the sent
+    """Implements `MessageStream` over one bidirectional call. `close` waits `linger_s` for the peer to read the sent
     data; by default, and in a task that is cancelled, it waits briefly."""
 
     def __init__(self, call: Any, connection: Connection, *, linger_s: float | None = None) -> None:
@@ -296,7 +298,7 @@ class GrpcStream(Generic[Out, In]):
         raise await self._end()
 
     async def _end(self) -> CloudlessError:
-        """The error that ended the call, which gRPC provides only on request."""
+        """Returns the error that ended the call, which gRPC provides only on request."""
         if await self._call.code() is grpc.StatusCode.OK:  # the peer finished normally
             return Unavailable("the peer closed the stream", reason="StreamClosed")
         status = grpc.aio.AioRpcError(
@@ -322,7 +324,7 @@ class GrpcStream(Generic[Out, In]):
                     await self._call.code()
         finally:
             self._call.cancel()
-            await cancel_all(each for each in (self._reading, self._writing) if each is not None)
+            await cancel_all(task for task in (self._reading, self._writing) if task is not None)
             self._writing = None  # its error references this stream
             await self.connection.release()
 

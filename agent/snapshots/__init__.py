@@ -1,4 +1,4 @@
-"""Volume snapshots on a node: capturing them into an S3 bucket, and restoring them.
+"""Captures a node's volumes as snapshots into an S3 bucket, and restores them.
 
 In the agent, `tasks` starts one `worker` process for each task that a coordinator assigns, and reports on it. Only the
 worker reads, hashes and transfers data. `capture` walks the volume (`tree`), skips unchanged files (`file_cache`), and

@@ -1,4 +1,4 @@
-"""The process that lists or reads one path of a snapshot.
+"""Lists or reads one path of a snapshot, as a process of its own.
 
 It gets a SnapshotFilesOpen on its input, because that holds keys. Like `copier`, it writes the data to its output, and
 a report to stderr.
@@ -35,7 +35,8 @@ _PATIENCE_S: Final = 30.0  # a user waits
 
 
 def answer(repository: Repository, asked: pb.SnapshotFilesOpen) -> Iterator[bytes]:
-    """Raises CloudlessError, BadArchive."""
+    """Yields the response to a request: a page of a listing, a file's bytes, or a tar stream. Raises CloudlessError,
+    BadArchive."""
     root = repository.root(Reference(asked.snapshot.id, asked.snapshot.root))
     entries = repository.entries(root)
     if asked.HasField("list"):
@@ -46,7 +47,7 @@ def answer(repository: Repository, asked: pb.SnapshotFilesOpen) -> Iterator[byte
         chosen, found = paths.subtree(entries, asked.read.path, exact=asked.read.exact), Damaged()
         # The copy may replace an intact file, so no damaged one may keep its name.
         yield from tar_stream(repository, chosen, root.locations, found, marks_all=True)
-        if names := [damage.shown(each)[-200:] for each in found.files]:
+        if names := [damage.shown(entry)[-200:] for entry in found.files]:
             raise Corrupt(
                 f"the snapshot is damaged: {counted(len(names), 'file')} could not be read in full, and all others "
                 f"were copied: {listed(names, 20)}",
@@ -82,7 +83,7 @@ def _zeros(count: int) -> Iterator[bytes]:
 def main() -> None:
     asked, report = pb.SnapshotFilesOpen.FromString(sys.stdin.buffer.read()), dataclasses.asdict(Report())
     location = S3Location(
-        **{each.name: getattr(asked.repository, each.name) for each in dataclasses.fields(S3Location)}
+        **{field.name: getattr(asked.repository, field.name) for field in dataclasses.fields(S3Location)}
     )
     try:
         objects = RetryingObjects(open_directory(location), Progress(), reading=True, patience_s=_PATIENCE_S)

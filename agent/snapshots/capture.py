@@ -52,8 +52,9 @@ def capture(
     progress: Progress,
     about: About | None = None,
 ) -> Reference:
-    """`top`: a descriptor of the volume's file system. `work`: a directory of this volume on the node's own disk.
-    `stopped`: the volume is unused, and a replica awaits the snapshot. Blocks. Raises CloudlessError, OSError."""
+    """Takes a snapshot of the volume into the repository, and returns its reference. `top`: a descriptor of the
+    volume's file system. `work`: a directory of this volume on the node's own disk. `stopped`: the volume is unused,
+    and a replica awaits the snapshot. Blocks. Raises CloudlessError, OSError."""
     with contextlib.ExitStack() as stack:
         writer = stack.enter_context(contextlib.closing(SnapshotWriter(repository, snapshot_id)))
         tree = stack.enter_context(contextlib.closing(Tree(top)))
@@ -122,6 +123,7 @@ class _Capture:
             self.listing.read_xattrs(self.listing.refresh())
 
     def copy_live(self) -> Reference:
+        """Uploads the files as they are, busy ones too, as the inconsistent copy ahead of a move."""
         self.progress.begin("copying", sum(map(allocated, self.listing.files(self._lacks).values())))
         try:
             barrier_ns = moment.barrier(self.freezer, self._tree.top, self.work)
@@ -142,16 +144,19 @@ class _Capture:
                     entries.append(entry)
         lines, pieces = (
             list(manifest.encode(entries, self.writer.locations)),
-            [one for each in entries for one in each.pieces],
+            [piece for entry in entries for piece in entry.pieces],
         )
         return self._write(lines, pieces, {INCOMPLETE: b""})
 
     def finish(self) -> Reference:
+        """Pauses the volume to set the remaining data aside, uploads that, and writes the snapshot."""
         self.progress.begin("pausing")
         stored: dict[int, Sequence[Piece]] = {}  # by inode
         with moment.taken(self.listing, self.freezer, self.inspector, self.work, self._lacks) as taken:
             self.progress.pause_ms = self.freezer.longest_pause_ms
-            self.progress.begin("uploading", sum(part.end - part.start for one in taken.files for part in one.segments))
+            self.progress.begin(
+                "uploading", sum(part.end - part.start for file in taken.files for part in file.segments)
+            )
             for path, status, segments in taken.files:
                 try:
                     stored[status.st_ino] = self._store(path, status, segments, taken.barrier_ns)
@@ -168,7 +173,7 @@ class _Capture:
     def _list(
         self, stored: Mapping[int, Sequence[Piece]], barrier_ns: int
     ) -> tuple[list[bytes], list[Piece | ListedChunk], list[bytes]]:
-        """The snapshot's lines, their chunks, and the key of each."""
+        """Returns the lines of the snapshot's file list, their chunks, and the key of each."""
         lines, pieces, keys = list[bytes](), list[Piece | ListedChunk](), list[bytes]()
         firsts: dict[int, int] = {}  # the index of each inode's first entry
         for index, (path, status) in enumerate(self.listing.ordered()):
@@ -207,17 +212,20 @@ class _Capture:
         return snapshot
 
     def _lacks(self, status: os.stat_result) -> bool:
+        """Returns whether the file's present content still has to be uploaded."""
         return not self.unchanged.has(status) and self._uploaded(status) is None
 
     def _uploaded(self, status: os.stat_result) -> Sequence[Piece] | None:
         return self._present(self.cache.get(status) if status.st_size else ())
 
     def _present(self, pieces: Sequence[Piece] | None) -> Sequence[Piece] | None:
+        """Returns the pieces if the repository has all of them, or else None."""
         return pieces if pieces is not None and all(piece.id in self.writer.locations for piece in pieces) else None
 
     def _store(
         self, path: Parents, status: os.stat_result, segments: list[Segment], barrier_ns: int
     ) -> Sequence[Piece]:
+        """Uploads a file, or reuses the good version of a damaged one, and returns and caches its pieces."""
         finding, pieces = self.inspector.examine(path, status), None
         if finding is not None and inspection.is_unmodified(status, finding):
             with contextlib.suppress(Corrupt):
@@ -235,6 +243,7 @@ class _Capture:
 
     def _upload(self, segments: Sequence[Segment], recording: Recording | None) -> list[Piece]:
         def counted(run: Sequence[Segment]) -> Iterator[bytes]:
+            """Yields the data of a run, while it counts the progress and records the checksums."""
             for offset, data in blocks.pieces(run):
                 self.progress.done_bytes += len(data)
                 if recording is not None:

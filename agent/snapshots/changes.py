@@ -67,7 +67,7 @@ class Watch:
         self._mark(_OPEN)
 
     def take(self) -> Changes:
-        """Everything since the last call."""
+        """Returns the changes since the last call."""
         with self._lock:
             self._drain()
             taken, self._changes = self._changes, Changes()
@@ -77,7 +77,8 @@ class Watch:
         linux.checked(linux.libc.fanotify_mark(self._group, _ADD_FILESYSTEM, ctypes.c_uint64(events), self._top, None))
 
     def _keep_draining(self) -> None:
-        """The kernel's queue has no limit, so it must not wait for a long upload."""
+        """Reads events periodically until it is closed. The kernel's queue has no limit, so it must not wait for an
+        upload."""
         while not self._closed.wait(_DRAIN_INTERVAL_S):
             with self._lock:
                 self._drain()
@@ -117,7 +118,7 @@ class Watch:
 
 
 def open_for_writing(device: int) -> set[int]:
-    """The inodes on this device that some process can write without opening them, and perhaps some others."""
+    """Returns the inodes on this device that some process can write without opening them, and perhaps some others."""
     found: set[int] = set()
     wanted = os.major(device), os.minor(device)
     for process in filter(str.isdigit, os.listdir("/proc")):

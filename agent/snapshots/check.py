@@ -51,16 +51,17 @@ def check(
     progress: Progress,
     rest: Callable[[], None] = lambda: None,
 ) -> None:
-    """`top` and `work` as for `capture`. `part`: which of how many. Sets `progress.size_bytes` to the bytes read,
+    """Checks a snapshot and the older ones of its repository, and mends damaged chunks from the volume. `top` and
+    `work` as for `capture`. `part`: which of how many. Sets `progress.size_bytes` to the bytes read,
     `restored_percent`, `files` to the number of files that it compared with the volume, `repaired`, and the
-    `damaged_snapshots` among the older ones. Blocks.
-    Raises Corrupt if `snapshot` stays damaged, other CloudlessErrors, and OSError."""
+    `damaged_snapshots` among the older ones. Blocks. Raises Corrupt if `snapshot` stays damaged, other CloudlessErrors,
+    and OSError."""
     progress.begin("reading the file lists")
     root = repository.root(snapshot)
     entries = repository.entries(root)
     notes.check(root.notes)
     uses = {piece.id: (entry, piece) for entry in entries for piece in entry.pieces}
-    latest: Chunks = {root.locations[one]: (one, piece.size) for one, (_, piece) in uses.items()}
+    latest: Chunks = {root.locations[chunk_id]: (chunk_id, piece.size) for chunk_id, (_, piece) in uses.items()}
     packs = dict(root.packs)
     chunks, unlisted = _chunks_of(repository, older, packs)
     chunks |= latest
@@ -71,8 +72,8 @@ def check(
         is_due = is_small or zlib.crc32(where.pack.encode()) % part[1] == part[0]
         if is_due or present.get(PACKS + where.pack) != packs.get(where.pack):
             by_pack[where.pack][where] = chunk
-    progress.begin("reading the snapshots", sum(size for each in by_pack.values() for _, size in each.values()))
-    candidates = [where for each in by_pack.values() for where in each if where in latest]
+    progress.begin("reading the snapshots", sum(size for in_pack in by_pack.values() for _, size in in_pack.values()))
+    candidates = [where for in_pack in by_pack.values() for where in in_pack if where in latest]
     sample = set(rng.sample(candidates, min(len(candidates), SAMPLE_CHUNKS)))
     cache, compared, mended = FileCache(work / CACHE_FILE, repository.chunk_id(b"")), set(), 0
     lost: dict[Location, Corrupt] = {}
@@ -80,6 +81,7 @@ def check(
     with contextlib.closing(Tree(top)) as tree, checksums.opened(work) as known:
 
         def on_chunk(where: Location, chunk_id: str, data: bytes) -> None:
+            """Counts a chunk as verified, and compares it with the volume if it is in the sample."""
             if where not in verified:
                 if where in sample and _compare(tree, cache, known, *uses[chunk_id], data):
                     compared.add(uses[chunk_id][0].path)
@@ -101,7 +103,7 @@ def check(
         with contextlib.suppress(CloudlessError):  # the scrub must still run, and may mend the cause
             test_restore()
         for pack, wanted in sorted(by_pack.items()):
-            places = {one: where for where, (one, _) in wanted.items() if where not in verified}
+            places = {chunk_id: where for where, (chunk_id, _) in wanted.items() if where not in verified}
             bad: dict[Location, Corrupt] = {}
             for chunk_id, data in repository.salvage(dict(wanted[where] for where in places.values()), places):
                 if isinstance(data, Corrupt):
@@ -127,7 +129,7 @@ def check(
 def _chunks_of(
     repository: Repository, snapshots: Sequence[Reference], packs: dict[str, int]
 ) -> tuple[Chunks, list[Reference]]:
-    """Also returns the snapshots whose list is unreadable, and adds the sizes of the others' packs to `packs`."""
+    """Returns the chunks of these snapshots, and the snapshots whose list is unreadable. Adds pack sizes to `packs`."""
     chunks: Chunks = {}
     seen, unlisted = set[object](), []
     for snapshot in snapshots:
@@ -140,7 +142,7 @@ def _chunks_of(
                 if (known := hash(line)) not in seen:  # most lines are in every snapshot
                     seen.add(known)
                     pieces = manifest.decode_pieces(json.loads(line).get("c", ()), 2**63, root.locations)
-                    chunks |= {root.locations[each.id]: (each.id, each.size) for each in pieces}
+                    chunks |= {root.locations[piece.id]: (piece.id, piece.size) for piece in pieces}
             seen.add(listed)
         except (Corrupt, ValueError, TypeError, AttributeError, RecursionError):
             unlisted.append(snapshot)
@@ -155,20 +157,21 @@ def _describe(
     mended: int,
     progress: Progress,
 ) -> None:
-    """A snapshot that was deleted meanwhile is not damaged. A prune deletes its root first."""
+    """Sets the damaged older snapshots and the number of mended chunks in `progress`. A snapshot that was deleted
+    meanwhile is not damaged: a prune deletes its root first."""
     existing = set(repository.references()) if lost or unlisted else set()
-    hurt = {each for each in unlisted if each in existing}
-    for each in (each for each in older if lost and each in existing - hurt):
+    hurt = {snapshot for snapshot in unlisted if snapshot in existing}
+    for snapshot in (snapshot for snapshot in older if lost and snapshot in existing - hurt):
         with contextlib.suppress(Corrupt):
-            repository.chunk_sizes(root := repository.root(each))
-            hurt |= {each} if lost & set(root.locations.values()) else set()
-    progress.damaged_snapshots, progress.repaired = tuple(sorted(each.id for each in hurt)), mended
+            repository.chunk_sizes(root := repository.root(snapshot))
+            hurt |= {snapshot} if lost & set(root.locations.values()) else set()
+    progress.damaged_snapshots, progress.repaired = tuple(sorted(snapshot.id for snapshot in hurt)), mended
 
 
 def _mend(
     repository: Repository, pack: str, size: int, found: Mapping[Location, bytes], wanted: Chunks
 ) -> set[Location]:
-    """Returns the chunks that it has written and read back."""
+    """Rewrites a pack with the good chunks among `found`, and returns those that it has written and read back."""
     stored = {where: repository.cipher.encrypt(data) for where, data in found.items()}
     # Another version of zstd may give other bytes, which can take the place only if they fit.
     good = {
@@ -186,7 +189,7 @@ def _mend(
         for where in good:
             data[where.offset : where.offset + where.size] = stored[where]
         repository.objects.put(PACKS + pack, bytes(data))
-        list(repository.fetch(dict(wanted[each] for each in good), {wanted[each][0]: each for each in good}))
+        list(repository.fetch(dict(wanted[where] for where in good), {wanted[where][0]: where for where in good}))
     except CloudlessError:  # as with a key that may not replace objects
         return set()
     return good
@@ -199,8 +202,8 @@ def _read(tree: Tree, entry: Entry, piece: Piece) -> bytes:
 
 
 def _compare(tree: Tree, cache: FileCache, known: Checksums, entry: Entry, piece: Piece, stored: bytes) -> bool:
-    """Returns False if the file may have changed since the snapshot. `stored` has its hash, so the snapshot is wrong
-    only if the file's own checksums vouch for the file."""
+    """Compares a stored chunk with the volume's file, and returns False if that may have changed since the snapshot.
+    `stored` has its hash, so it raises Corrupt only if the file's own checksums vouch for a file that differs."""
     with unless_changed(), tree.opened(entry.parents, entry.name) as file:
         live = Disk(file, direct=False).read(piece.offset, piece.size)
         # After the read: a write sets the ctime before it changes any byte.

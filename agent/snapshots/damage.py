@@ -1,4 +1,4 @@
-"""The report on a copy's damaged files, in `UID/damage.json`. Workers write it, and the agent passes it on."""
+"""Keeps the report on a copy's damaged files in `UID/damage.json`. Workers write it, and the agent passes it on."""
 
 from __future__ import annotations
 
@@ -25,28 +25,29 @@ _NONE: Final = DamageReport(INTACT)
 def report(
     files: Sequence[tuple[tuple[bytes, ...], int, bool]], *, missing: int, lost: Sequence[tuple[bytes, ...]] = ()
 ) -> DamageReport:
-    """`files`: the path of each, its damaged bytes, and whether that may be a write. `lost`: the paths of
-    those that are missing."""
+    """Builds the report on a copy's damaged and missing files. `files`: the path of each, its damaged bytes, and
+    whether that may be a write. `lost`: the paths of those that are missing."""
     if not files and not missing:
         return _NONE
     ordered = sorted(files)
     listed = tuple(DamagedFile(shown(path), size, uncertain) for path, size, uncertain in ordered[:FILES_MAX])
     digest = hashlib.sha256(repr((ordered, missing, *lost)).encode()).hexdigest()[:16]
     paths = tuple(map(shown, lost[:FILES_MAX]))
-    return DamageReport(digest, listed, len(files), missing, sum(each[2] for each in files), paths)
+    return DamageReport(digest, listed, len(files), missing, sum(file[2] for file in files), paths)
 
 
 def shown(path: tuple[bytes, ...]) -> str:
     text = "/" + b"/".join(path[1:]).decode(errors="backslashreplace")
-    return "".join(each if each.isprintable() else "?" for each in text)[-PATH_LENGTH_MAX:]
+    return "".join(char if char.isprintable() else "?" for char in text)[-PATH_LENGTH_MAX:]
 
 
 def read(volume: Path) -> DamageReport:
-    """`volume`: the copy's directory on the node's own disk."""
+    """Returns the damage report in the copy's directory `volume`; an intact one if there is none or it is
+    unreadable."""
     with contextlib.suppress(OSError, ValueError, TypeError, KeyError):
         fields = json.loads((volume / _FILE).read_bytes())
         fields["missing_paths"] = tuple(fields.get("missing_paths", ()))
-        return DamageReport(**fields | {"files": tuple(DamagedFile(**each) for each in fields["files"])})
+        return DamageReport(**fields | {"files": tuple(DamagedFile(**file) for file in fields["files"])})
     return _NONE
 
 
@@ -57,7 +58,7 @@ def recall_damage(work: Path, progress: Progress) -> None:
 
 
 def write(volume: Path, found: DamageReport) -> None:
-    """On a full disk, the earlier report stays."""
+    """Stores the damage report, or deletes it if the copy is intact. On a full disk, the earlier report stays."""
     with contextlib.suppress(OSError):
         if found == _NONE:
             (volume / _FILE).unlink(missing_ok=True)
@@ -70,7 +71,7 @@ def write(volume: Path, found: DamageReport) -> None:
 
 @contextlib.contextmanager
 def locked(volume: Path) -> Iterator[None]:
-    """Keeps two workers from replacing a newer report with an older one."""
+    """Holds the report's lock, so that two workers cannot replace a newer report with an older one."""
     with contextlib.ExitStack() as stack:
         with contextlib.suppress(OSError):
             descriptor = os.open(volume / _LOCK, os.O_RDONLY | os.O_CREAT, 0o600)

@@ -1,4 +1,4 @@
-"""The process that takes a snapshot of a directory or share, file by file.
+"""Takes a snapshot of a directory or share, file by file, as a process of its own.
 
 Its file system is not Cloudless's to freeze. So the snapshot is of no single moment, but each file in it is: a file
 that changes while it is read is read again. One that keeps changing, or cannot be read, keeps its earlier version or is
@@ -81,8 +81,9 @@ def capture(
     progress: Progress,
     about: About | None = None,
 ) -> Reference:
-    """`top`: a descriptor of the directory above `data`. `work`: a directory of this volume on the node's own disk.
-    Blocks. Raises CloudlessError, OSError."""
+    """Takes a snapshot of the directory into the repository, and returns its reference. `top`: a descriptor of the
+    directory above `data`. `work`: a directory of this volume on the node's own disk. Blocks. Raises CloudlessError,
+    OSError."""
     with contextlib.closing(SnapshotWriter(repository, snapshot_id)) as writer, contextlib.closing(_Tree(top)) as tree:
         if parent is not None:
             with contextlib.suppress(Corrupt):  # falls back to a full snapshot, without a parent
@@ -100,7 +101,10 @@ def capture(
         progress.size_bytes = sum(piece.size for entry in entries for piece in entry.pieces)
         amounts = {"files": progress.files, "size_bytes": progress.size_bytes}
         snapshot = writer.finish(entries, {}, about and msgspec.structs.replace(about, **amounts))
-        rows = {path: [v.size, v.mtime_ns, v.ctime_ns, v.pieces] for path, v in taking.after.items()}
+        rows = {
+            path: [version.size, version.mtime_ns, version.ctime_ns, version.pieces]
+            for path, version in taking.after.items()
+        }
         with contextlib.suppress(OSError):  # that only costs time
             write_private(work / CACHE_FILE, json.dumps([header, rows], separators=(",", ":")).encode())
         gaps = (("kept changing", taking.busy), ("could not be read", tree.denied), ("look damaged", taking.flipped))
@@ -148,7 +152,7 @@ class _Capture:
         return entries
 
     def _fill(self, entry: Entry, status: os.stat_result) -> bool:
-        """Returns whether the entry belongs in the snapshot."""
+        """Adds the entry's attributes and uploads its content. Returns whether the entry belongs in the snapshot."""
         try:
             entry.xattrs = self.tree.xattrs(entry.parents, entry.name)
         except OSError as error:
@@ -164,6 +168,7 @@ class _Capture:
         return True
 
     def _version(self, entry: Entry, status: os.stat_result) -> _Version | None:
+        """Returns the file's version: the known one if it is unchanged, busy or unreadable, or else a new upload."""
         path = _shown((*entry.parents, entry.name))
         known = self.before.get(path)
         if known is not None and not all(piece.id in self.writer.locations for piece in known.pieces):
@@ -192,12 +197,14 @@ class _Capture:
             or not may_have_flipped(known.size, known.mtime_ns)
         ):
             return version
-        old, new = (sorted(set(a.pieces) - set(b.pieces)) for a, b in ((known, version), (version, known)))
+        old, new = (
+            sorted(set(ours.pieces) - set(theirs.pieces)) for ours, theirs in ((known, version), (version, known))
+        )
         if not old or not new or len(old) + len(new) > 4 * FLIPS_MAX:
             return version
         self.writer.flush()
-        sides = [list(self.repository.contents(iter(each), self.writer.locations)) for each in (old, new)]
-        before, after = (b"".join(filter(None, each)) for each in sides)
+        sides = [list(self.repository.contents(iter(pieces), self.writer.locations)) for pieces in (old, new)]
+        before, after = (b"".join(filter(None, side)) for side in sides)
         if None in sides[0] or len(before) != len(after) or old[0].offset != new[0].offset:
             return version
         if (int.from_bytes(before) ^ int.from_bytes(after)).bit_count() > FLIPS_MAX:
@@ -206,11 +213,13 @@ class _Capture:
         return known
 
     def _read(self, entry: Entry) -> _Version | None:
-        """None if the file changed meanwhile."""
+        """Uploads the file, and returns its version, or None if it changed meanwhile."""
         with self.tree.opened(entry.parents, entry.name) as file:
             size, mtime_ns, ctime_ns = stamp = _stamp(os.fstat(file))
             ranges = data_ranges(file, size)
-            pieces = [one for start, end in ranges for one in self.writer.add(self._blocks(file, start, end), start)]
+            pieces = [
+                piece for start, end in ranges for piece in self.writer.add(self._blocks(file, start, end), start)
+            ]
         with self.tree.opened(entry.parents, entry.name) as file:  # only opening it makes NFS ask its server
             if _stamp(os.fstat(file)) != stamp:
                 return None
@@ -240,12 +249,14 @@ def _load(path: Path, header: list[object]) -> dict[str, _Version]:
     with contextlib.suppress(OSError, ValueError, TypeError, LookupError):
         found, rows = json.loads(path.read_bytes())
         if found == header:
-            return {key: _Version(r[0], r[1], r[2], [Piece(*one) for one in r[3]]) for key, r in rows.items()}
+            return {
+                key: _Version(row[0], row[1], row[2], [Piece(*piece) for piece in row[3]]) for key, row in rows.items()
+            }
     return {}
 
 
 def run(job: dict[str, Any], progress: Progress) -> None:
-    """Raises CloudlessError, OSError."""
+    """Runs the capture or check that the job describes. Raises CloudlessError, OSError."""
     data, taking = Path(job["data"]), job["task"]["capture"]
     objects = RetryingObjects(open_directory(S3Location(**job["location"])), progress, reading=taking is None)
     repository = Repository(objects, bytes.fromhex(job["key"]))

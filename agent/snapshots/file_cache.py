@@ -36,7 +36,7 @@ class _Row(msgspec.Struct, array_like=True, gc=False):
 
 
 def file_clock_ns() -> int:
-    """The current file system time: no later change of a file gets an earlier ctime."""
+    """Returns the current file system time: no later change of a file gets an earlier ctime."""
     return time.clock_gettime_ns(_CLOCK_REALTIME_COARSE)
 
 
@@ -50,8 +50,8 @@ def is_before(status: os.stat_result, barrier_ns: int) -> bool:
 
 
 class FileCache:
-    """`key_id` identifies the key with which chunk ids are computed. A cache that cannot be read or saved only costs
-    time."""
+    """Remembers the chunks of each file by its inode, size and times. `key_id` identifies the key with which chunk ids
+    are computed. A cache that cannot be read or saved only costs time."""
 
     def __init__(self, path: Path, key_id: str) -> None:
         self._path = path
@@ -80,12 +80,13 @@ class FileCache:
         return known[1] if known is not None and known[0] == _stamp(status) else None
 
     def earlier(self, status: os.stat_result) -> Sequence[Piece] | None:
-        """The chunks of a version that had this size and mtime."""
+        """Returns the chunks of a version that had this size and mtime, or None."""
         known = self._known(status.st_ino)
         return known[1] if known is not None and known[0][:2] == _stamp(status)[:2] else None
 
     def put(self, status: os.stat_result, pieces: Sequence[Piece], *, barrier_ns: int) -> None:
-        """`status` must predate the read of the file. The barrier must predate `status`, or be of the same freeze."""
+        """Remembers a file's chunks if its ctime is before the barrier. `status` must predate the read of the file. The
+        barrier must predate `status`, or be of the same freeze."""
         if is_before(status, barrier_ns):
             self._stored.pop(status.st_ino, None)
             self._files[status.st_ino] = _stamp(status), pieces

@@ -1,5 +1,5 @@
-"""A process that freezes a file system on request, and always thaws it: when asked, at a deadline, or when its parent
-is gone. The kernel itself keeps a file system frozen after the process that froze it has died.
+"""Freezes a file system on request, as a process of its own, and always thaws it: when asked, at a deadline, or when
+its parent is gone. The kernel itself keeps a file system frozen after the process that froze it has died.
 
     python freeze_guard.py DESCRIPTOR
 
@@ -21,7 +21,7 @@ _FIFREEZE, _FITHAW = 0xC004_5877, 0xC004_5878
 
 
 def is_mount_root(descriptor: int) -> bool:
-    """If a volume is not mounted, its mount point is a directory of the node's own file system."""
+    """Returns whether the directory is the root of a mounted file system, and not a bare mount point."""
     return os.fstat(descriptor).st_dev != os.stat("..", dir_fd=descriptor).st_dev
 
 
@@ -37,7 +37,7 @@ def thaw(descriptor: int) -> bool:
 
 
 def _read_line() -> bytes:
-    """A byte at a time: the next request may already follow, and `select` must see it."""
+    """Reads a line of the input, a byte at a time: the next request may already follow, and `select` must see it."""
     line = b""
     while not line.endswith(b"\n") and (byte := os.read(0, 1)):
         line += byte

@@ -34,7 +34,7 @@ def thaw(mount: Path) -> bool:
 
 @contextlib.contextmanager
 def turn(top: int, directory: Path) -> Iterator[None]:
-    """One task at a time may freeze or thaw a file system, and thin volumes share theirs. `directory`: the volume's."""
+    """Holds the lock for freezing or thawing the file system, which thin volumes share. `directory` is the volume's."""
     shared, locked = directory.parent / images.POOL / images.MOUNT, directory
     with contextlib.suppress(FileNotFoundError):
         if shared.stat().st_dev == os.fstat(top).st_dev:
@@ -69,13 +69,14 @@ class Freezer:
         self._answers.close()
 
     def sync(self) -> None:
-        """Call it before `frozen`, which otherwise syncs while the writers wait."""
+        """Flushes the file system. Call it before `frozen`, which otherwise syncs while the writers wait."""
         linux.sync_filesystem(f"/proc/self/fd/{self._top}")
 
     @contextlib.contextmanager
     def frozen(self) -> Iterator[Callable[[], None]]:
-        """Yields a check to call often. The check ends the block once the volume has thawed. Raises
-        FailedPrecondition (PauseExceeded) unless the volume was frozen throughout, and OSError."""
+        """Freezes the file system during the block, and yields a check to call often, which ends the block once the
+        volume has thawed. Raises FailedPrecondition (PauseExceeded) unless the volume was frozen throughout, and
+        OSError."""
         status, value = self._ask(b"%f\n" % (self._pause_ms_max / 1000))
         if status == "failed":
             raise OSError(int(value), f"cannot freeze its file system: {os.strerror(int(value))}")

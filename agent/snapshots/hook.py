@@ -18,10 +18,11 @@ _OUTPUT_LENGTH_MAX: Final = 300
 
 
 def place(hook: SnapshotHook, uid: str, replicas: Iterable[ReplicaState]) -> tuple[str, str] | None:
-    """A replica id and a container; None: nothing runs, so the volume is at rest. Raises FailedPrecondition."""
+    """Returns the replica id and container for the hook, or None if nothing runs, so that the volume is at rest. Raises
+    FailedPrecondition."""
     names: set[str] = set()
-    for state in sorted(replicas, key=lambda each: each.replica_id):
-        if state.assignment is not None and any(each.uid == uid for each in state.assignment.volumes):
+    for state in sorted(replicas, key=lambda replica: replica.replica_id):
+        if state.assignment is not None and any(held.uid == uid for held in state.assignment.volumes):
             container = hook.container or state.assignment.spec.containers[0].name
             names |= {track.name for track in state.containers} | {""}
             if any(track.name == container and track.stage is Stage.RUNNING for track in state.containers):
@@ -32,7 +33,7 @@ def place(hook: SnapshotHook, uid: str, replicas: Iterable[ReplicaState]) -> tup
 
 
 async def run(hook: SnapshotHook, runtime: Runtime, mask: ReplicaMask, *, replica_id: str, container: str) -> None:
-    """Raises FailedPrecondition (HookFailed)."""
+    """Runs the hook's command in the container, and waits for it. Raises FailedPrecondition (HookFailed)."""
     timeout_ms, output = hook.timeout_ms or TIMEOUT_MS, OutputTail(mask)
     try:
         async with contextlib.AsyncExitStack() as stack, asyncio.timeout(timeout_ms / 1000):

@@ -37,7 +37,8 @@ async def run_worker(
 async def capture_directory(
     task: VolumeTask, location: S3Location, key: bytes, data: Path, work: Path, progress: Progress, *, about: str
 ) -> None:
-    """Passes no `mount`: the file system of a directory or share must never be frozen or thawed."""
+    """Runs the worker for a directory or share. It passes no `mount`: such a file system must never be frozen or
+    thawed."""
     job = {"task": dataclasses.asdict(task), "location": dataclasses.asdict(location), "key": key.hex(), "about": about}
     await run_process(
         "cloudless.agent.snapshots.directories", job | {"data": str(data), "work": str(work)}, None, progress
@@ -52,9 +53,10 @@ async def run_process(
     *,
     passed: Sequence[socket.socket] = (),
 ) -> None:
-    """`mount`: the mount point of the task's volume. On any exit, the worker has ended and the volume is thawed. Raises
-    FailedPrecondition with the worker's reason, and OSError."""
-    pipe, descriptors = asyncio.subprocess.PIPE, [each.fileno() for each in passed]
+    """Runs a worker process with the job, and copies its reports into `progress`. `mount`: the mount point of the
+    task's volume. On any exit, the worker has ended and the volume is thawed. Raises FailedPrecondition with the
+    worker's reason, and OSError."""
+    pipe, descriptors = asyncio.subprocess.PIPE, [link.fileno() for link in passed]
     process = await asyncio.create_subprocess_exec(
         sys.executable, "-I", "-m", module, stdin=pipe, stdout=pipe, pass_fds=descriptors, start_new_session=True
     )

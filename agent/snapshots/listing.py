@@ -1,4 +1,5 @@
-"""The entries of a volume that is in use. After one walk, bringing them up to date costs only what has changed."""
+"""Lists the entries of a volume that is in use. After one walk, bringing them up to date costs only what has
+changed."""
 
 from __future__ import annotations
 
@@ -25,9 +26,9 @@ Check = Callable[[], None]
 
 
 class Listing:
-    """Leaves out devices, as snapshots do. `watch`: whether fanotify sees all writers, which it does not on a network
-    file system. Every method blocks and raises OSError, and FailedPrecondition at the limits of a manifest. Call
-    `close`."""
+    """Holds the status of every entry of a volume. Leaves out devices, as snapshots do. `watch`: whether fanotify sees
+    all writers, which it does not on a network file system. Every method blocks and raises OSError, and
+    FailedPrecondition at the limits of a manifest. Call `close`."""
 
     def __init__(self, tree: Tree, *, watch: bool = True) -> None:
         self.tree = tree
@@ -48,7 +49,8 @@ class Listing:
             self._watch.close()
 
     def refresh(self) -> Iterable[Parents]:
-        """Returns the entries that may have changed. One that changes meanwhile may be missing or outdated."""
+        """Updates the listing, and returns the entries that may have changed. One that changes meanwhile may be missing
+        or outdated."""
         self.tree.close()  # a directory that is still open may have been renamed
         found = self._watch.take() if self._watch is not None else changes.Changes(complete=False)
         if not found.complete:
@@ -68,13 +70,14 @@ class Listing:
         return touched
 
     def prepare_pause(self) -> None:
-        """Call it, and then `refresh`, just before the freeze."""
+        """Starts to count open files as changed. Call it, and then `refresh`, just before the freeze."""
         if self._watch is not None:
             self._watch.include_opens()
             self._open = changes.open_for_writing(os.fstat(self.tree.top).st_dev)
 
     def settle(self, check: Check) -> Iterable[Parents]:
-        """As `refresh`, while the file system is frozen. The entries are then exactly those of this moment."""
+        """Updates the listing like `refresh` while the file system is frozen. The entries are then exactly those of
+        this moment."""
         self._frozen, self._check = True, check
         try:
             touched = self.refresh()
@@ -84,11 +87,11 @@ class Listing:
             self._frozen, self._check = False, lambda: None
 
     def ordered(self) -> list[tuple[Parents, os.stat_result]]:
-        """In the order of a manifest."""
+        """Returns the paths and statuses in the order of a manifest."""
         return sorted(self.statuses.items(), key=operator.itemgetter(0))
 
     def files(self, wanted: Callable[[os.stat_result], bool], among: Iterable[Parents] | None = None) -> Statuses:
-        """The regular files that are wanted, each under one name, in order."""
+        """Returns the regular files that are wanted, each under one name, in order."""
         found: dict[int, Parents] = {}
         for path in self.statuses if among is None else among:
             if (status := self.statuses.get(path)) is not None and stat.S_ISREG(status.st_mode) and wanted(status):
@@ -99,7 +102,8 @@ class Listing:
         return (self._paths[inode], *self._links.get(inode, ())) if inode in self._paths else ()
 
     def read_xattrs(self, paths: Iterable[Parents]) -> None:
-        """Before a freeze, so that they are known even if the entries change after it."""
+        """Caches the entries' extended attributes. Call it before a freeze, so that they are known even if they change
+        later."""
         for path in sorted(paths):
             self.xattrs(path)
 
@@ -116,8 +120,8 @@ class Listing:
         return known[1]
 
     def _walk(self) -> None:
-        for each in (self.statuses, self.targets, self._children, self._paths, self._links):
-            each.clear()
+        for table in (self.statuses, self.targets, self._children, self._paths, self._links):
+            table.clear()
         limit = UNWATCHED_MAX if self._may_watch and not self._frozen else None
         if not self._add(_ROOT, limit=limit):
             self._may_watch = False
@@ -189,7 +193,7 @@ class Listing:
         return linked
 
     def _update(self, path: Parents) -> None:
-        """If the path names another inode now, the event for that name follows."""
+        """Refreshes an entry's status, unless the path names another inode now: the event for that name follows."""
         assert self._touched is not None
         self._check()
         try:
@@ -202,5 +206,6 @@ class Listing:
             self._touched.add(path)
 
     def _tolerate(self, error: OSError) -> None:
+        """Raises the error unless it means that an entry has changed while the volume is not frozen."""
         if self._frozen or error.errno not in _GONE:
             raise error

@@ -46,9 +46,9 @@ def taken(
     *,
     earlier: Callable[[int], int | None] | None = None,
 ) -> Iterator[Moment]:
-    """Afterwards, `listing` is of that moment; do not refresh it. `volume`: its directory on the node's own disk.
-    `lacks`: whether a file's data must be set aside. `earlier`: see `Clones`. Blocks.
-    Raises CloudlessError, OSError."""
+    """Pauses the volume briefly, sets aside the data that is lacking, and yields that moment. Afterwards, `listing` is
+    of that moment; do not refresh it. `volume`: its directory on the node's own disk. `lacks`: whether a file's data
+    must be set aside. `earlier`: see `Clones`. Blocks. Raises CloudlessError, OSError."""
     tree, busy = listing.tree, listing.files(lacks)
     for path, status in busy.items():
         inspector.examine(path, status)
@@ -81,7 +81,7 @@ def taken(
 
 @contextlib.contextmanager
 def _naming_missing_space(clones: reflinks.Clones) -> Iterator[None]:
-    """Without clones the pause covers whole files, so a quieter time would not help."""
+    """Adds the lack of space for clones to a PauseExceeded error: without them, a quieter time would not help."""
     try:
         yield
     except FailedPrecondition as error:
@@ -95,7 +95,7 @@ def _naming_missing_space(clones: reflinks.Clones) -> Iterator[None]:
 
 
 def barrier(freezer: Freezer, top: int, volume: Path) -> int:
-    """A time after which every write sets a later ctime; see `file_cache`."""
+    """Freezes the volume briefly, and returns a time after which every write sets a later ctime; see `file_cache`."""
     freezer.sync()
     with turn(top, volume), freezer.frozen():
         return file_clock_ns()

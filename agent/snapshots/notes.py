@@ -1,5 +1,5 @@
-"""The agent's own files that a snapshot includes. They keep a restored volume from being filled again from the image or
-by `copyFrom`, and are stored beside the directory that containers see."""
+"""Reads and writes the agent's own files that a snapshot includes. They keep a restored volume from being filled again
+from the image or by `copyFrom`, and are stored beside the directory that containers see."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ def read(tree: Tree) -> dict[str, bytes]:
 
 
 def check(notes: Mapping[str, bytes]) -> None:
-    """Raises Corrupt."""
+    """Raises Corrupt if the ledger of copied files among these notes is invalid."""
     with contextlib.suppress(ValueError, AttributeError, RecursionError):
         ledger = json.loads(notes.get(_LEDGER, b"{}"))
         if all(isinstance(digest, str) for files in ledger.values() for digest in files.values()):

@@ -1,4 +1,4 @@
-"""What every worker process does around its task.
+"""Runs the task of a worker process, and reports its progress.
 
 The job holds keys, so it arrives as JSON on the first line of the input. It writes a line of `Progress` every second,
 and at the end. It ends at once when its input closes, so it never outlives the agent.
@@ -31,7 +31,8 @@ _DESCRIPTORS: Final = 16384
 
 
 def open_mount(mount: Path) -> int:
-    """A descriptor of a volume's file system. Raises OSError."""
+    """Opens the root of a volume's file system, and returns the descriptor. Raises OSError, also if it is not
+    mounted."""
     top = os.open(mount, os.O_RDONLY | os.O_DIRECTORY)
     if not freeze_guard.is_mount_root(top):
         raise OSError(errno.ENODEV, "its file system is not mounted")
@@ -46,7 +47,7 @@ def yield_to_others() -> None:
 
 
 def explain(error: CloudlessError | OSError) -> tuple[str, str]:
-    """A reason and a message."""
+    """Returns the reason and the message to report for an error."""
     if isinstance(error, CloudlessError):
         return error.reason, str(error)
     if error.errno in (errno.ENOSPC, errno.EDQUOT):
@@ -63,6 +64,7 @@ def main(run: Callable[[dict[str, object], Progress], None]) -> None:
         sys.stdout.flush()
 
     def follow_agent() -> None:
+        """Exits the process once the agent closes its input."""
         os.read(0, 1)
         os._exit(1)
 

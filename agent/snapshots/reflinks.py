@@ -36,9 +36,9 @@ _WATCH_INTERVAL_S: Final = 0.05
 
 
 class Clones:
-    """File clones on the file system of the descriptor `top`. Rewritten blocks take space twice while a clone exists,
-    so the clones are dropped before the volume fills up: when `has_space` fails for `space_factor`. `earlier` gives up
-    an earlier clone of an inode, if it has one. Call `close`."""
+    """Holds file clones on the file system of the descriptor `top`. Rewritten blocks take space twice while a clone
+    exists, so the clones are dropped before the volume fills up: when `has_space` fails for `space_factor`. `earlier`
+    gives up an earlier clone of an inode, if it has one. Call `close`."""
 
     def __init__(
         self, top: int, *, space_factor: int = SPACE_TO_FINISH, earlier: Callable[[int], int | None] | None = None
@@ -92,28 +92,28 @@ class Clones:
         return True
 
     def shared(self, inode: int, original: int) -> list[Range]:
-        """The ranges of a frozen file that its clone has too."""
+        """Returns the ranges of a frozen file that its clone has too."""
         return _shared_ranges(original, self._extents[inode]) if inode in self._extents else []
 
     def extent_count(self) -> int:
-        """The number of extents in the files that `add` has cloned."""
+        """Returns the number of extents in the files that `add` has cloned."""
         return sum(map(len, self._extents.values())) // 3
 
     def put(self, inode: int, clone: int) -> None:
-        """Takes over the descriptor."""
+        """Stores the descriptor as the inode's clone, and takes over closing it."""
         self.release(inode)
         with self._lock:
             self._clones[inode] = clone
 
     def descriptors(self) -> dict[int, int]:
-        """By inode, oldest first; none if they were given up."""
+        """Returns the clones' descriptors by inode, oldest first; none if they were given up."""
         return {} if self._given_up else dict(self._clones)
 
     def get(self, inode: int) -> int | None:
         return self._clones.get(inode)
 
     def take(self, inode: int) -> int | None:
-        """The caller must close the descriptor."""
+        """Removes the inode's clone, and returns its descriptor, which the caller must close."""
         with self._lock:
             self._extents.pop(inode, None)
             self.kept.pop(inode, None)
@@ -133,6 +133,7 @@ class Clones:
             )
 
     def _watch(self) -> None:
+        """Empties all clones once the volume runs short of space."""
         while not self._closed.wait(_WATCH_INTERVAL_S):
             if self._clones and not has_space(self._top, factor=self._space_factor):
                 with self._lock:
@@ -142,7 +143,7 @@ class Clones:
 
 
 def are_supported(top: int) -> bool:
-    """Whether the file system of this descriptor clones files, and has the space."""
+    """Returns whether the file system of this descriptor clones files, and has the space."""
     with contextlib.suppress(OSError), contextlib.ExitStack() as stack:
         files = []
         for _ in range(2):
@@ -172,7 +173,7 @@ def _update(clone: int, original: int) -> list[Range]:
 
 
 def _shared_ranges(original: int, packed: array[int]) -> list[Range]:
-    """The ranges in which the file has the same blocks as a clone with these extents."""
+    """Returns the ranges in which the file has the same blocks as a clone with these extents."""
     shared: list[Range] = []
     numbers = iter(packed)
     theirs = zip(numbers, numbers, numbers, strict=True)
@@ -195,7 +196,7 @@ def _packed_extents(descriptor: int) -> array[int]:
 
 
 def _extents(descriptor: int) -> Iterator[tuple[int, int, int]]:
-    """The start, end and disk displacement of each ordinary written extent."""
+    """Yields the start, end and disk displacement of each ordinary written extent."""
     unusual = ~(linux.EXTENT_LAST | linux.EXTENT_SHARED)
     for logical, physical, length, flags in linux.extents(descriptor):
         if not flags & unusual:

@@ -40,8 +40,9 @@ _TICK_S: Final = 0.02
 def restore(
     repository: Repository, top: int, work: Path, *, snapshot: Reference, progress: Progress, partial: bool = False
 ) -> None:
-    """`top` and `work` as for `capture`. With `partial`, an unreadable chunk costs only its files (see `damage`), which
-    `progress` names. Everything is synced when it returns. Blocks. Raises CloudlessError, OSError."""
+    """Makes the volume's files equal to the snapshot. `top` and `work` as for `capture`. With `partial`, an unreadable
+    chunk costs only its files (see `damage`), which `progress` names. Everything is synced when it returns. Blocks.
+    Raises CloudlessError, OSError."""
     try:
         root = repository.root(snapshot)
     except OtherKey as error:
@@ -63,7 +64,7 @@ def restore(
             progress.done_bytes += sum(piece.size for piece in entry.pieces)
         restoring.remove((), _SPARE)
         progress.begin("downloading", sum(piece.size for uses in missing.values() for _, piece in uses))
-        sizes, unreadable = {one: uses[0][1].size for one, uses in missing.items()}, set()
+        sizes, unreadable = {chunk_id: uses[0][1].size for chunk_id, uses in missing.items()}, set()
         for chunk_id, data in (repository.salvage if partial else repository.fetch)(sizes, root.locations):
             for entry, piece in missing[chunk_id]:
                 with opened(tree, entry) as file:
@@ -120,7 +121,8 @@ class _Restore:
         self._taken: set[int] = set()  # inodes already assigned to an entry
 
     def remove_extras(self) -> None:
-        """Call before any write, because the volume may lack space for both the old and the new files."""
+        """Deletes the entries that the snapshot lacks, or sets them aside if it has their content under another name.
+        Call it before any write, because the volume may lack space for both the old and the new files."""
         self.remove((), _SPARE)
         extras = []
         for parents, name, status in self.tree.walk(live=False):
@@ -160,7 +162,7 @@ class _Restore:
             os.rmdir(name, dir_fd=self.tree.directory(parents))
 
     def create(self, entry: Entry) -> Sequence[Piece]:
-        """Returns the pieces that are still to be written."""
+        """Creates the entry unless a fitting one exists, and returns the pieces that are still to be written."""
         directory, name = self.tree.directory(entry.parents), entry.name
         try:
             status = self.tree.status(entry.parents, name)
@@ -195,6 +197,7 @@ class _Restore:
         return entry.pieces if is_file else ()
 
     def _compare(self, entry: Entry, status: os.stat_result) -> Sequence[Piece]:
+        """Cuts an existing file to the entry's size and holes, and returns the pieces that differ."""
         known = self.cache.get(status)
         if known == entry.pieces and status.st_size == entry.size:
             return ()

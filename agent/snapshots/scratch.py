@@ -51,7 +51,9 @@ def _select(
         chosen.setdefault(entry.path, []).append(piece)
     needed = {path[:depth] for path in chosen for depth in range(1, len(path) + 1)}
     return [
-        dataclasses.replace(each, pieces=sorted(chosen.get(each.path, ()))) for each in entries if each.path in needed
+        dataclasses.replace(entry, pieces=sorted(chosen.get(entry.path, ())))
+        for entry in entries
+        if entry.path in needed
     ]
 
 
@@ -91,6 +93,7 @@ def test(
     damaged, and FailedPrecondition (RestoreDiffers, ScratchUnavailable)."""
 
     def pause() -> None:
+        """Rests, and raises OSError if the disk has run out of spare space."""
         rest()
         if spare_bytes(work) < 0:  # others have taken the space meanwhile
             raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
@@ -117,7 +120,7 @@ def test(
     except OSError as error:
         message = f"cannot restore into scratch space in {work}: {error.strerror or error}"
         raise FailedPrecondition(message, reason="ScratchUnavailable") from None
-    part, whole = (sum(piece.size for entry in each for piece in entry.pieces) for each in (entries, listed))
+    part, whole = (sum(piece.size for entry in listing for piece in entry.pieces) for listing in (entries, listed))
     return 100 if entries is listed else min(max(1, 100 * part // whole), 99)
 
 
@@ -128,7 +131,8 @@ def _matches(
     status: os.stat_result | None,
     on_piece: Callable[[Piece, bytes], object],
 ) -> bool:
-    """Times are left out, because the scratch disk may store them less exactly than a volume."""
+    """Returns whether a restored entry has its recorded mode, owner and content. Times are left out, because the
+    scratch disk may store them less exactly than a volume."""
     if status is None or (status.st_mode, status.st_uid, status.st_gid) != (entry.mode, entry.uid, entry.gid):
         return False
     if stat.S_ISLNK(entry.mode):

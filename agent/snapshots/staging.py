@@ -21,7 +21,7 @@ _BLOCK_BYTES: Final = 4 * 2**20
 
 
 class Segment(NamedTuple):
-    """The bytes of a file from `start` to `end` are found at `source_offset` of the descriptor `source`."""
+    """Says that the bytes of a file from `start` to `end` are at `source_offset` of the descriptor `source`."""
 
     start: int
     end: int
@@ -30,8 +30,8 @@ class Segment(NamedTuple):
 
 
 class Stage:
-    """A staging file that leaves a twentieth of the disk free, at most 1 GiB. If the disk is full it is in memory, so
-    that the volume still gets copies when it needs them most. Blocks. Call `close`."""
+    """Stages data in a file that leaves a twentieth of the disk free, at most 1 GiB. If the disk is full it is in
+    memory, so that the volume still gets copies when it needs them most. Blocks. Call `close`."""
 
     def __init__(self, directory: Path) -> None:
         self.size_bytes, disk = 0, os.statvfs(directory)
@@ -58,7 +58,7 @@ class Stage:
         Raises FailedPrecondition (NodeDiskFull), OSError."""
         data = tree.without(tree.data_ranges(file, size), skipped)
         changed = tree.without(data, shared)
-        segments = [] if clone is None else [Segment(*each, clone, each[0]) for each in tree.without(data, changed)]
+        segments = [] if clone is None else [Segment(*span, clone, span[0]) for span in tree.without(data, changed)]
         for start, end in changed:
             if self.size_bytes + end - start > self._bytes_max:
                 raise FailedPrecondition(
@@ -91,7 +91,7 @@ def runs(segments: Sequence[Segment]) -> Iterator[Sequence[Segment]]:
 
 
 def read(segments: Sequence[Segment]) -> Iterator[bytes]:
-    """Raises OSError, with ESTALE if a source has shrunk."""
+    """Yields the bytes of the segments. Raises OSError, with ESTALE if a source has shrunk."""
     for start, end, source, offset in segments:
         done = 0
         while done < end - start:

@@ -46,7 +46,7 @@ Call = Callable[[str, Any], Awaitable[Any]]
 
 
 class NodeVolumes(Protocol):
-    """The supervisor's volumes, as used by snapshot tasks."""
+    """Gives snapshot tasks access to the supervisor's volumes."""
 
     tasks: dict[str, VolumeTask]  # by id
 
@@ -55,7 +55,7 @@ class NodeVolumes(Protocol):
         ...
 
     def task_obstacle(self, task: VolumeTask) -> str:
-        """Why the task must wait; empty if it can start. Raises FailedPrecondition if it must not run."""
+        """Returns why the task must wait; empty if it can start. Raises FailedPrecondition if it must not run."""
         ...
 
     def replicas(self) -> Iterable[ReplicaState]: ...
@@ -63,7 +63,8 @@ class NodeVolumes(Protocol):
 
 @dataclass(eq=False, repr=False)
 class VolumeTasks:
-    """The snapshot tasks of one agent. Event loop only. `gateway` returns the URL of this node's own S3 gateway."""
+    """Runs the snapshot tasks of one agent. Event loop only. `gateway` returns the URL of this node's own S3
+    gateway."""
 
     volumes: NodeVolumes
     store: VolumeStore
@@ -80,7 +81,7 @@ class VolumeTasks:
         self._busy: dict[str, asyncio.Event] = {}  # by volume uid: set when its task has ended
 
     async def run(self) -> None:
-        """Runs until cancelled."""
+        """Starts the assigned tasks, and cancels those that are withdrawn. Runs until cancelled."""
         await asyncio.to_thread(self._thaw_all)
         await asyncio.to_thread(self._remove_scratch)
         running: dict[str, asyncio.Task[None]] = {}
@@ -94,7 +95,7 @@ class VolumeTasks:
                 await self.volumes.changed()
 
     def _thaw_all(self) -> None:
-        """An earlier agent may have been killed together with its worker and the guard."""
+        """Thaws every volume, because an earlier agent may have been killed together with its worker and the guard."""
         for mount in self.store.mounts():
             with contextlib.suppress(OSError):
                 if freezer.thaw(mount):
@@ -106,6 +107,7 @@ class VolumeTasks:
                 scratch_space.remove(left.parent)
 
     async def _serve(self, task: VolumeTask) -> None:
+        """Runs one task, and reports its progress, and then its result for as long as it is assigned."""
         progress, kind = Progress(), task.kind
         log.info("volume_task.started", task=task.id, kind=kind, uid=task.volume_uid)
         reporting = asyncio.ensure_future(self._keep_reporting(task, progress))
@@ -195,7 +197,9 @@ class VolumeTasks:
         command = task.capture.hook if task.capture else None
         if command is not None and (found := hook.place(command, task.volume_uid, self.volumes.replicas())) is not None:
             progress.begin("running the hook")
-            assignment = next(each.assignment for each in self.volumes.replicas() if each.replica_id == found[0])
+            assignment = next(
+                replica.assignment for replica in self.volumes.replicas() if replica.replica_id == found[0]
+            )
             mask = ReplicaMask(found[0], assignment)
             await hook.run(command, self.runtime, mask, replica_id=found[0], container=found[1])
 
@@ -211,7 +215,8 @@ class VolumeTasks:
             await launcher.capture_directory(task, location, key, data, work, progress, about=about)
 
     async def _scrub(self, task: VolumeTask, scrub: ScrubTask, progress: Progress) -> None:
-        """Scheduled scrubs take turns, and together take a fifth of the time. Rounds run between a standby's slices."""
+        """Runs a scrub in slices. Scheduled ones take turns, and together take a fifth of the time. Rounds run between
+        a standby's slices."""
         uid, store, loop = task.volume_uid, self.store, asyncio.get_running_loop()
         while not progress.root:
             async with contextlib.nullcontext() if scrub.urgent else self._scrubbing:
@@ -243,6 +248,8 @@ class VolumeTasks:
         progress.begin("starting")
 
     async def _open(self, task: VolumeTask, progress: Progress) -> tuple[S3Location, bytes, str]:
+        """Asks a coordinator for the task's repository, with retries. Returns its location and key, and the snapshot's
+        description."""
         while True:
             try:
                 await parts.OWN.ensure(AWS, tell=lambda _, message: setattr(progress, "message", message))

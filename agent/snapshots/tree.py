@@ -29,7 +29,8 @@ Found = tuple[Parents, bytes, os.stat_result]
 
 
 class Tree:
-    """The tree below the descriptor `top`. Keeps the directories of the last path open. Not thread-safe; `close` it."""
+    """Accesses the tree below the descriptor `top`, and keeps the last path's directories open. Not thread-safe;
+    `close` it."""
 
     def __init__(self, top: int) -> None:
         self.top = top
@@ -40,7 +41,7 @@ class Tree:
         self.directory(())
 
     def directory(self, path: Parents) -> int:
-        """The directory's descriptor, valid until the next call."""
+        """Returns the directory's descriptor, which is valid until the next call."""
         if path != self._path:
             while self._path != path[: len(self._path)]:
                 self._path = self._path[:-1]
@@ -74,17 +75,17 @@ class Tree:
             os.close(descriptor)
 
     def link_path(self, parents: Parents, name: bytes) -> bytes:
-        """A path for calls without `dir_fd`; pass `follow_symlinks=False`. Valid until the next call."""
+        """Returns a path for calls without `dir_fd`; pass `follow_symlinks=False`. It is valid until the next call."""
         return b"/proc/self/fd/%d/%s" % (self.directory(parents), name)
 
     def xattrs(self, parents: Parents, name: bytes) -> dict[bytes, bytes]:
         path = self.link_path(parents, name)
         names = filter(manifest.is_kept, map(os.fsencode, os.listxattr(path, follow_symlinks=False)))
-        return {one: os.getxattr(path, one, follow_symlinks=False) for one in names}
+        return {key: os.getxattr(path, key, follow_symlinks=False) for key in names}
 
     def walk(self, *, live: bool, start: Parents = ()) -> Iterator[Found]:
-        """Every entry in the order of a manifest, from the path `start` on. `live`: skips entries that change during
-        the walk. Raises FailedPrecondition at the limits of a manifest."""
+        """Yields every entry in the order of a manifest, from the path `start` on. `live`: skips entries that change
+        during the walk. Raises FailedPrecondition at the limits of a manifest."""
         self.close()  # a directory that is still open may have been renamed
         pending: list[tuple[Parents, bytes]] = [((), manifest.ROOT)]
         count = 0
@@ -133,12 +134,12 @@ def punch_hole(descriptor: int, start: int, end: int) -> None:
 
 
 def data_ranges(descriptor: int, size: int) -> list[Range]:
-    """The parts of the first `size` bytes that are not holes."""
+    """Returns the ranges of the first `size` bytes that are not holes."""
     return [(start, start + length) for start, length in metadata.data_ranges(descriptor, size)]
 
 
 def without(ranges: list[Range], removed: list[Range]) -> list[Range]:
-    """Both inputs must be sorted and free of overlaps."""
+    """Returns `ranges` without the `removed` ones. Both must be sorted and free of overlaps."""
     left, index = [], 0
     for first, end in ranges:
         start = first

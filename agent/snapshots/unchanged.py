@@ -42,7 +42,8 @@ class _Record(msgspec.Struct):
 
 
 class Unchanged:
-    """`work`: a directory of this volume on the node's own disk. Call it when `listing` has been refreshed."""
+    """Compares a listing with the parent snapshot's. `work`: a directory of this volume on the node's own disk. Create
+    it when `listing` has been refreshed."""
 
     def __init__(self, listing: Listing, work: Path, parent: Reference | None) -> None:
         self._listing, self._path, self._parent = listing, work / _FILE, parent
@@ -52,7 +53,7 @@ class Unchanged:
             if parent is not None and (found.root, found.boot) == (parent.root, boot_id()):
                 self._record = found
         self._statuses = list(listing.statuses.values()) if self._record.keys else []
-        self._keys = [self.key(*each) for each in listing.statuses.items()] if self._record.keys else []
+        self._keys = [self.key(*item) for item in listing.statuses.items()] if self._record.keys else []
         self._kept: dict[int, Kept] = {}  # by inode
 
     def key(self, path: Parents, status: os.stat_result) -> bytes:
@@ -62,7 +63,8 @@ class Unchanged:
     def repeat(
         self, repository: Repository, writer: SnapshotWriter, about: About | None
     ) -> tuple[Reference, int, int] | None:
-        """The new snapshot, its files and their bytes; None if anything has changed, or if the parent is damaged."""
+        """Writes a snapshot that shares the parent's file list, and returns it with its files and their bytes. Returns
+        None if anything has changed, or if the parent is damaged."""
         record = self._record
         if self._parent is None or not record.is_repeatable or self._keys != record.keys:
             return None
@@ -75,7 +77,8 @@ class Unchanged:
         return None
 
     def match(self, lines: Sequence[tuple[bytes, Line]], writer: SnapshotWriter, cache: FileCache) -> None:
-        """Takes the parent's lines. One that names a chunk which must be uploaded again is not kept."""
+        """Notes the parent's lines of unchanged entries, except those that name a chunk which must be uploaded
+        again."""
         earlier = dict(zip(self._record.keys, lines, strict=True)) if len(lines) == len(self._record.keys) else {}
         locations = writer.locations
         for status, key in zip(self._statuses, self._keys, strict=True):
@@ -88,7 +91,7 @@ class Unchanged:
                 self._kept[status.st_ino] = status, key, *found
 
     def has(self, status: os.stat_result) -> bool:
-        """Whether it is known without further work that the parent has this file."""
+        """Returns whether it is known without further work that the parent has this file."""
         return (kept := self._kept.get(status.st_ino)) is not None and kept[0] is status
 
     def find(self, path: Parents, status: os.stat_result) -> Kept | None:
@@ -96,7 +99,7 @@ class Unchanged:
         return kept if kept is not None and (kept[0] is status or kept[1] == self.key(path, status)) else None
 
     def remember(self, snapshot: Reference, keys: list[bytes], amounts: tuple[int, int], *, repeatable: bool) -> None:
-        """`amounts`: the snapshot's files and their bytes."""
+        """Saves the new snapshot's keys for the next comparison. `amounts`: its files and their bytes."""
         self._save(_Record(snapshot.root, boot_id(), self._record.seed, keys, repeatable, *amounts))
 
     def _save(self, record: _Record) -> None:

@@ -1,4 +1,4 @@
-"""The process that runs one snapshot task, so that hashing and a stalled disk never delay the agent."""
+"""Runs one snapshot task in a process of its own, so that hashing and a stalled disk never delay the agent."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ SLICE_S: Final = 10.0  # of a scrub, for which a standby takes no round
 
 
 def run(job: dict[str, Any], progress: Progress) -> None:
-    """Raises CloudlessError, OSError."""
+    """Runs the job's capture, restore, check, prune or scrub. Raises CloudlessError, OSError."""
     if not job["location"]:
         _scrub(job, None, progress)
         return
@@ -84,7 +84,7 @@ def run_check(repository: Repository, top: int, work: Path, task: dict[str, Any]
     scope, since_s = task["scope"] or dataclasses.asdict(CheckScope(urgent=True)), time.monotonic()
 
     def rest() -> None:
-        """Leaves the link free for half of the time."""
+        """Sleeps as long as the work took, unless the check is urgent, to leave the link free for half of the time."""
         nonlocal since_s
         time.sleep(0 if scope["urgent"] else min(SLICE_S, time.monotonic() - since_s))
         since_s = time.monotonic()
@@ -96,7 +96,7 @@ def run_check(repository: Repository, top: int, work: Path, task: dict[str, Any]
         top,
         work,
         snapshot=Reference(**task["check"]["snapshot"]),
-        older=[Reference(**each) for each in scope["older"]],
+        older=[Reference(**snapshot) for snapshot in scope["older"]],
         part=(scope["part"], max(1, scope["parts"])),
         rng=random.SystemRandom(),
         progress=progress,
@@ -105,7 +105,7 @@ def run_check(repository: Repository, top: int, work: Path, task: dict[str, Any]
 
 
 def _scrub(job: dict[str, Any], repository: Repository | None, progress: Progress) -> None:
-    """Runs one slice. `progress.root` is set unless another must follow."""
+    """Runs one slice of a scrub, or a repair or acceptance. Sets `progress.root` unless another slice must follow."""
     task, mount = job["task"]["scrub"], Path(job["mount"])
     top, until_s = process.open_mount(mount), time.monotonic() + SLICE_S
     if task["standby"]:

@@ -1,4 +1,4 @@
-"""The agent's side of the stand-in: takes over from one, and leaves one behind."""
+"""Implements the agent's side of the stand-in: takes over from one, and leaves one behind."""
 
 from __future__ import annotations
 
@@ -35,8 +35,8 @@ _PYTHON: Final = Path(sys.executable).parent.resolve() / Path(sys.executable).na
 
 
 class StandIn:
-    """Call `find`, `take_over` and `follow` when the agent starts; `prepare` and `close` when it stops. A failure of
-    the stand-in is logged, and never stops the agent. Event loop only."""
+    """Connects the agent to its stand-in. Call `find`, `take_over` and `follow` when the agent starts; `prepare` and
+    `close` when it stops. A failure of the stand-in is logged, and never stops the agent. Event loop only."""
 
     def __init__(self, config: AgentConfig, descriptors: Descriptors) -> None:
         self._config = config
@@ -60,8 +60,8 @@ class StandIn:
             with contextlib.suppress(OSError):  # it has exited
                 self._connection.send(protocol.PAUSE)
         state = await self._answer() or State()
-        for each in state.descriptors.values():
-            os.close(each.number)
+        for kept in state.descriptors.values():
+            os.close(kept.number)
         return State(paths=state.paths)
 
     async def follow(self, state: Callable[[], State]) -> None:
@@ -100,13 +100,15 @@ class StandIn:
             self._disconnect()
 
     def close(self, state: State | None = None) -> None:
-        """The stand-in serves from now on. `state` is None if this agent has not taken over."""
+        """Sends the final state and disconnects, so that the stand-in serves. `state` is None if this agent has not
+        taken over."""
         if self._connection is not None and state is not None:
             with contextlib.suppress(OSError):
                 protocol.send_state(self._connection, state)
         self._disconnect()
 
     async def _answer(self) -> State | None:
+        """Returns the stand-in's next state, or None. One that does not answer is killed."""
         if self._connection is None:
             return None
         try:
@@ -131,7 +133,7 @@ class StandIn:
 
 
 def _start(config: AgentConfig, connection: socket.socket) -> subprocess.Popen[bytes]:
-    """Not with asyncio, which kills its subprocesses when the event loop closes."""
+    """Starts the stand-in's process. It avoids asyncio, which kills its subprocesses when the event loop closes."""
     with open(linux.memory_file("settings"), "w+b") as settings:
         settings.write(protocol.encode(config))
         settings.seek(0)
@@ -164,7 +166,7 @@ def _connect(data_dir: Path) -> socket.socket | None:
 
 
 def _end(connection: socket.socket) -> None:
-    """Returns once the stand-in's descriptors are closed. It stores nothing, so it is killed, which also ends one that
+    """Kills the stand-in and waits until its descriptors are closed. It stores nothing, and a kill also ends one that
     hangs."""
     pid, _, _ = struct.unpack("3i", connection.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, 12))
     closed = select.poll()

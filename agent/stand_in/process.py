@@ -1,4 +1,4 @@
-"""The stand-in's program. Only an agent starts it, with its settings on standard input and a connection as argument.
+"""Runs the stand-in. Only an agent starts it, with its settings on standard input and a connection as argument.
 
 It reads the data directory and never writes to it, has no session with a coordinator, and rewrites no nftables table.
 """
@@ -79,7 +79,7 @@ class Program:
                     self._tell(agent)
 
     async def _successor(self, listener: socket.socket) -> socket.socket:
-        """The connection of the first agent that is ready to take over."""
+        """Returns the connection of the first agent that is ready to take over."""
         while True:
             agent, _ = await accept(listener)
             self._tell(agent)
@@ -88,6 +88,7 @@ class Program:
             agent.close()
 
     def _tell(self, agent: socket.socket) -> None:
+        """Sends the stand-in's descriptors and overlay paths to the agent."""
         with contextlib.suppress(OSError):  # it has ended, which the next `receive` shows
             protocol.send_state(agent, State(self._descriptors.kept, paths=self._state.paths))
 
@@ -106,7 +107,7 @@ class Program:
             self._state = dataclasses.replace(self._state, paths=network.paths())
 
     async def _network(self) -> NodeNetwork:
-        """Built from the files each time, because the last agent may have changed them."""
+        """Builds the node's network from the files, each time again, because the last agent may have changed them."""
         config = self._config
         credentials = stored_credentials.load(enrollment.identity_directory(config))
         own = device_network.addresses(System.here(), bridge=config.runtime.bridge)

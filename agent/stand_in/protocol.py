@@ -1,4 +1,4 @@
-"""The messages between an agent and a stand-in, on a Unix socket in the data directory.
+"""Defines the messages between an agent and a stand-in, on a Unix socket in the data directory.
 
 The two may be of different releases, so fields and verbs are only ever added.
 
@@ -34,7 +34,7 @@ _DESCRIPTORS_MAX: Final = 253  # SCM_MAX_FD
 
 @dataclass(frozen=True, slots=True)
 class State:
-    """The state that is not in the data directory. `paths`: as in `Overlay.paths`."""
+    """Holds the state that is not in the data directory. `paths`: as in `Overlay.paths`."""
 
     descriptors: Mapping[str, Kept] = field(default_factory=dict)
     residents: Mapping[str, AttachedReplica] = field(default_factory=dict)
@@ -44,7 +44,7 @@ class State:
 
 @contextlib.contextmanager
 def address(data_dir: Path) -> Iterator[str]:
-    """The socket's address, which is short enough whatever the directory's path. Raises OSError."""
+    """Yields the socket's address, which is short enough whatever the directory's path. Raises OSError."""
     directory = os.open(data_dir, os.O_PATH | os.O_DIRECTORY)
     try:
         yield f"/proc/self/fd/{directory}/{SOCKET_FILE}"
@@ -57,7 +57,7 @@ def encode(value: State | AgentConfig) -> bytes:
 
 
 def decode(data: bytes, kind: type[T]) -> T:
-    """Raises ValueError."""
+    """Decodes JSON as `kind`. Raises ValueError."""
     try:
         return msgspec.json.decode(data, type=kind, dec_hook=lambda wanted, text: wanted(text))
     except msgspec.DecodeError as error:
@@ -65,16 +65,16 @@ def decode(data: bytes, kind: type[T]) -> T:
 
 
 def send_state(connection: socket.socket, state: State) -> None:
-    """The body travels as a file, so a message of any size is sent at once. Raises OSError."""
+    """Sends the state and its descriptors. The body travels as a file, so any size is sent at once. Raises OSError."""
     with open(linux.memory_file("state"), "wb") as body:
         body.write(encode(state))
         body.flush()
-        socket.send_fds(connection, [STATE], [body.fileno(), *(each.number for each in state.descriptors.values())])
+        socket.send_fds(connection, [STATE], [body.fileno(), *(kept.number for kept in state.descriptors.values())])
 
 
 async def receive(connection: socket.socket) -> tuple[bytes, State | None]:
-    """The next verb, or b"" at the end of the connection. The caller owns the state's descriptors. Raises OSError, and
-    ValueError for a state that this release cannot read."""
+    """Returns the next verb with its state, if any; the verb is b"" at the end of the connection. The caller owns the
+    state's descriptors. Raises OSError, and ValueError for a state that this release cannot read."""
     await ready(connection.fileno())
     try:
         verb, numbers, _, _ = socket.recv_fds(connection, 64, _DESCRIPTORS_MAX)
@@ -88,7 +88,7 @@ async def receive(connection: socket.socket) -> tuple[bytes, State | None]:
         body = os.pread(numbers[0], os.fstat(numbers[0]).st_size, 0)
         sent = decode(body, State)
         pairs = zip(sent.descriptors.items(), numbers[1:], strict=True)
-        descriptors = {name: Kept(each.settings, number) for (name, each), number in pairs}
+        descriptors = {name: Kept(kept.settings, number) for (name, kept), number in pairs}
         del numbers[1:]
         return verb, State(descriptors, sent.residents, sent.paths)
     finally:

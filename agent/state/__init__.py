@@ -1,4 +1,4 @@
-"""The node's own state: the journal, signed assignments, and status that a coordinator has not yet acknowledged.
+"""Stores the node's own state: the journal, signed assignments, and status that is not yet acknowledged.
 
 May import: `core`.
 """

@@ -7,7 +7,7 @@ from cloudless.errors import Unavailable
 
 
 class ReceivedSets:
-    """The last set that one stream has delivered."""
+    """Holds the last set that one stream has delivered."""
 
     def __init__(self) -> None:
         self._last = b""

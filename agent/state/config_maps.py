@@ -13,7 +13,7 @@ from cloudless.errors import Unauthenticated
 
 
 class ReceivedConfigMaps:
-    """The contents that one stream has delivered: its last set's contents, and the parts received since."""
+    """Holds the contents that one stream has delivered: those of its last set, and the parts received since."""
 
     def __init__(self) -> None:
         self._contents: dict[bytes, bytearray] = {}
@@ -23,26 +23,30 @@ class ReceivedConfigMaps:
 
     def complete(self, message: pb.SignedAssignments) -> None:
         """Fills in the set's contents, so that it can be verified and journaled on its own."""
-        self._contents = {each.sha256: self._contents.get(each.sha256, bytearray()) for each in message.config_maps}
-        for each in message.config_maps:
-            each.data = bytes(self._contents[each.sha256])
+        self._contents = {entry.sha256: self._contents.get(entry.sha256, bytearray()) for entry in message.config_maps}
+        for entry in message.config_maps:
+            entry.data = bytes(self._contents[entry.sha256])
 
 
 def with_contents(
     assignments: tuple[Assignment, ...], digests: Iterable[pb.ConfigMapDigest], contents: Iterable[pb.ConfigMapContent]
 ) -> tuple[Assignment, ...]:
-    """`digests` are signed and `contents` are not. Raises Unauthenticated (AssignmentsAltered), DecodeError."""
-    by_digest = {hashlib.sha256(each.data).digest(): each.data for each in contents}
+    """Returns the assignments with their config maps' data, after checking the unsigned `contents` against the signed
+    `digests`. Raises Unauthenticated (AssignmentsAltered) or DecodeError."""
+    by_digest = {hashlib.sha256(content.data).digest(): content.data for content in contents}
     found = {}
-    for each in digests:
-        if each.sha256 not in by_digest:
-            what = f"config map {each.namespace}/{each.name} does not match the signature of the assignments"
+    for digest in digests:
+        if digest.sha256 not in by_digest:
+            what = f"config map {digest.namespace}/{digest.name} does not match the signature of the assignments"
             raise Unauthenticated(what, reason="AssignmentsAltered")
-        message = pb.ConfigMapData.FromString(by_digest[each.sha256])
-        found[each.namespace, each.name] = from_proto(message, ConfigMapData)
+        message = pb.ConfigMapData.FromString(by_digest[digest.sha256])
+        found[digest.namespace, digest.name] = from_proto(message, ConfigMapData)
     return tuple(
-        replace(each, config_maps=tuple(found.get((each.namespace, data.name), data) for data in each.config_maps))
-        if each.config_maps
-        else each
-        for each in assignments
+        replace(
+            assignment,
+            config_maps=tuple(found.get((assignment.namespace, data.name), data) for data in assignment.config_maps),
+        )
+        if assignment.config_maps
+        else assignment
+        for assignment in assignments
     )

@@ -29,7 +29,8 @@ class Descriptors:
         self._sharers.append(evict)
 
     def open(self, name: str, settings: str, create: Callable[[], int]) -> int:
-        """A copy of the descriptor, which the caller owns. Calls `create` if none has this name and these settings."""
+        """Returns a copy of the descriptor, which the caller owns. Calls `create` if none has this name and these
+        settings."""
         if name in self.kept and self.kept[name].settings != settings:
             self.drop(name)
         self._unused.discard(name)
@@ -38,12 +39,13 @@ class Descriptors:
         return os.dup(self.kept[name].number)
 
     def socket(self, name: str, settings: str, create: Callable[[], socket.socket]) -> socket.socket:
-        """Like `open`, for a socket, which is non-blocking."""
+        """Returns a non-blocking copy of a kept socket, as `open` does for a descriptor."""
         copy = socket.socket(fileno=self.open(name, settings, lambda: create().detach()))
         copy.setblocking(False)
         return copy
 
     def drop(self, name: str) -> None:
+        """Closes a descriptor, after making the other holders close their copies."""
         if (gone := self.kept.pop(name, None)) is not None:
             for evict in self._sharers:
                 evict()

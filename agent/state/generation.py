@@ -32,7 +32,7 @@ class Contents(msgspec.Struct, frozen=True):
 
 
 def read(directory: Path) -> Contents:
-    """A damaged file is no evidence of an older disk, so its generation is unknown."""
+    """Reads the generation file. A damaged file is no evidence of an older disk, so its generation is unknown."""
     try:
         found = msgspec.json.decode((directory / FILE).read_bytes(), type=Contents)
     except FileNotFoundError:
@@ -44,7 +44,8 @@ def read(directory: Path) -> Contents:
 
 
 class Generation:
-    """Event loop only. `stored` is durable; `wanted` is what `run` writes next."""
+    """Writes the generation file in the background. `stored` is durable; `wanted` is what `run` writes next. Event loop
+    only."""
 
     def __init__(self, directory: Path) -> None:
         self._directory = directory
@@ -53,14 +54,15 @@ class Generation:
         self._written = asyncio.Event()
 
     def advance(self, generation: int) -> None:
-        self._want(generation=max(generation, self.wanted.generation))
+        self._schedule_write(generation=max(generation, self.wanted.generation))
 
     def note_volumes(self, marks: Mapping[str, int]) -> None:
-        """Each mark must be durable in its volume."""
-        self._want(volumes=dict(marks))
+        """Schedules a write of the volumes' marks. Each mark must already be durable in its volume."""
+        self._schedule_write(volumes=dict(marks))
 
     def note_held(self, cause: str) -> None:
-        self._want(held=cause)
+        """Schedules a write of the reason why the fabric holds this node back."""
+        self._schedule_write(held=cause)
 
     async def beyond(self, generation: int) -> int:
         """Returns the stored generation once it is greater."""
@@ -70,7 +72,8 @@ class Generation:
         return self.stored.generation
 
     async def run(self) -> None:
-        """Runs until cancelled. On a full disk the generation stays, and so does the fabric's record of it."""
+        """Writes each change until cancelled, and retries failures. On a full disk the generation stays, and so does
+        the fabric's record of it."""
         while True:
             await self._due.wait()
             self._due.clear()
@@ -85,7 +88,7 @@ class Generation:
                 self.stored = wanted
                 self._written.set()
 
-    def _want(self, **changes: object) -> None:
+    def _schedule_write(self, **changes: object) -> None:
         if (wanted := msgspec.structs.replace(self.wanted, **changes)) != self.wanted:
             self.wanted = wanted
             self._due.set()

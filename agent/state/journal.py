@@ -57,14 +57,15 @@ _RETRY_DELAY_S: Final = 5.0
 _SETTLE_DELAY_S: Final = 0.05
 
 _FACT_TYPES: Final[dict[str, type]] = {
-    f.name: type(f.default) if f.default is not dataclasses.MISSING else str for f in dataclasses.fields(ContainerFacts)
+    spec.name: type(spec.default) if spec.default is not dataclasses.MISSING else str
+    for spec in dataclasses.fields(ContainerFacts)
 }
 _fact_values: Final = attrgetter(*_FACT_TYPES)
 
 
 @dataclass(frozen=True, slots=True)
 class JournalContents:
-    """The journal's contents. `assignments` is None if no coordinator has sent any; `lease` is None if they were
+    """Holds the journal's contents. `assignments` is None if no coordinator has sent any; `lease` is None if they were
     unsigned."""
 
     revision: int = 0
@@ -82,13 +83,14 @@ def fabric_of(bundle_pem: bytes) -> str:
 
 
 def frame(payload: bytes, *, fabric: str, version: int = _VERSION) -> bytes:
-    """A file's bytes: the header line with the checksum, then the payload."""
+    """Returns a file's bytes: the header line with the checksum, then the payload."""
     name = fabric.encode()
     return b"%s %d %08x %d %s\n" % (_MAGIC, version, zlib.crc32(name + payload), len(payload), name) + payload
 
 
 def unframe(data: bytes, *, fabric: str, version: int = _VERSION) -> bytes:
-    """The payload of a file. Raises Corrupt with reason `JournalDamaged`, `JournalVersion` or `OtherFabric`."""
+    """Checks a file's header and returns its payload. Raises Corrupt with reason `JournalDamaged`, `JournalVersion` or
+    `OtherFabric`."""
     line, separator, payload = data.partition(b"\n")
     parts = line.split(b" ")
     if not separator or len(parts) != 5 or parts[0] != _MAGIC or not parts[1].isdigit():
@@ -111,10 +113,10 @@ def encode_assignments(revision: int, assignments: Iterable[Assignment]) -> byte
 
 
 def decode_assignments(payload: bytes) -> tuple[int, tuple[Assignment, ...]]:
-    """Raises Corrupt with reason `JournalDamaged`."""
+    """Returns the revision and the assignments of an unsigned set. Raises Corrupt (`JournalDamaged`)."""
     try:
         message = session_pb2.AssignmentSet.FromString(payload)
-        return message.revision, tuple(from_proto(a, Assignment) for a in message.assignments)
+        return message.revision, tuple(from_proto(entry, Assignment) for entry in message.assignments)
     except Exception as error:  # the parser's own exception differs between protobuf's implementations
         raise Corrupt(f"not an assignment set: {error}", reason="JournalDamaged") from None
 
@@ -124,7 +126,7 @@ def encode_time(time: TimePoint) -> bytes:
 
 
 def decode_time(payload: bytes) -> TimePoint:
-    """Raises Corrupt with reason `JournalDamaged`."""
+    """Parses a checkpoint of trusted time. Raises Corrupt (`JournalDamaged`)."""
     try:
         document = json.loads(payload)
         times = document["trusted_ms"], document["boottime_ms"]
@@ -144,10 +146,11 @@ def encode_facts(facts: Mapping[str, tuple[ContainerFacts, ...]], coordinators: 
 
 
 def decode_facts(payload: bytes) -> tuple[dict[str, tuple[ContainerFacts, ...]], tuple[str, ...]]:
-    """Raises Corrupt with reason `JournalDamaged`. Unknown fields of a newer version are left out."""
+    """Returns the facts by replica, and the coordinator addresses. Skips unknown fields of a newer version. Raises
+    Corrupt (`JournalDamaged`)."""
     try:
         document = json.loads(payload)
-        facts = {str(r): tuple(_facts(row) for row in rows) for r, rows in document["replicas"].items()}
+        facts = {str(replica): tuple(_facts(row) for row in rows) for replica, rows in document["replicas"].items()}
         return facts, tuple(str(address) for address in document["coordinators"])
     except (ValueError, TypeError, KeyError, AttributeError, RecursionError) as error:
         raise Corrupt(f"not a set of facts: {error}", reason="JournalDamaged") from None
@@ -164,6 +167,7 @@ def journaled_coordinators(directory: Path) -> tuple[str, ...]:
 
 
 def _facts(row: dict[str, Any]) -> ContainerFacts:
+    """Builds container facts from the known fields of a row. Raises ValueError for a wrong type."""
     known = {key: value for key, value in row.items() if key in _FACT_TYPES}
     for key, value in known.items():
         if type(value) is not _FACT_TYPES[key]:
@@ -172,7 +176,8 @@ def _facts(row: dict[str, Any]) -> ContainerFacts:
 
 
 class Journal:
-    """The journal of one agent. One instance owns the directory. Event loop only; files are written in threads.
+    """Reads and writes one agent's journal. One instance owns the directory. Event loop only; files are written in
+    threads.
 
     `grants` verifies signatures on load; without it, unsigned sets are accepted.
     """
@@ -205,6 +210,8 @@ class Journal:
         return JournalContents(revision, assignments, dict(self._facts), self._coordinators, lease, time, volumes)
 
     def _read(self, name: str, decode: Callable[[bytes], Any]) -> Any:
+        """Returns a decoded file, or None if it is missing. A corrupt or unauthentic file is moved aside and gives
+        None."""
         path = self._directory / name
         try:
             return decode(path.read_bytes())
@@ -244,8 +251,8 @@ class Journal:
     async def save_assignments(
         self, revision: int, assignments: Iterable[Assignment], granted: VerifiedAssignments | None = None
     ) -> None:
-        """Durable on return. `granted` is the same set as a coordinator signed it. Raises OSError; the old set then
-        stays until `run` has written the new set."""
+        """Writes the set durably. `granted` is the same set as a coordinator signed it. Raises OSError; the old set
+        then stays until `run` has written the new set."""
         if granted is None:
             await self._write(ASSIGNMENTS, encode_assignments(revision, assignments))
         else:
@@ -257,28 +264,28 @@ class Journal:
         await self._write(LEASE, renewal.message.SerializeToString(), version=_SIGNED)
 
     async def save_time(self, time: TimePoint) -> None:
-        """Durable on return. Raises OSError."""
+        """Writes a checkpoint of trusted time durably. Raises OSError."""
         await self._write(CLOCK, encode_time(time))
 
     def remember(self, replica_id: str, facts: tuple[ContainerFacts, ...]) -> None:
         """Records a replica's facts; `run` writes them shortly after."""
         if self._facts.get(replica_id) != facts:
             self._facts[replica_id] = facts
-            self._owe_facts()
+            self._mark_facts_unsaved()
 
     def forget(self, replica_id: str) -> None:
         if self._facts.pop(replica_id, None) is not None:
-            self._owe_facts()
+            self._mark_facts_unsaved()
 
     @property
     def coordinators(self) -> tuple[str, ...]:
-        """The coordinator addresses that were last received."""
+        """Returns the coordinator addresses that were last received."""
         return self._coordinators
 
     def learn_coordinators(self, addresses: tuple[str, ...]) -> None:
         if addresses and addresses != self._coordinators:
             self._coordinators = addresses
-            self._owe_facts()
+            self._mark_facts_unsaved()
 
     async def run(self) -> None:
         """Writes facts when they change, and retries failed writes. Runs until cancelled."""
@@ -324,7 +331,7 @@ class Journal:
         except OSError as error:
             log.warning("journal.write_failed", files=sorted(self._unsaved), cause=str(error))
 
-    def _owe_facts(self) -> None:
+    def _mark_facts_unsaved(self) -> None:
         self._unsaved[FACTS] = lambda: self._framed(encode_facts(self._facts, self._coordinators))
         self._owing.set()
 
@@ -358,11 +365,13 @@ class Journal:
 
 
 def _renews(renewed: Lease, lease: Lease) -> bool:
+    """Returns whether `renewed` is a newer lease for the same set as `lease`."""
     newer = renewed.issued_at_ms > lease.issued_at_ms and renewed.revision >= lease.revision
     return renewed.digest == lease.digest and newer
 
 
 def _message(message_type: type[M], payload: bytes) -> M:
+    """Parses a protobuf message. Raises Corrupt (`JournalDamaged`)."""
     try:
         message: M = message_type.FromString(payload)
         return message

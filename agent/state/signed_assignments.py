@@ -35,7 +35,7 @@ REFUSED = from_zero(
 
 @dataclass(frozen=True, slots=True)
 class Renewal:
-    """A lease with a verified signature. `message` is the form to store, including its certificates."""
+    """Holds a lease with a verified signature. `message` is the form to store, including its certificates."""
 
     lease: Lease
     message: pb.SignedLease
@@ -43,7 +43,7 @@ class Renewal:
 
 @dataclass(frozen=True, slots=True)
 class VerifiedAssignments:
-    """A set that a coordinator signed for this node. `message` is the form to store, including its certificates."""
+    """Holds a set that a coordinator signed for this node. `message` is the form to store, with its certificates."""
 
     lease: Lease
     assignments: tuple[Assignment, ...]
@@ -82,16 +82,16 @@ class AssignmentVerifier:
         return Renewal(Lease(lease.revision, lease.assignments_sha256, *times, message.SerializeToString()), message)
 
     def granted(self, message: pb.SignedAssignments) -> VerifiedAssignments:
-        """As `renewal`, for a whole set. Raises Unauthenticated with reason `AssignmentsAltered`, too."""
+        """Verifies and decodes a whole set. Raises as `renewal` does, and Unauthenticated (`AssignmentsAltered`)."""
         lease = self.renewal(message.lease).lease
         if hashlib.sha256(message.assignments).digest() != lease.digest:
             raise Unauthenticated("the assignments do not match their signature", reason="AssignmentsAltered")
         try:
             listed = pb.AssignmentList.FromString(message.assignments)
-            assignments = tuple(from_proto(each, Assignment) for each in listed.assignments)
+            assignments = tuple(from_proto(entry, Assignment) for entry in listed.assignments)
             assignments = with_contents(assignments, listed.config_maps, message.config_maps)
-            volumes = tuple(from_proto(each, AssignedVolume) for each in listed.volumes)
-            tasks = tuple(from_proto(each, VolumeTask) for each in listed.volume_tasks)
+            volumes = tuple(from_proto(volume, AssignedVolume) for volume in listed.volumes)
+            tasks = tuple(from_proto(task, VolumeTask) for task in listed.volume_tasks)
         except (DecodeError, ValueError, TypeError) as error:
             raise Corrupt(f"not a list of assignments: {error}", reason="AssignmentsMalformed") from None
         return VerifiedAssignments(lease, assignments, message, volumes, tasks)

@@ -20,7 +20,7 @@ _INTERVAL_S_MAX: Final = 0.2
 
 @dataclass(frozen=True, slots=True)
 class Observation:
-    """Has the same fields as the `ReplicaObservation` message."""
+    """Holds a replica's reported status, with the same fields as the `ReplicaObservation` message."""
 
     replica_id: str
     status: ReplicaStatus
@@ -36,7 +36,8 @@ class _Entry:
 
 
 class StatusReports:
-    """Event loop only. `trace_of` returns a replica's traceparent, for `tracing.span`."""
+    """Holds each replica's latest status and its version. Event loop only. `trace_of` returns a replica's traceparent,
+    for `tracing.span`."""
 
     def __init__(self, trace_of: Callable[[str], str | None] = lambda _: None) -> None:
         self._trace_of = trace_of
@@ -47,7 +48,7 @@ class StatusReports:
 
     @property
     def version(self) -> int:
-        """Grows with each change."""
+        """Returns a number that grows with each change."""
         return self._version
 
     @property
@@ -65,6 +66,7 @@ class StatusReports:
         self._write(Observation(replica_id, status, gone=True, traceparent=self._trace_of(replica_id)))
 
     def _write(self, observation: Observation) -> None:
+        """Stores an observation under the next version and wakes the readers, unless it is unchanged."""
         entry = self._entries.get(observation.replica_id)
         if entry is not None and entry.observation == observation:
             return
@@ -88,8 +90,8 @@ class StatusReports:
         return tuple(entry.observation for _, entry in sorted(self._entries.items()))
 
     def since(self, version: int) -> tuple[Observation, ...]:
-        """The changes after this version, by replica id."""
-        return tuple(e.observation for _, e in sorted(self._entries.items()) if e.version > version)
+        """Returns the changes after this version, sorted by replica id."""
+        return tuple(entry.observation for _, entry in sorted(self._entries.items()) if entry.version > version)
 
     async def wait_beyond(self, version: int) -> None:
         """Returns once there is something newer than this version."""
@@ -103,6 +105,7 @@ class StatusReports:
         self._sweep()
 
     def _sweep(self) -> None:
+        """Drops the entries of removed replicas that are no longer assigned and whose removal is acknowledged."""
         for replica_id, entry in list(self._entries.items()):
             if entry.observation.gone and not entry.assigned and entry.version <= self._acknowledged:
                 del self._entries[replica_id]

@@ -41,8 +41,8 @@ _RETRY_DELAY_S: Final = 30.0
 
 @dataclass(eq=False)
 class StoredCopy(Generic[M]):
-    """Event loop only. `whole` returns the present state as one message. `not_read` and `not_written` name the events
-    that are logged for a snapshot."""
+    """Persists a message as a snapshot and a log of changes. Event loop only. `whole` returns the present state as one
+    message. `not_read` and `not_written` name the events that are logged for a snapshot."""
 
     path: Path
     kind: type[M]
@@ -55,13 +55,13 @@ class StoredCopy(Generic[M]):
     def __post_init__(self) -> None:
         # The logs that lack no change, with their lengths. There are two while a snapshot is being written, because a
         # crash may leave either snapshot.
-        self._logs = {self._log_of(b""): 0}
+        self._logs = {self._change_log_path(b""): 0}
         self._unsaved = asyncio.Event()
         self._urgent = asyncio.Event()
 
     def load(self) -> list[list[M]]:
-        """The snapshot, then the parts of each later change. What is corrupt is left out; the next session replaces it.
-        Writes nothing."""
+        """Returns the snapshot, then the parts of each later change. Corrupt data is left out; the next session
+        replaces it. Writes nothing."""
         snapshot, found = b"", []
         try:
             snapshot = self.path.read_bytes()
@@ -70,7 +70,7 @@ class StoredCopy(Generic[M]):
             pass
         except (OSError, Corrupt, DecodeError) as error:
             log.warning(self.not_read, path=str(self.path), cause=str(error))
-        path = self._log_of(snapshot)
+        path = self._change_log_path(snapshot)
         self._logs = {path: 0}
         with contextlib.suppress(OSError, Corrupt, DecodeError, msgspec.DecodeError):  # the end of the intact records
             for record, end in _records(path.read_bytes()):
@@ -80,7 +80,8 @@ class StoredCopy(Generic[M]):
         return found
 
     def append(self, parts: Sequence[M], *, urgent: bool = False) -> None:
-        """Call for each change, before anything acts on it. `urgent`: do not wait for the interval to sync it."""
+        """Appends a change to the log; call it before anything acts on the change. With `urgent`, the change is synced
+        without waiting for the interval."""
         framed = frame(msgspec.msgpack.encode([part.SerializeToString() for part in parts]), fabric=self.fabric)
         record = len(framed).to_bytes(_LENGTH_BYTES) + framed
         logs, self._logs = self._logs, {}
@@ -116,7 +117,7 @@ class StoredCopy(Generic[M]):
         self._unsaved.clear()
         self._urgent.clear()
         snapshot = frame(self.whole().SerializeToString(), fabric=self.fabric)
-        path = self._log_of(snapshot)
+        path = self._change_log_path(snapshot)
         is_new = path not in self._logs
         try:
             path.unlink(missing_ok=True)  # an earlier snapshot may have had the same bytes
@@ -139,12 +140,12 @@ class StoredCopy(Generic[M]):
         make_private_directory(self.path.parent)
         write_private(self.path, snapshot)
 
-    def _log_of(self, snapshot: bytes) -> Path:
+    def _change_log_path(self, snapshot: bytes) -> Path:
         return self.path.with_name(f"{self.path.name}.changes-{hashlib.sha256(snapshot).hexdigest()[:16]}")
 
 
 def _records(data: bytes) -> Iterator[tuple[bytes, int]]:
-    """Each record and the offset of its end. The last ones may be torn."""
+    """Yields each record and the offset of its end. The last ones may be torn."""
     end = 0
     while end < len(data):
         start = end + _LENGTH_BYTES
@@ -153,7 +154,7 @@ def _records(data: bytes) -> Iterator[tuple[bytes, int]]:
 
 
 def _write_at(path: Path, offset: int, record: bytes) -> None:
-    """Also removes what a crash has left behind the offset. Raises OSError."""
+    """Writes a record at the offset, and removes anything that a crash has left after it. Raises OSError."""
     make_private_directory(path.parent)
     with open(path, "ab", opener=lambda name, flags: os.open(name, flags, PRIVATE_FILE)) as file:
         if file.tell() != offset:

@@ -1,1 +1,1 @@
-"""The node's part of a workflow's `job` step. `runtime.step_variables` prepares the replica."""
+"""Implements the node's part of a workflow's `job` step. `runtime.step_variables` prepares the replica."""

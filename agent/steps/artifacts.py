@@ -1,4 +1,4 @@
-"""A node's transfers of artifacts. Each part is retried for as long as the cause may pass, so an outage loses none."""
+"""Transfers a node's artifacts. Each part is retried for as long as the cause may pass, so an outage loses none."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ _UNPACKED_BYTES_MAX: Final = 16 * 2**30
 
 
 def blocking(function: Callable[..., T], *arguments: object) -> Awaitable[T]:
-    """A cancelled caller must not close a directory under the thread."""
+    """Runs a function in a thread, to its end even if the caller is cancelled and would close a directory under it."""
     return run_to_completion(asyncio.to_thread(function, *arguments))
 
 
@@ -51,7 +51,7 @@ class _Frames:
         self._frame = zstd.ZstdDecompressor()
 
     def decompress(self, data: bytes) -> Iterator[bytes]:
-        """Raises ValueError."""
+        """Yields the decompressed pieces of the next data. Raises ValueError."""
         while data or not self._frame.needs_input:
             try:
                 yield self._frame.decompress(data, artifacts.PART_BYTES)
@@ -83,7 +83,7 @@ class Artifacts:
         return self._problem
 
     async def read(self, span: Span, write: Callable[[bytes], object]) -> None:
-        """`write` is called in a thread. Raises NotFound, after it may have got damaged data."""
+        """Downloads a span and passes its data to `write`, in a thread. Raises NotFound, also after damaged data."""
         digest = Digest()
         for part, offset, length in span.ranges():
             get = pb.GetArtifactRequest(name=span.name, part=part, offset=offset, length=length)
@@ -119,8 +119,8 @@ class Artifacts:
             await blocking(stack.close)
 
     async def write(self, group: str, contents: Sequence[Iterator[bytes]]) -> list[str | Exception]:
-        """Stores them in one new artifact. For each: its span, "" if it is empty, or the error that it raised. They
-        are read in a thread."""
+        """Reads the contents in a thread, and stores them in one new artifact. Returns for each its span, "" if it is
+        empty, or the error that it raised."""
         packer = Packer(f"{group}/{secrets.token_hex(8)}")
         spans: list[str | Exception] = []
 
@@ -146,7 +146,7 @@ class Artifacts:
         return spans
 
     async def delete(self, span: Span) -> None:
-        """Only tries: its group is deleted in the end."""
+        """Tries once to delete the span's artifact. A failure is ignored, because its group is deleted in the end."""
         with contextlib.suppress(CloudlessError):
             delete = pb.DeleteArtifactsRequest(names=[span.name])
             await self._call_once(pb.UseReplicaArtifactRequest(delete=delete))
@@ -159,6 +159,7 @@ class Artifacts:
         return await self._call(request)
 
     async def _use(self, request: pb.UseReplicaArtifactRequest) -> bytes:
+        """Sends a request, retries with backoff until it succeeds or has a final error, and returns its data."""
         backoff = Backoff(first_s=0.1, max_s=_RETRY_S_MAX)
         while True:
             try:

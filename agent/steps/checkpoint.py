@@ -21,7 +21,7 @@ _KEPT: Final = 2  # the coordinators may not yet know of the newest
 
 
 class Checkpoint:
-    """The directory is at `path` below the descriptor `root`. `problem` says why the last save could not read it."""
+    """Saves the directory at `path` below the descriptor `root`. `problem` says why the last save could not read it."""
 
     def __init__(self, store: Artifacts, root: int, path: Sequence[str]) -> None:
         self._store, self._root, self._path = store, root, path
@@ -29,15 +29,15 @@ class Checkpoint:
         self._spans: list[Span] = []
 
     async def restore(self, span: str) -> None:
-        """If the artifact is gone or damaged, the work begins again, as it would without one. Raises OSError."""
+        """Unpacks a checkpoint. If it is gone or damaged, the work begins again, as without one. Raises OSError."""
         try:
             await self._store.unpack(Span.parse(span), self._root, *self._path, compressed=False, writable=True)
         except (NotFound, ValueError) as error:
             log.warning("step.checkpoint_lost", checkpoint=span, cause=str(error))
 
     async def save(self, group: str) -> str:
-        """Returns the new span; empty if there is nothing new. One that changed while it was read is not used, as it
-        may mix two states."""
+        """Stores the directory and returns its span, or "" if nothing is new. A copy that changed while it was read is
+        not used, as it may mix two states."""
         self.problem = ""
         with contextlib.suppress(OSError):
             if (version := await blocking(self._version)) in (0, self._saved):
@@ -58,11 +58,11 @@ class Checkpoint:
         return ""
 
     def _version(self) -> int:
-        """Changes with the directory; 0 while that is empty."""
+        """Returns a hash of the files' inodes, sizes and times, or 0 if the directory has none."""
         with entered(self._root, *self._path) as top:
             walked = os.fwalk(dir_fd=top)
             found = [os.stat(name, dir_fd=at, follow_symlinks=False) for _, _, files, at in walked for name in files]
-        return hash(tuple((each.st_ino, each.st_size, each.st_mtime_ns) for each in found)) if found else 0
+        return hash(tuple((status.st_ino, status.st_size, status.st_mtime_ns) for status in found)) if found else 0
 
     def _archive(self) -> Iterator[bytes]:
         packer = Packer(strict=True)

@@ -35,7 +35,8 @@ class Objects(Protocol):
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class StepInputs:
-    """`text` and `files` are as in `GetStepInputResponse`. Only URLs below `run_url` are read."""
+    """Describes what a step downloads. `text` and `files` are as in `GetStepInputResponse`. Only URLs below `run_url`
+    are read."""
 
     directory: str
     run_url: str
@@ -49,7 +50,7 @@ class StepInputs:
 
 
 def place(objects: Objects, inputs: StepInputs) -> None:
-    """Blocks, and may be repeated. The input file is written last. Raises InvalidArgument, and OSError."""
+    """Downloads a step's files, and then writes its input file. Blocks. Idempotent. Raises InvalidArgument, OSError."""
     try:
         with ThreadPoolExecutor(_AT_ONCE) as pool:
             list(pool.map(lambda path: _place_files(objects, inputs, path), inputs.files))

@@ -31,6 +31,8 @@ _UNWANTED: Final = ("StepNotAssigned", "AttemptEnded", "UpgradeNotFinished")
 
 @dataclass(eq=False)
 class _Saving:
+    """Holds the state of one replica's checkpoint between saves."""
+
     checkpoint: Checkpoint
     root: int
     unnamed: str = ""  # stored, but not yet known to the coordinators
@@ -38,14 +40,15 @@ class _Saving:
 
 
 class JobCheckpoints:
-    """Event loop only. `call` calls a method of ArtifactService."""
+    """Tracks the checkpoints of a node's job steps. Event loop only. `call` calls a method of ArtifactService."""
 
     def __init__(self, runtime: Runtime, call: Callable[[str, Any], Awaitable[Any]]) -> None:
         self._runtime, self._call = runtime, call
         self._saving: dict[str, _Saving] = {}
 
     async def restore(self, sandbox: Sandbox, step: StepAttempt, tell: Callable[[str, str], None]) -> None:
-        """Call before the first container starts. Idempotent. Raises CloudlessError; a retry may succeed."""
+        """Restores an earlier attempt's checkpoint. Call it before the first container starts. Idempotent. Raises
+        CloudlessError; a retry may succeed."""
         if step.attempt <= 1:
             return
         directory = (await self._runtime.step_directory(sandbox)).path
@@ -77,7 +80,7 @@ class JobCheckpoints:
             await self.save(sandbox, step)
 
     async def save(self, sandbox: Sandbox, step: StepAttempt) -> str:
-        """Returns why it was not stored, if so: the step goes on without it. Waits out an outage."""
+        """Stores the step's checkpoint, and waits out an outage. Returns why it could not be stored, or ""."""
         replica_id = sandbox.replica_id
         try:
             if (saving := self._saving.get(replica_id)) is None:
@@ -112,7 +115,7 @@ class JobCheckpoints:
                 await asyncio.sleep(1)
 
     async def forget(self, replica_id: str) -> None:
-        """Call once its saves have been cancelled."""
+        """Closes a replica's checkpoint directory. Call it once its saves have been cancelled."""
         if (saving := self._saving.pop(replica_id, None)) is not None:
             async with saving.lock:
                 os.close(saving.root)

@@ -32,7 +32,8 @@ _NO_FOLLOW: Final = os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_NOCTTY | 
 
 
 def read_output(directory: Path, redact: Callable[[str], str], unmasked: Collection[str] = ()) -> str:
-    """Canonical JSON; null if there is no file. Raises InvalidArgument (InvalidOutput, OutputTooLarge)."""
+    """Returns the redacted output as canonical JSON; null if there is no file. Raises InvalidArgument (InvalidOutput,
+    OutputTooLarge)."""
     try:
         with _regular(str(directory / OUTPUT), None, what="CLOUDLESS_OUTPUT", reason=step_jobs.INVALID_OUTPUT) as file:
             if (size := os.fstat(file.fileno()).st_size) > step_jobs.OUTPUT_FILE_BYTES_MAX:
@@ -50,7 +51,8 @@ def read_output(directory: Path, redact: Callable[[str], str], unmasked: Collect
 def read_large_output(
     directory: Path, redact: Callable[[str], str], unmasked: Collection[str] = ()
 ) -> tuple[bytes, int]:
-    """An output for the bucket, and its length if it is a list. Raises as `read_output` does, and OSError."""
+    """Returns a redacted output for the bucket, and its length if it is a list. Raises as `read_output`, and
+    OSError."""
     with _regular(str(directory / OUTPUT), None, what="CLOUDLESS_OUTPUT", reason=step_jobs.INVALID_OUTPUT) as file:
         if (size := os.fstat(file.fileno()).st_size) > step_jobs.STORED_OUTPUT_BYTES_MAX:
             raise step_jobs.output_too_large(size)
@@ -68,22 +70,23 @@ def read_large_output(
 
 
 def unmasked_fields(spec: WorkloadSpec) -> frozenset[str]:
-    """A secret such as `north` or `2027` also occurs in names and ids, which a later step needs whole."""
+    """Returns the output fields that the spec exempts from masking. A secret such as `north` or `2027` also occurs in
+    names and ids, which a later step needs whole."""
     stated = (
-        each.value
+        variable.value
         for container in spec.containers
-        for each in container.env
-        if each.name == step_jobs.UNMASKED_VARIABLE
+        for variable in container.env
+        if variable.name == step_jobs.UNMASKED_VARIABLE
     )
-    return frozenset(name.strip() for each in stated for name in each.split(","))
+    return frozenset(name.strip() for value in stated for name in value.split(","))
 
 
 def _redacted(value: object, redact: Callable[[str], str], unmasked: Collection[str] = ()) -> object:
     if isinstance(value, dict):
-        kept = {key: each for key, each in value.items() if key in unmasked}
-        return {redact(key): _redacted(each, redact) for key, each in value.items() if key not in kept} | kept
+        kept = {key: item for key, item in value.items() if key in unmasked}
+        return {redact(key): _redacted(item, redact) for key, item in value.items() if key not in kept} | kept
     if isinstance(value, list):
-        return [_redacted(each, redact) for each in value]
+        return [_redacted(item, redact) for item in value]
     if type(value) in (int, float) and redact(str(value)) == REDACTED:  # whole numbers only: digits match by chance
         return REDACTED
     return redact(value) if isinstance(value, str) else value
@@ -141,7 +144,7 @@ def _regular(name: str, parent: int | None, *, what: str, reason: str) -> Iterat
 
 
 def read_log(path: Path, bytes_max: int) -> tuple[bytes, int]:
-    """The end of a log, and how many bytes came before it."""
+    """Returns the end of a log, and how many bytes came before it."""
     data, omitted = b"", 0
     for part in (path, rotated(path)):
         with contextlib.suppress(FileNotFoundError), part.open("rb") as file:
@@ -154,7 +157,7 @@ def read_log(path: Path, bytes_max: int) -> tuple[bytes, int]:
 
 
 def tail_of(data: bytes, bytes_max: int) -> bytes:
-    """The last whole lines that fit, or the end of a longer line."""
+    """Returns the last whole lines that fit, or the end of a longer line."""
     if len(data) <= bytes_max:
         return data
     return data[-bytes_max - 1 :].partition(b"\n")[2] or data[-bytes_max:]

@@ -53,7 +53,7 @@ _ENDED: Final = (ReplicaPhase.SUCCEEDED, ReplicaPhase.FAILED)
 
 
 class Replicas(Protocol):
-    """The supervisor, as used by the reporter."""
+    """Declares the part of the supervisor that the reporter uses."""
 
     reports: StatusReports
 
@@ -64,8 +64,9 @@ class Replicas(Protocol):
 
 @dataclass(eq=False)
 class StepReporter:
-    """Event loop only. `call` calls a method of StepJobService and `call_artifacts` one of ArtifactService.
-    `secret_of` returns the secret of an access key, and `gateway` the URL of this node's S3 gateway."""
+    """Gives steps their inputs, and reports their results. Event loop only. `call` calls a method of StepJobService and
+    `call_artifacts` one of ArtifactService. `secret_of` returns the secret of an access key, and `gateway` the URL of
+    this node's S3 gateway."""
 
     runtime: Runtime
     _: KW_ONLY
@@ -133,27 +134,29 @@ class StepReporter:
             raise InvalidArgument(f"cannot read its object: {error.message}", reason="InputUnreadable") from None
 
     async def run(self, replicas: Replicas) -> None:
-        """Runs until cancelled."""
+        """Follows the replicas of steps, and reports the result of each that ends, until cancelled."""
         version = 0
         async with contextlib.aclosing(self._transfers), asyncio.TaskGroup() as tasks:
             while True:
                 await replicas.reports.wait_beyond(version)
                 changed, version = replicas.reports.since(version), replicas.reports.version
-                for each in changed:
-                    assignment = replicas.assignment(each.replica_id)
-                    self._follow(each.replica_id, each.status, replicas, tasks)
-                    step = assignment.spec.step if assignment and each.status.phase in _ENDED else None
-                    if assignment and step and each.replica_id not in self._results:
-                        self._results[each.replica_id] = tasks.create_task(self._report(assignment, step, each.status))
+                for report in changed:
+                    assignment = replicas.assignment(report.replica_id)
+                    self._follow(report.replica_id, report.status, replicas, tasks)
+                    step = assignment.spec.step if assignment and report.status.phase in _ENDED else None
+                    if assignment and step and report.replica_id not in self._results:
+                        self._results[report.replica_id] = tasks.create_task(
+                            self._report(assignment, step, report.status)
+                        )
                 for replica_id in list(self._results):
                     if (assignment := replicas.assignment(replica_id)) is None or assignment.stopping:
                         self._results.pop(replica_id).cancel()
-                for each in changed:
-                    if (assignment := replicas.assignment(each.replica_id)) is None or assignment.stopping:
-                        await self._checkpoints.forget(each.replica_id)
+                for report in changed:
+                    if (assignment := replicas.assignment(report.replica_id)) is None or assignment.stopping:
+                        await self._checkpoints.forget(report.replica_id)
 
     def _follow(self, replica_id: str, status: ReplicaStatus, replicas: Replicas, tasks: asyncio.TaskGroup) -> None:
-        """Attends to a step while it runs."""
+        """Starts or stops the task that attends to a running step, and has it save the checkpoint of a frozen one."""
         assignment = replicas.assignment(replica_id)
         if assignment is None or assignment.spec.step is None or assignment.stopping or status.phase in _ENDED:
             self._stop_saving(replica_id)
@@ -232,6 +235,7 @@ class StepReporter:
         *,
         may_store: bool,
     ) -> None:
+        """Puts the step's output into `result`, or if it is too large and `may_store`, into the bucket."""
         try:
             result.output = await asyncio.to_thread(outputs.read_output, directory, mask, unmasked)
         except InvalidArgument as error:
@@ -278,8 +282,8 @@ class StepReporter:
         await _retried(once, tries=UPLOAD_TRIES)
 
     async def removing(self, assignment: Assignment) -> None:
-        """Call before the sandbox is removed. The coordinators delete a job when they have its result, so this does not
-        delay the next step. Logs that cannot be saved in time stay only on this node."""
+        """Saves a step's logs before its sandbox is removed. The coordinators delete a job when they have its result,
+        so this does not delay the next step. Logs that cannot be saved in time stay only on this node."""
         if (step := assignment.spec.step) is None:
             return
         # A removal without `stopping` concerns an evicted replica on a full disk, and must not wait long.
@@ -307,16 +311,16 @@ class StepReporter:
             url = step_jobs.log_key(step, name) if step.bucket and data else ""
             request.logs.add(container=name, tail=tail, omitted_bytes=omitted + len(data) - len(tail), url=url)
         await _retried(lambda: self.call("SaveStepLogs", request))
-        if not any(each.url for each in request.logs):
+        if not any(saved.url for saved in request.logs):
             return
         try:
             async with self._log_uploads:
-                for each in [each for each in request.logs if each.url]:
-                    data, _ = await asyncio.to_thread(read, paths[each.container], outputs.LOG_BYTES_MAX)
-                    await self._upload(replica_id, step, "", {each.url: data}, None)
+                for saved in [entry for entry in request.logs if entry.url]:
+                    data, _ = await asyncio.to_thread(read, paths[saved.container], outputs.LOG_BYTES_MAX)
+                    await self._upload(replica_id, step, "", {saved.url: data}, None)
         except BaseException:
-            for each in request.logs:
-                each.url = ""
+            for saved in request.logs:
+                saved.url = ""
             with contextlib.suppress(CloudlessError):
                 await self.call("SaveStepLogs", request)
             raise

@@ -23,7 +23,7 @@ _READ: Final = os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_NOCTTY
 
 @contextlib.contextmanager
 def entered(parent: int, *names: str, make: bool = False) -> Iterator[int]:
-    """Directories that it makes are open to any user of the replica."""
+    """Opens the directory at `names` without following links. With `make`, it creates them, open to any user."""
     here = os.dup(parent)
     try:
         for name in names:
@@ -41,7 +41,8 @@ def entered(parent: int, *names: str, make: bool = False) -> Iterator[int]:
 
 @contextlib.contextmanager
 def regular(parent: int, name: str) -> Iterator[int]:
-    """Opening a device can have an effect, and a hard link could be to a file that the replica cannot read."""
+    """Opens a file for reading, and raises FileNotFoundError unless it is regular and has one link. Opening a device
+    can have an effect, and a hard link could be to a file that the replica cannot read."""
     if not stat.S_ISREG(os.stat(name, dir_fd=parent, follow_symlinks=False).st_mode):
         raise FileNotFoundError(name)
     file = os.open(name, _READ, dir_fd=parent)
@@ -59,7 +60,7 @@ def remove(parent: int, name: str) -> None:
 
 @contextlib.contextmanager
 def filling(root: int, *path: str, writable: bool) -> Iterator[int]:
-    """A new directory, which gets its name once it is complete. `writable`: any user may change its files."""
+    """Yields a new directory, which gets its name once it is complete. `writable`: any user may change its files."""
     with entered(root, *path[:-1]) as parent:
         remove(parent, partial := f".{path[-1]}")
         with entered(parent, partial, make=True) as made:
@@ -73,6 +74,7 @@ def filling(root: int, *path: str, writable: bool) -> Iterator[int]:
 
 
 def limited(packer: Packer, pieces: Iterable[bytes]) -> Iterator[bytes]:
+    """Passes the pieces on, and raises InvalidArgument once the archive has too many bytes or files."""
     for piece in pieces:
         if packer.report.bytes > RESULT_BYTES_MAX or packer.report.files > RESULT_FILES_MAX:
             what = f"it wrote more than {RESULT_BYTES_MAX // 2**30} GiB or {RESULT_FILES_MAX:,} files"

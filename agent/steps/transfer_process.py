@@ -1,4 +1,4 @@
-"""The process of `transfers`. It ends with its stdin."""
+"""Carries out the S3 transfers that `transfers` orders, in a process that ends with its stdin."""
 
 from __future__ import annotations
 
@@ -39,6 +39,7 @@ def _do(order: dict[str, Any], data: Sequence[bytes]) -> None:
 
 
 def _answer(order: dict[str, object], data: Sequence[bytes]) -> None:
+    """Carries out one order, and prints its number with its error, if it has one."""
     failure: list[object] = []
     try:
         _do(order, data)

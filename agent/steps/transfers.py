@@ -25,7 +25,7 @@ _PROGRAM: Final = "cloudless.agent.steps.transfer_process"
 
 
 class Transfers:
-    """Event loop only."""
+    """Sends orders to the transfer process, and starts that on demand. Event loop only."""
 
     def __init__(self) -> None:
         self._process: asyncio.subprocess.Process | None = None
@@ -36,12 +36,12 @@ class Transfers:
         self._idle: asyncio.TimerHandle | None = None
 
     async def do(self, verb: str, location: S3Location, order: Mapping[str, object], *data: bytes) -> None:
-        """Raises the error of the transfer. A cancellation ends the process, so that nothing is written afterwards;
-        other transfers then fail as in an outage."""
+        """Runs one transfer, and raises its error. A cancellation ends the process, so that nothing is written
+        afterwards; other transfers then fail as in an outage."""
         await parts.OWN.ensure(AWS)
         number, process = next(self._numbers), await self._running()
         answer = self._waiting[number] = asyncio.get_running_loop().create_future()
-        sizes = [len(each) for each in data]
+        sizes = [len(content) for content in data]
         line = {"number": number, "verb": verb, "location": dataclasses.asdict(location), "sizes": sizes, **order}
         try:
             assert process.stdin is not None
@@ -62,6 +62,7 @@ class Transfers:
             await self._end(self._process)
 
     async def _running(self) -> asyncio.subprocess.Process:
+        """Returns the transfer process, and starts it if necessary."""
         async with self._starting:
             if self._idle is not None:
                 self._idle.cancel()
@@ -76,6 +77,7 @@ class Transfers:
             return self._process
 
     async def _read(self, process: asyncio.subprocess.Process) -> None:
+        """Delivers the process's answers to their callers, and fails those that still wait when it ends."""
         assert process.stdout is not None
         async for line in process.stdout:
             number, *failure = json.loads(line)
@@ -83,7 +85,7 @@ class Transfers:
                 answer.set_result(from_code(failure[0], failure[1], reason=failure[2]) if failure else None)
         self._kill(process)
         what = f"the transfer process ended with status {await process.wait()}"
-        for answer in (each for each in self._waiting.values() if not each.done()):
+        for answer in (future for future in self._waiting.values() if not future.done()):
             answer.set_result(Unavailable(what, reason="UploadInterrupted"))
 
     def _kill(self, process: asyncio.subprocess.Process) -> None:

@@ -27,7 +27,7 @@ _RUNNING: Final = (ReplicaPhase.RUNNING, ReplicaPhase.READY)
 
 
 class Replicas(Protocol):
-    """The supervisor."""
+    """Declares the part of the supervisor that `WarmReplicas` uses."""
 
     reports: StatusReports
 
@@ -38,7 +38,7 @@ class Replicas(Protocol):
 
 @dataclass(eq=False)
 class WarmReplicas:
-    """Event loop only. The functions are those of `Feeders`."""
+    """Runs a feeder for each warm replica. Event loop only. The functions are those of `Feeders`."""
 
     runtime: Runtime
     _: KW_ONLY
@@ -72,44 +72,46 @@ class WarmReplicas:
         )
 
     async def run(self, replicas: Replicas) -> None:
-        """Runs until cancelled."""
+        """Starts, updates and ends the feeders as the replicas change, until cancelled."""
         version, order = 0, OomOrder(self.runtime)
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(order.run())
             while True:
                 await replicas.reports.wait_beyond(version)
                 changed, version = replicas.reports.since(version), replicas.reports.version
-                for each in changed:
-                    replica_id, assignment = each.replica_id, replicas.assignment(each.replica_id)
+                for report in changed:
+                    replica_id, assignment = report.replica_id, replicas.assignment(report.replica_id)
                     is_batch = assignment is not None and assignment.spec.batch is not None
-                    has_processes = not each.gone and any(one.state == "running" for one in each.status.containers)
+                    has_processes = not report.gone and any(
+                        container.state == "running" for container in report.status.containers
+                    )
                     order.note(replica_id, is_batch=is_batch, has_processes=has_processes)
-                    if each.gone or assignment is None or not is_batch:
+                    if report.gone or assignment is None or not is_batch:
                         self._end(replica_id)
                         continue
-                    runs = each.status.phase in _RUNNING and all(
-                        one.state == "running" for one in each.status.containers
+                    runs = report.status.phase in _RUNNING and all(
+                        container.state == "running" for container in report.status.containers
                     )
                     is_active = runs and not assignment.stopping and not replicas.is_frozen(replica_id)
                     (self._active.add if is_active else self._active.discard)(replica_id)
                     if runs and replica_id not in self._feeding:
-                        self._feeding[replica_id] = tasks.create_task(self._feeders.feed(assignment, each.status))
+                        self._feeding[replica_id] = tasks.create_task(self._feeders.feed(assignment, report.status))
                     self._feeders.changed(replica_id)
 
     def has_items(self, replica_id: str) -> bool:
         return replica_id in self._feeding and self._feeders.has_items(replica_id)
 
     async def evicting(self, replica_id: str, resource: Resource) -> None:
-        """Call before a replica is evicted under pressure, so that the item which has caused that fails."""
+        """Fails the item that has caused a replica's eviction under pressure. Call it before that eviction."""
         if replica_id in self._feeding:
             await self._feeders.evicting(replica_id, resource)
 
     def output(self, assignment: Assignment, asked: ItemOutputOpen) -> AsyncGenerator[bytes, None]:
-        """The masked output of an item that has not ended. Raises NotFound (ItemNotRunning)."""
+        """Returns a stream of the masked output of an item that has not ended. Raises NotFound (ItemNotRunning)."""
         return self._feeders.output(assignment, asked)
 
     async def removing(self, assignment: Assignment) -> None:
-        """Call before the sandbox is removed, so that finished items and checkpoints are not lost with it."""
+        """Delivers a replica's finished items and checkpoints, and ends its feeder, before the sandbox is removed."""
         if (task := self._feeding.get(assignment.replica_id)) is not None:
             self._active.discard(assignment.replica_id)
             await self._feeders.drain(assignment.replica_id)

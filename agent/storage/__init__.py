@@ -1,4 +1,5 @@
-"""The object store on a node. It runs in a process of its own, so that hashing and syncing never delay a heartbeat.
+"""Implements the object store on a node. It runs in a process of its own, so that hashing and syncing never delay a
+heartbeat.
 
 In the agent, `launcher` starts that process as a `child`, opens its `listeners` and `firewall`, and sends it `orders`.
 An idle process stops: `on_demand` then runs the `standby` in the agent until there is work again.

@@ -6,7 +6,7 @@ import asyncio
 
 
 class Activity:
-    """Enter it for the duration of each piece of work. Event loop only."""
+    """Tracks idle time. Enter it for the duration of each piece of work, on the event loop only."""
 
     def __init__(self) -> None:
         self._clock = asyncio.get_running_loop().time

@@ -13,11 +13,11 @@ _PER_PROCESS: Final = "cloudless_storage_process_"
 
 
 def continued(earlier: Iterable[Metric], text: str) -> list[Metric]:
-    """The metrics in `text`, with the earlier counts added. A gauge has its latest value."""
-    families = {each.name: each for each in earlier if not each.name.startswith(_PER_PROCESS)}
+    """Returns the metrics in `text`, with the earlier counts added. A gauge has its latest value."""
+    families = {metric.name: metric for metric in earlier if not metric.name.startswith(_PER_PROCESS)}
     for family in text_string_to_metric_families(text):
         if family.type in ("counter", "histogram") and family.name in families:
-            samples = {(each.name, *each.labels.items()): each for each in families[family.name].samples}
+            samples = {(old.name, *old.labels.items()): old for old in families[family.name].samples}
             for sample in family.samples:
                 before = samples.get(key := (sample.name, *sample.labels.items()))
                 samples[key] = sample._replace(value=sample.value + (before.value if before else 0))

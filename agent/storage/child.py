@@ -1,4 +1,4 @@
-"""The agent's handle on one run of the storage process."""
+"""Provides the agent's handle on one run of the storage process."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ class Child:
 
     @classmethod
     async def start(cls, setup: Setup, sockets: Sequence[int]) -> Child:
-        """Raises OSError."""
+        """Starts the storage process and sends it its setup. Raises OSError."""
         process = await asyncio.create_subprocess_exec(
             *(sys.executable, "-P", "-m", "cloudless.agent.storage.process"),
             stdin=asyncio.subprocess.PIPE,
@@ -55,11 +55,13 @@ class Child:
         return child
 
     def tell(self, latest: Orders) -> None:
+        """Sends the orders to the process if they have changed."""
         if latest != self._sent and self._write(orders.line(latest)):
             self._sent = latest
 
     def memory_bytes(self) -> int:
-        """Resident or swapped out, without mapped files, which the kernel can drop; 0 if the process has ended."""
+        """Returns the process's resident and swapped memory, without mapped files, which the kernel can drop; 0 if it
+        has ended."""
         try:
             status = Path(f"/proc/{self.pid}/status").read_text()
         except OSError:
@@ -72,7 +74,7 @@ class Child:
             await wait_for_event(self._answered, _METRICS_TIMEOUT_S)
 
     async def call(self, request: bytes) -> bytes:
-        """The answer to a `ChunkCall`. Raises CloudlessError."""
+        """Sends a `ChunkCall` to the process and returns its answer. Raises CloudlessError."""
         number = next(self._numbers)
         answered: asyncio.Future[Report] = asyncio.get_running_loop().create_future()
         self._calls[number] = answered

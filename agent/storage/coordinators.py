@@ -1,4 +1,4 @@
-"""The storage process's connection to one coordinator at a time, with the node's certificate: `Coordinators`.
+"""Connects the storage process to one coordinator at a time, with the node's certificate. It implements `Coordinators`.
 
 The session decides when to move to another coordinator. Calls use whichever connection there is, and are retried.
 """
@@ -41,7 +41,7 @@ class Connection:
         self._methods: dict[str, Any] = {}
 
     def method(self, name: str) -> Any:
-        """The callable for "Service/Method". The caller must have imported the service's descriptor."""
+        """Returns the callable for "Service/Method". The caller must have imported the service's descriptor."""
         if (found := self._methods.get(name)) is None:
             rpc = descriptor_pool.Default().FindMethodByName(_PACKAGE + name.replace("/", "."))
             kind = self._channel.stream_stream if rpc.client_streaming else self._channel.unary_unary

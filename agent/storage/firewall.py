@@ -28,7 +28,8 @@ class StorageFirewall:
         self._writing = asyncio.Lock()
 
     async def allow(self, s3: frozenset[tuple[str, int]], *, chunk_port: int) -> None:
-        """Cheap to repeat. `s3` are addresses on the bridge; `chunk_port` is 0 if there is none."""
+        """Opens the firewalls for the S3 addresses on the bridge and the chunk port (0: none). It is cheap to
+        repeat."""
         async with self._writing:
             now_s, isolation = asyncio.get_running_loop().time(), self._isolation
             replace = (s3, chunk_port) != self._allowed

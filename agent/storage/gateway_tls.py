@@ -1,4 +1,4 @@
-"""The certificate of the S3 gateway's HTTPS listener: the operator's own, or one from the fabric's CA.
+"""Manages the certificate of the S3 gateway's HTTPS listener: the operator's own, or one from the fabric's CA.
 
 The key of the fabric's certificate exists only in memory. Each process requests a new certificate, which follows the
 node's certificate through renewals and CA rotations.
@@ -35,11 +35,11 @@ _RETRY_MS: Final = 3_600_000
 
 
 class GatewayTls:
-    """`context` is for the listener, and presents the newest certificate."""
+    """Keeps the listener's TLS `context`, which presents the newest certificate."""
 
     def __init__(self, *, certificate_file: str, key_file: str, names: Sequence[str] = (), pem: bytes = b"") -> None:
-        """`names` and `pem` are those of the previous process; they stay in use until the next certificate arrives.
-        Raises FailedPrecondition if the operator's files are unusable."""
+        """Loads the first certificate. `names` and `pem` are those of the previous process; they stay in use until the
+        next certificate arrives. Raises FailedPrecondition if the operator's files are unusable."""
         self.pem = b""  # the fabric's certificate and its key
         self.context = _server_context()
         self.context.sni_callback = self._choose
@@ -61,7 +61,7 @@ class GatewayTls:
         return self._current is not None
 
     def usable(self, endpoints: Sequence[str]) -> list[str]:
-        """The endpoint URLs at which a client can verify the gateway."""
+        """Returns the endpoint URLs at which a client can verify the gateway."""
         if self._files is not None:
             return list(endpoints)
         return [url for url in endpoints if url.startswith("http:") or urlsplit(url).hostname in self._names]
@@ -83,12 +83,13 @@ class GatewayTls:
             report.s3_names[:] = names
 
     def take(self, chain_pem: bytes, now_ms: int) -> None:
+        """Presents a newly issued certificate chain, and schedules its renewal."""
         expires_at_ms = self._present(chain_pem + key_pem(self._key))
         self._answered = self._asked
         self._renew_at_ms = max(expires_at_ms - _RENEW_BEFORE_MS, now_ms + _RETRY_MS)
 
     def _present(self, pem: bytes) -> int:
-        """Returns when the certificate expires."""
+        """Makes this certificate and key the current ones, and returns when the certificate expires."""
         context = _server_context()
         load_pem(context, pem)
         leaf = x509.load_pem_x509_certificate(pem)

@@ -1,4 +1,4 @@
-"""The interfaces between the parts of the storage process. The simulator implements them too."""
+"""Defines the interfaces between the parts of the storage process. The simulator implements them too."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ class Coordinators(Protocol):
 
 
 class StorageView(Protocol):
-    """The latest `StorageMap`."""
+    """Gives access to the latest `StorageMap`."""
 
     @property
     def node_id(self) -> str: ...
@@ -31,7 +31,7 @@ class StorageView(Protocol):
     def inline_max_bytes(self) -> int: ...
 
     def now_ms(self) -> int:
-        """The coordinators' time. This device's wall clock may be wrong."""
+        """Returns the coordinators' time. This device's wall clock may be wrong."""
         ...
 
     async def wait_for_ticket(self, above: int) -> None:
@@ -40,12 +40,12 @@ class StorageView(Protocol):
 
 
 class Holders(Protocol):
-    """The chunks of any holder, this node included. Every call ends within a time limit, and raises Unavailable if the
-    holder cannot be reached."""
+    """Accesses the chunks of any holder, this node included. Every call ends within a time limit, and raises
+    Unavailable if the holder cannot be reached."""
 
     async def put(self, node_id: str, name: bytes, data: bytes, ticket: int) -> None:
-        """Returns when the chunk is synced, with a stamp of at least `ticket`. Raises DiskFull, or FailedPrecondition
-        if the owner's terms refuse it."""
+        """Stores a chunk on the node, and returns when it is synced, with a stamp of at least `ticket`. Raises
+        DiskFull, or FailedPrecondition if the owner's terms refuse it."""
         ...
 
     async def confirm(self, node_id: str, names: Sequence[bytes], ticket: int) -> Sequence[bytes]:
@@ -53,7 +53,7 @@ class Holders(Protocol):
         ...
 
     async def get(self, node_id: str, name: bytes) -> bytes:
-        """The chunk, verified against its name. Raises NotFound or Corrupt."""
+        """Returns the chunk from the node, verified against its name. Raises NotFound or Corrupt."""
         ...
 
 
@@ -64,21 +64,23 @@ class StoredChunk(NamedTuple):
 
 
 class ChunkStore(Protocol):
-    """This node's own chunks. For each chunk, `put`, `confirm` and `discard` are atomic with respect to each other."""
+    """Stores this node's own chunks. For each chunk, `put`, `confirm` and `discard` are atomic with respect to each
+    other."""
 
     @property
     def disk_id(self) -> str: ...
 
     async def put(self, name: bytes, data: bytes, ticket: int) -> None:
-        """As `Holders.put`. Raises InvalidArgument if `data` does not have that name."""
+        """Stores a chunk durably, as `Holders.put` does. Raises InvalidArgument if `data` does not have that name."""
         ...
 
     async def confirm(self, names: Sequence[bytes], ticket: int) -> Sequence[bytes]:
-        """As `Holders.confirm`."""
+        """Durably raises each stored chunk's stamp to at least `ticket`, and returns the names that were found."""
         ...
 
     async def get(self, name: bytes) -> bytes:
-        """As `Holders.get`. A damaged copy raises Corrupt once: it is set aside, and appears in `damaged`."""
+        """Returns a verified chunk, as `Holders.get` does. A damaged copy raises Corrupt once: it is set aside, and
+        appears in `damaged`."""
         ...
 
     async def discard(self, names: Sequence[bytes], below: int, now_ms: int) -> Sequence[bytes]:
@@ -92,11 +94,11 @@ class ChunkStore(Protocol):
         ...
 
     async def list(self, prefix: bytes) -> Sequence[StoredChunk]:
-        """The chunks whose names begin with `prefix` (at least one byte), sorted by name. Opens each file."""
+        """Returns the chunks whose names begin with `prefix` (at least one byte), sorted by name. Opens each file."""
         ...
 
     async def names(self, prefix: bytes) -> Sequence[bytes]:
-        """As `list`, but it reads only a directory."""
+        """Returns the sorted names that begin with `prefix`. Unlike `list`, it reads only a directory."""
         ...
 
     async def damaged(self) -> Sequence[bytes]:
@@ -108,7 +110,7 @@ class ChunkStore(Protocol):
         ...
 
     async def load_note(self) -> bytes:
-        """The note that `save_note` stored in this chunk directory; empty if there is none."""
+        """Returns the note that `save_note` stored in this chunk directory; empty if there is none."""
         ...
 
     async def save_note(self, note: bytes) -> None: ...
@@ -117,6 +119,6 @@ class ChunkStore(Protocol):
 class Terms(Protocol):
     @property
     def resting(self) -> str:
-        """Why the owner allows no new chunks and no background work now, such as OutsideHours; empty: both are
-        allowed. Reads are always served."""
+        """Returns why the owner allows no new chunks and no background work now, such as OutsideHours; empty if both
+        are allowed. Reads are always served."""
         ...

@@ -60,7 +60,7 @@ _DISK_THRESHOLD_BYTES_MAX: Final = 2**30
 
 @dataclass(frozen=True, slots=True)
 class NodeFacts:
-    """The current agent state that the launcher needs."""
+    """Holds the current agent state that the launcher needs."""
 
     credentials: Credentials
     coordinators: Sequence[str]
@@ -72,8 +72,8 @@ class NodeFacts:
 
 
 class StorageLauncher:
-    """Event loop only. Without `subnets` and `isolation`, replicas here have no networks of their own. `descriptors`
-    keeps the replicas' sockets open while the agent restarts."""
+    """Runs the storage process, on the event loop only. Without `subnets` and `isolation`, replicas here have no
+    networks of their own. `descriptors` keeps the replicas' sockets open while the agent restarts."""
 
     def __init__(
         self,
@@ -116,7 +116,7 @@ class StorageLauncher:
         return Feature(STORAGE_FEATURE, True), Feature(HOLDER_FEATURE, holds, "" if holds else why_not)
 
     async def endpoint(self, *, own_network: bool = False) -> str:
-        """The URL of this node's S3 gateway, as seen from a replica's own network or else from loopback. Raises
+        """Returns the URL of this node's S3 gateway, as seen from a replica's own network or else from loopback. Raises
         FailedPrecondition."""
         if problem := support.missing():
             raise FailedPrecondition(
@@ -132,14 +132,14 @@ class StorageLauncher:
         return f"http://{endpoint(*listener.getsockname()[:2])}"
 
     async def for_ingress(self) -> tuple[str, str]:
-        """The gateway's loopback address, and the proxy's token. Raises FailedPrecondition or OSError."""
+        """Returns the gateway's loopback address, and the proxy's token. Raises FailedPrecondition or OSError."""
         from cloudless.agent.storage.ingress_link import ensure_token
 
         address = (await self.endpoint()).removeprefix("http://")
         return address, await asyncio.to_thread(ensure_token, self._config.data_dir)
 
     async def chunk_call(self, request: bytes) -> bytes:
-        """As `OnDemand.call`."""
+        """Sends a `ChunkCall` to the storage process and returns its answer, as `OnDemand.call` does."""
         if self._process is None:
             raise Unavailable("the node runs no storage process", reason="StorageStopped")
         return await self._process.call(request)
@@ -149,12 +149,13 @@ class StorageLauncher:
             await self._process.child.refresh_metrics()
 
     def collect(self) -> Iterator[Metric]:
-        """The process's metrics, for the agent's registry."""
+        """Yields the process's metrics, for the agent's registry."""
         if self._process is not None:
             yield from self._process.metrics()
 
     async def run(self, facts: Callable[[], NodeFacts]) -> None:
-        """Runs until cancelled, which also stops the process."""
+        """Keeps the process running while it is wanted, restarting it after failures, until cancelled, which also stops
+        it."""
         loop, failures = asyncio.get_running_loop(), 0
         RUNNING.set_function(lambda: self._process is not None and self._process.child is not None)
         REGISTRY.register(self)
@@ -192,7 +193,8 @@ class StorageLauncher:
             self._changed()
 
     async def _run_once(self, facts: Callable[[], NodeFacts]) -> str:
-        """Returns why the process ended; empty if it was stopped because its desired setup changed."""
+        """Runs the process once, and returns why it ended; empty if it was stopped because its desired setup
+        changed."""
         await self._open_local()
         public = self._public(facts())
         local = list(self._local.values())
@@ -222,7 +224,7 @@ class StorageLauncher:
         if self.subnets is not None:
             self.subnets.serve_chunks(chunk_port)
         if self.firewall is not None:
-            s3 = frozenset(each.getsockname()[:2] for host, each in self._local.items() if host != "127.0.0.1")
+            s3 = frozenset(listener.getsockname()[:2] for host, listener in self._local.items() if host != "127.0.0.1")
             await self.firewall.allow(s3, chunk_port=chunk_port)
 
     async def _local_socket(self, role: str, host: str) -> socket.socket:
@@ -236,7 +238,7 @@ class StorageLauncher:
             return self._local[host]
 
     def _public(self, facts: NodeFacts) -> dict[str, str]:
-        """The addresses to listen on, by role. A holder that no longer lends space still serves its chunks."""
+        """Returns the addresses to listen on, by role. A holder that no longer lends space still serves its chunks."""
         config = self._config.storage
         holds = facts.capacity_bytes > 0 or (self._config.data_dir / layout.DIRECTORY / layout.FORMAT_FILE).exists()
         addresses = {
@@ -250,6 +252,7 @@ class StorageLauncher:
     async def _started(
         self, public: dict[str, str], local: Sequence[socket.socket], facts: Callable[[], NodeFacts]
     ) -> AsyncIterator[OnDemand]:
+        """Opens the public sockets, and yields the process that runs on them. Both end with the block."""
         config, numbers = self._config, {}
         self._bound = {}
         with contextlib.ExitStack() as stack:  # closes the public sockets, so connects fail after a failure
@@ -257,7 +260,7 @@ class StorageLauncher:
                 listener = await asyncio.to_thread(listeners.listen, config.data_dir, role, address)
                 stack.enter_context(listener)
                 numbers[role], self._bound[role] = listener.fileno(), listener.getsockname()[:2]
-            http = [*(each.fileno() for each in local), *([numbers[PLAIN]] if PLAIN in numbers else [])]
+            http = [*(own.fileno() for own in local), *([numbers[PLAIN]] if PLAIN in numbers else [])]
             own_certificate = bool(config.storage.s3_certificate_file.name)
             setup = Setup(
                 agent_pid=os.getpid(),
@@ -313,6 +316,7 @@ class StorageLauncher:
 
 
 def reserve_bytes(config: AgentConfig) -> int:
-    """Twice the threshold of disk pressure, so that chunks never cause the eviction of replicas."""
+    """Returns the disk space to keep free: twice the threshold of disk pressure, so that chunks never cause
+    evictions."""
     stat = os.statvfs(config.data_dir)
     return 2 * (config.pressure.disk_bytes or min(stat.f_blocks * stat.f_frsize // 20, _DISK_THRESHOLD_BYTES_MAX))

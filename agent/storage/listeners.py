@@ -34,7 +34,8 @@ def remembered_ports(data_dir: Path) -> dict[str, int]:
 
 
 def listen(data_dir: Path, role: str, address: str) -> socket.socket:
-    """Blocks. Raises FailedPrecondition."""
+    """Opens a role's listening socket, on another port if that is taken, and saves the port. Blocks. Raises
+    FailedPrecondition."""
     host, port = split(address)
     ports = remembered_ports(data_dir)
     # Running replicas have the last port in their environment. Firewalls and clients know the configured port.

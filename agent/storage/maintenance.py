@@ -11,7 +11,7 @@ if TYPE_CHECKING:
 
 
 class Schedule(msgspec.Struct, frozen=True, kw_only=True):
-    """The maintenance that a repair worker has done."""
+    """Records the maintenance that a repair worker has done."""
 
     batch: int  # the last finished one
     sweep: int  # the last compared one

@@ -55,7 +55,8 @@ _SNAPSHOT_PAUSE_S: Final = 0.5
 
 
 class StorageNode:
-    """Create it in the running loop. Raises FailedPrecondition or OSError if its files are unusable."""
+    """Holds the parts of the storage process. Create it in the running loop. Raises FailedPrecondition or OSError if
+    its files are unusable."""
 
     def __init__(self, setup: Setup, orders: Orders) -> None:
         self._setup, self._orders = setup, orders
@@ -127,6 +128,7 @@ class StorageNode:
         return self._orders.resting
 
     def obey(self, orders: Orders) -> None:
+        """Applies new orders from the agent: credentials, capacity, endpoints and addresses to avoid."""
         before, self._orders = self._orders, orders
         if (before.chain_pem, before.bundle_pem) != (orders.chain_pem, orders.bundle_pem):
             self._credentials = orders.credentials()
@@ -151,7 +153,7 @@ class StorageNode:
             return bytes(ChunkAnswer(ticket=ticket, holders=holders).SerializeToString())
 
     async def run(self) -> Handover:
-        """Runs until it is idle or cancelled, or one of its parts fails."""
+        """Runs all parts until cancelled or one of them fails. Returns the handover once the process is idle."""
         session = StorageSession(
             self._coordinators,
             self._view,
@@ -182,7 +184,8 @@ class StorageNode:
         await repair.run()
 
     async def _serve(self) -> Handover:
-        """Connections wait in the sockets' queues until there is a map, and again from the moment that it is idle."""
+        """Serves S3 and chunks until the process is idle, and returns the handover. Connections wait in the sockets'
+        queues until there is a map, and again from the moment that it is idle."""
         await self._view.known.wait()
         loop, setup, listeners = asyncio.get_running_loop(), self._setup, []
         async with contextlib.AsyncExitStack() as servers:
@@ -213,7 +216,8 @@ class StorageNode:
             await self._gateway.close()
 
     async def _until_idle(self, listeners: Sequence[TlsListener]) -> Handover:
-        """Other nodes may still have connections in their pools. They retry a request that fails on one of these."""
+        """Waits until the process is idle, and returns the handover. Other nodes may still have connections in their
+        pools; they retry a request that fails on one of these."""
         while True:
             await asyncio.sleep(_IDLE_CHECK_INTERVAL_S)
             holder = self._idle_holder()
@@ -229,6 +233,7 @@ class StorageNode:
                 return Handover(report, view, self._orders.capacity_bytes, self._orders.s3_endpoints, holder, pem)
 
     def _idle_holder(self) -> HolderState | None:
+        """Returns the holder's state for a handover; None if there is no holder, or it is still busy."""
         store, done = self._store, self._repair.idle() if self._repair is not None else None
         if store is None or done is None or not store.counted:
             return None
@@ -254,6 +259,7 @@ class StorageNode:
         return report
 
     def _take(self, response: pb.ConnectStorageResponse) -> None:
+        """Handles a coordinator's response: starts due snapshots, and installs a new gateway certificate."""
         self._answered.set()
         for bucket in () if self.resting else response.snapshots_due:
             if bucket not in self._snapshots and len(self._snapshots) < _SNAPSHOTS_MAX:

@@ -23,7 +23,8 @@ log = structlog.get_logger(__name__)
 
 
 class OnDemand:
-    """Runs from its creation until the process fails or `ended` is cancelled. `bound` has addresses for the log."""
+    """Runs the process on demand, from its creation until that fails or `ended` is cancelled. `bound` has addresses for
+    the log."""
 
     def __init__(self, setup: Setup, orders: Orders, bound: dict[str, str]) -> None:
         self.child: Child | None = None
@@ -36,12 +37,13 @@ class OnDemand:
 
     def tell(self, orders: Orders) -> None:
         self._orders = orders
-        for each in (self.child, self._standby):
-            if each is not None:
-                each.tell(orders)
+        for part in (self.child, self._standby):
+            if part is not None:
+                part.tell(orders)
 
     async def call(self, request: bytes) -> bytes:
-        """As `Child.call`. Starts the process if necessary."""
+        """Sends a `ChunkCall` to the process, starting it if necessary, and returns its answer, as `Child.call`
+        does."""
         self._calls += 1
         try:
             while not self.ended.done():
@@ -64,7 +66,7 @@ class OnDemand:
         gauges = self._standby.gauges() if self._standby is not None else {}
         for family in families:
             if family.name in gauges:
-                family.samples = [each._replace(value=float(gauges[family.name])) for each in family.samples]
+                family.samples = [sample._replace(value=float(gauges[family.name])) for sample in family.samples]
         return families
 
     async def _run(self) -> str:
@@ -101,7 +103,7 @@ class OnDemand:
         return child
 
     async def _stand_by(self, stopped: Child) -> str:
-        """Returns why the process is needed again."""
+        """Runs the standby after the process stopped, and returns why the process is needed again."""
         from cloudless.agent.storage.standby import Standby
 
         assert stopped.handover is not None

@@ -1,6 +1,6 @@
-"""The agent's messages to its storage process, as JSON lines on standard input: `Setup` once, then `Orders` on change,
-`METRICS` or a `Call`. The process writes a `Report` for each of the last two, one when it has loaded, and one before it
-exits because it is idle or has failed. It also stops at the end of its input.
+"""Defines the agent's messages to its storage process, as JSON lines on standard input: `Setup` once, then `Orders` on
+change, `METRICS` or a `Call`. The process writes a `Report` for each of the last two, one when it has loaded, and one
+before it exits because it is idle or has failed. It also stops at the end of its input.
 
 A new field needs a default: after an upgrade in place, the running agent starts the new version's process.
 """
@@ -19,7 +19,7 @@ LINE_BYTES_MAX: Final = 16 * 2**20
 
 
 class HolderState(msgspec.Struct, frozen=True):
-    """Spares the next process a walk through all chunk files."""
+    """Holds a holder's sizes and schedule, which spare the next process a walk through all chunk files."""
 
     disk_id: str
     sizes: list[int]  # by subdirectory
@@ -29,7 +29,7 @@ class HolderState(msgspec.Struct, frozen=True):
 
 
 class Handover(msgspec.Struct, frozen=True):
-    """Goes from an idle process to the agent's standby, and from there to the next process."""
+    """Holds the state that goes from an idle process to the agent's standby, and from there to the next process."""
 
     report: bytes  # the last `ConnectStorageRequest`
     view: bytes  # a `ConnectStorageResponse` with the whole map
@@ -43,7 +43,8 @@ class Handover(msgspec.Struct, frozen=True):
 
 
 class Setup(msgspec.Struct, frozen=True):
-    """Sockets are inherited file descriptors that are already listening; -1: none."""
+    """Holds the process's fixed settings. Sockets are inherited file descriptors that are already listening; -1:
+    none."""
 
     agent_pid: int
     data_dir: str
@@ -82,7 +83,7 @@ class Orders(msgspec.Struct, frozen=True, tag=True):
 
 
 class Call(msgspec.Struct, frozen=True, tag=True):
-    """A coordinator's `ChunkCall`."""
+    """Carries a coordinator's `ChunkCall`."""
 
     number: int
     request: bytes

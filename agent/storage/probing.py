@@ -22,7 +22,7 @@ _AT_ONCE: Final = 16
 
 
 class Prober:
-    """`ping` raises Unavailable with reason HolderUnreachable if it gets no connection."""
+    """Pings holders. `ping` raises Unavailable with reason HolderUnreachable if it gets no connection."""
 
     def __init__(self, view: MapView, ping: Callable[[str], Awaitable[None]]) -> None:
         self._view, self._ping = view, ping
@@ -36,12 +36,12 @@ class Prober:
 
     @property
     def reached(self) -> list[str]:
-        """The holders that the map lists as unreachable although they answer."""
+        """Returns the holders that the map lists as unreachable although they answer."""
         doubted = (node_id for node_id in self._view.probe if self._doubted(node_id))
         return [node_id for node_id in doubted if self._failures.get(node_id) == 0 and self._recent(node_id)]
 
     async def run(self) -> None:
-        """Runs until cancelled."""
+        """Pings the holders that the map names whenever they are due, until cancelled."""
         loop = asyncio.get_running_loop()
         while True:
             probe = self._view.probe
@@ -56,11 +56,12 @@ class Prober:
             await asyncio.sleep(RETRY_S)
 
     def _doubted(self, node_id: str) -> bool:
+        """Returns whether the map lists the holder as not online."""
         holder = self._view.holders.get(node_id)
         return holder is not None and not holder.online
 
     def _recent(self, node_id: str) -> bool:
-        """Whether the holder was just probed. An older success may predate its becoming unreachable."""
+        """Returns whether the holder was just probed. An older success may predate its becoming unreachable."""
         return self._due_s.get(node_id, 0.0) - asyncio.get_running_loop().time() > INTERVAL_S - 3 * RETRY_S
 
     async def _check(self, node_id: str) -> None:

@@ -1,4 +1,4 @@
-"""The storage process's entry point. Only the agent starts it; `orders` defines their protocol."""
+"""Provides the storage process's entry point. Only the agent starts it; `orders` defines their protocol."""
 
 from __future__ import annotations
 
@@ -44,10 +44,12 @@ _THREADS: Final = 96  # more than the pools of asyncio, gRPC and the chunk store
 
 
 class _OwnMetrics:
-    """The metrics that the agent does not export itself."""
+    """Collects the metrics that the agent does not export itself."""
 
     def collect(self) -> Iterator[Metric]:
-        return (each for each in REGISTRY.collect() if each.name.startswith(("cloudless_storage_", "cloudless_s3_")))
+        return (
+            metric for metric in REGISTRY.collect() if metric.name.startswith(("cloudless_storage_", "cloudless_s3_"))
+        )
 
 
 def _send(message: Report) -> None:
@@ -57,6 +59,7 @@ def _send(message: Report) -> None:
 
 
 def _tune(agent_pid: int) -> None:
+    """Ties the process's life to the agent's, and sets its allocator, resource limits and OOM score."""
     libc = ctypes.CDLL(None)
     # EOF on its input stops a responsive process. This signal also stops a hung process.
     libc.prctl(_PR_SET_PDEATHSIG, signal.SIGKILL)
@@ -105,6 +108,7 @@ async def _run() -> None:
             _send(Report(number=call.number, error=(error.code, error.message, error.reason, error.remedy)))
 
     async def listen() -> None:
+        """Handles the agent's lines until the end of the input: metrics requests, calls and orders."""
         calls = TaskSet()
         async for line in lines:
             if line == orders.METRICS:
@@ -115,6 +119,7 @@ async def _run() -> None:
                 node.obey(message)
 
     async def serve() -> None:
+        """Runs the node until it is idle, and then reports the handover."""
         _send(Report(handover=await node.run(), metrics=generate_latest(_OwnMetrics()).decode()))
 
     running, *others = map(asyncio.create_task, (serve(), listen(), malloc_tuning.trim_when_quiet()))

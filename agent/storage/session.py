@@ -1,4 +1,4 @@
-"""The storage process's session: sends reports, receives the map, and fails over when its coordinator fails."""
+"""Runs the storage process's session: sends reports, receives the map, and fails over between coordinators."""
 
 from __future__ import annotations
 
@@ -30,7 +30,8 @@ _LOOK_INTERVAL_S: Final = 0.5
 
 
 class StorageSession:
-    """`addresses` starts with the agent's coordinator. `take` gets each response after the view is updated."""
+    """Keeps a session with a coordinator. `addresses` starts with the agent's coordinator. `take` gets each response
+    after the view is updated."""
 
     def __init__(
         self,
@@ -50,11 +51,11 @@ class StorageSession:
         self._closing = TaskSet()
 
     async def run(self) -> None:
-        """Runs until cancelled."""
+        """Connects to one coordinator after another, whenever the session fails, until cancelled."""
         failed: list[str] = []  # the coordinators that failed in this round
         backoff, last_cause = Backoff(first_s=0.1, max_s=3.0), ""
         while True:
-            address = next((each for each in self._addresses() if each not in failed), "")
+            address = next((candidate for candidate in self._addresses() if candidate not in failed), "")
             if not address:
                 failed.clear()
                 await asyncio.sleep(backoff.fail())
@@ -77,7 +78,7 @@ class StorageSession:
                 self._closing.spawn(connection.close(gracefully=renewed))
 
     async def _serve(self, connection: Connection) -> None:
-        """Returns when the node has new credentials."""
+        """Runs one session until the node has new credentials. Raises CloudlessError if it fails."""
         loop = asyncio.get_running_loop()
         self._heard_s, self._established = loop.time(), False
         call = connection.method("StorageService/ConnectStorage")()
@@ -114,7 +115,7 @@ class StorageSession:
         raise Unavailable("the coordinator ended the session", reason="StreamClosed")
 
     async def _write(self, call: object) -> None:
-        """If a write fails, the reading task gets the cause."""
+        """Sends a report at each heartbeat and on demand. If a write fails, the reading task gets the cause."""
         due = self._view.report_due
         with contextlib.suppress(grpc.aio.AioRpcError, grpc.aio.BaseError, asyncio.InvalidStateError):
             while True:

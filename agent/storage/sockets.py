@@ -15,7 +15,7 @@ _ADDRESSES_MAX: Final = 8
 
 
 def advertised(bound: tuple[str, int], configured: Sequence[str], own: Sequence[str]) -> tuple[str, ...]:
-    """A listener's advertised host:port: `configured`, else its bound address, else the device's `own` addresses."""
+    """Returns a listener's advertised endpoints: `configured`, else its bound address, else the `own` addresses."""
     host, port = bound
     if configured:
         return tuple(endpoint(name, stated or port) for name, stated in map(split, configured))

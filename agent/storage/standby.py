@@ -40,7 +40,7 @@ _STOPPED_S_MAX: Final = 86_400.0  # a start empties the trash, and renews the ga
 
 
 class Standby:
-    """Runs from its creation until `close`. The sockets of `setup` must stay open for that long."""
+    """Stands in for the storage process from its creation until `close`. The sockets of `setup` must stay open."""
 
     def __init__(self, setup: Setup, orders: Orders, handover: Handover) -> None:
         self.needed: asyncio.Future[str] = asyncio.get_running_loop().create_future()  # with the cause
@@ -77,10 +77,12 @@ class Standby:
         self._watch(asyncio.sleep(_STOPPED_S_MAX), "maintenance")
 
     def need(self, cause: str) -> None:
+        """Signals that the storage process must start, for the given cause."""
         if not self.needed.done():
             self.needed.set_result(cause)
 
     def tell(self, orders: Orders) -> None:
+        """Applies new orders, and asks for the storage process if its settings have changed."""
         before, self._orders = self._orders, orders
         if (orders.capacity_bytes, orders.s3_endpoints) != (self._handover.capacity_bytes, self._handover.s3_endpoints):
             self.need("settings changed")
@@ -92,15 +94,15 @@ class Standby:
             self._view.report_due.set()
 
     def gauges(self) -> Mapping[str, float]:
-        """Those of the process that change while it is stopped."""
+        """Returns the storage process's gauges that change while it is stopped."""
         return {
             "cloudless_storage_session_connected": self._coordinators.connection is not None,
             "cloudless_storage_map_holders_online": sum(holder.online for holder in self._view.holders.values()),
         }
 
     def hand_over(self) -> tuple[Handover, list[socket.socket]]:
-        """For the next process: the state, and the accepted connections, which the caller must close. The session
-        stays open, because a slow device takes longer to start the process than the coordinators wait."""
+        """Returns the state for the next process, and the accepted connections, which the caller must close. The
+        session stays open, because a slow device takes longer to start the process than the coordinators wait."""
         accepted = self._pings.hand_over() if self._pings is not None else []
         return msgspec.structs.replace(self._handover, view=self._view.whole().SerializeToString()), accepted
 
@@ -111,10 +113,12 @@ class Standby:
         await cancel_all(self._tasks)
 
     def _watch(self, work: Coroutine[object, object, None], cause: str) -> None:
-        """The process is needed once `work` ends. It also takes over after a failure, which must not stop the agent."""
+        """Runs `work`, and asks for the storage process once it ends, even by a failure, which must not stop the
+        agent."""
 
         def ended(task: asyncio.Task[None]) -> None:
-            self._tasks = [each for each in self._tasks if each is not task]
+            """Forgets the task and, unless it was cancelled, asks for the storage process."""
+            self._tasks = [other for other in self._tasks if other is not task]
             if not task.cancelled():
                 if task.exception() is not None:
                     log.error("storage.standby_failed", exc_info=task.exception())
@@ -133,6 +137,7 @@ class Standby:
         return report
 
     def _take(self, response: pb.ConnectStorageResponse) -> None:
+        """Asks for the storage process if a bucket snapshot is due and the node is not resting."""
         if response.snapshots_due and not self._orders.resting:
             self.need("bucket snapshot")
 
@@ -155,6 +160,7 @@ class Standby:
         root = Path(self._setup.data_dir) / layout.DIRECTORY
 
         def unchanged() -> bool:
+            """Returns whether the disk's id, and whether it is full, are as they were at the handover."""
             lent = self._handover.capacity_bytes - sum(holder.sizes)
             free = layout.free_bytes(root) - self._setup.reserve_bytes + sum(holder.trash_sizes.values())
             return (layout.read_disk_id(root), min(lent, free) < FILE_BYTES_MAX) == (holder.disk_id, holder.full)

@@ -1,4 +1,4 @@
-"""Whether this device can run a storage process, found without importing its libraries."""
+"""Checks whether this device can run a storage process, without importing its libraries."""
 
 from __future__ import annotations
 
@@ -11,6 +11,6 @@ _MODULES: Final = ("aiohttp", "uvloop", "blake3", "anycrc", "xxhash", "pyeclib")
 
 @functools.cache
 def missing() -> str:
-    """Why the device cannot run a storage process; empty if it can."""
+    """Returns the reason why the device cannot run a storage process, or "" if it can."""
     absent = [name for name in _MODULES if importlib.util.find_spec(name) is None]
     return f"these Python packages are not installed: {', '.join(absent)}" if absent else ""

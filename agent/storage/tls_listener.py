@@ -23,7 +23,7 @@ _ACCEPT_RETRY_S: Final = 0.05
 
 
 class TlsListener:
-    """Create it in the running loop. It takes ownership of `listener`, a listening socket."""
+    """Accepts TLS connections on `listener`, a listening socket that it owns. Create it in the running loop."""
 
     def __init__(self, listener: socket.socket, protocol: Callable[[], asyncio.Protocol], tls: ssl.SSLContext) -> None:
         self._protocol, self._tls = protocol, tls
@@ -34,7 +34,7 @@ class TlsListener:
         self._accepting.add_done_callback(lambda _: listener.close())
 
     def close(self) -> None:
-        """Established connections stay open."""
+        """Stops accepting, and drops unfinished handshakes. Established connections stay open."""
         self._accepting.cancel()
         for connection in list(self._pending):
             self._drop(connection)
@@ -47,7 +47,7 @@ class TlsListener:
         """Takes ownership of an accepted connection from which nothing was read."""
         if len(self._pending) >= HANDSHAKES_MAX:
             [(greediest, _)] = Counter(self._pending.values()).most_common(1)
-            self._drop(next(each for each, address in self._pending.items() if address == greediest))
+            self._drop(next(pending for pending, address in self._pending.items() if address == greediest))
         self._pending[connection] = client
         self._handshakes.spawn(self._shake_hands(connection))
 

@@ -1,4 +1,4 @@
-"""The latest storage map that this node received: a `StorageView`."""
+"""Keeps the latest storage map that this node received, as a `StorageView`."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ def boottime_ms() -> int:
 
 
 class MapView:
-    """`monotonic_ms` should count the time in which the device was suspended."""
+    """Holds the storage map. `monotonic_ms` should count the time in which the device was suspended."""
 
     def __init__(self, node_id: str, monotonic_ms: Callable[[], int]) -> None:
         self.node_id = node_id
@@ -44,6 +44,7 @@ class MapView:
         return self._monotonic_ms() + self._offset_ms
 
     def take(self, message: pb.ConnectStorageResponse) -> None:
+        """Updates the view from a coordinator's message, and notifies the waiters."""
         # The ticket may decrease: the log's index falls when a backup is restored.
         self.ticket, self.inline_max_bytes = message.ticket, message.inline_max_bytes
         self._offset_ms = message.wall_clock_ms - self._monotonic_ms()
@@ -56,7 +57,7 @@ class MapView:
         self.on_change()
 
     def whole(self) -> pb.ConnectStorageResponse:
-        """The message from which another view can `take` all that this one knows."""
+        """Returns the message from which another view can `take` all that this one knows."""
         holders = [to_proto(holder, pb.StorageHolder) for holder in self.holders.values()]
         clients = [pb.StorageClient(node_id=node_id, public_key_sha256=key) for node_id, key in self.keys.items()]
         return pb.ConnectStorageResponse(
@@ -79,7 +80,7 @@ class MapView:
             raise Unavailable("no coordinator has issued a new upload ticket", reason="NoTicket") from None
 
     async def client_of(self, key: str) -> str:
-        """The node that has the key with this hash; empty if that node is not a client."""
+        """Returns the client node whose key has this hash, after a short wait for new ones; "" if there is none."""
         if key not in self._clients:
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(_NEW_CLIENT_S):
@@ -94,7 +95,7 @@ class MapView:
         for node_id in changes.removed:
             holders.pop(node_id, None)
             self.keys.pop(node_id, None)
-        holders.update((each.node_id, from_proto(each, Holder)) for each in changes.holders)
-        self.keys.update((each.node_id, each.public_key_sha256) for each in changes.clients)
+        holders.update((holder.node_id, from_proto(holder, Holder)) for holder in changes.holders)
+        self.keys.update((client.node_id, client.public_key_sha256) for client in changes.clients)
         self.holders = holders
         self._clients = {key: node_id for node_id, key in self.keys.items() if key}

@@ -35,7 +35,7 @@ log = structlog.get_logger(__name__)
 
 @dataclass(frozen=True)
 class _Jobs:
-    """A subsystem that only runs jobs, because the core already holds its light parts."""
+    """Describes a subsystem that only runs jobs, because the core already holds its light parts."""
 
     jobs: Callable[[], Iterable[Job]]
 
@@ -56,7 +56,7 @@ class Subsystems:
         self.steps: Subsystem[Steps] = declare("steps", "steps:Steps", until_used=self._until_replica)
         self.logs: Subsystem[Logs] = declare("logs", "logs:Logs", until_used=self._until_logs)
         self.channels: Subsystem[Channels] = declare("channels", "channels:Channels", until_used=_never)
-        self.limits: Subsystem[Limits] = declare("limits", "limits:Limits", needs=[self._writable_cgroup])
+        self.limits: Subsystem[Limits] = declare("limits", "limits:Limits", needs=[self._why_no_cgroup_limits])
         self.cpu_priority: Subsystem[CpuPriority] = declare("cpu-priority", "limits:CpuPriority")
         self.releases: Subsystem[Releases] = declare("upgrades", "upgrades:Releases")
         declare("replica-files", "replica_files:ReplicaFiles", until_used=self._until_replica)
@@ -105,7 +105,7 @@ class Subsystems:
     def _declare(
         self, name: str, part: str, *, needs: Sequence[Need] = (), until_used: Job | None = None
     ) -> Subsystem[Any]:
-        """`part` is MODULE:CLASS in this package. The class is called with the node."""
+        """Registers a subsystem. `part` is MODULE:CLASS in this package; the class is called with the node."""
         module, _, class_name = part.partition(":")
 
         def load() -> Any:
@@ -119,7 +119,7 @@ class Subsystems:
     def _declare_jobs(self, name: str, jobs: Callable[[], Iterable[Job]]) -> None:
         self.all.append(Subsystem(name, lambda: _Jobs(jobs), changed=self._node.subsystems_changed))
 
-    def _writable_cgroup(self) -> str:
+    def _why_no_cgroup_limits(self) -> str:
         if cause := ParentCgroup(self._node.config.runtime.cgroup_prefix).why_no_limits():
             log.warning("node.not_limited", cause=cause)
         return f"{ANDROID} cgroups" if cause and self._node.conditions.is_phone else cause
@@ -128,12 +128,13 @@ class Subsystems:
         await self._node.supervisor.reports.wait_beyond(0)
 
     async def _until_volumes(self) -> None:
+        """Waits until the node has a volume task or stored volumes."""
         volumes = self._node.supervisor.volumes
         while not (volumes.tasks or has_entries(self._node.config.data_dir / paths.VOLUMES_DIRECTORY)):
             await volumes.changed()
 
     async def _until_logs(self) -> None:
-        """Returns at once if logs are pushed, or if earlier replicas have left logs to deliver or to expire."""
+        """Waits for the first replica, unless logs are pushed or earlier replicas have left some behind."""
         config = self._node.config
         is_pushing = config.log_shipping.loki_url or config.log_shipping.otlp_url
         directories = (config.data_dir / name for name in (paths.LOG_BUFFER_DIRECTORY, paths.KEPT_LOGS_DIRECTORY))
@@ -152,5 +153,5 @@ def has_entries(directory: Path) -> bool:
 
 
 async def _never() -> None:
-    """Leaves it to the first caller to load the subsystem."""
+    """Waits forever, which leaves it to the first caller to load the subsystem."""
     await asyncio.Event().wait()

@@ -1,4 +1,4 @@
-"""The subsystem that serves a coordinator's channels: logs, exec, ports, files, images, releases and diagnoses."""
+"""Defines the subsystem for a coordinator's channels: logs, exec, ports, files, images, releases and diagnoses."""
 
 from __future__ import annotations
 

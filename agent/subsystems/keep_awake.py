@@ -1,4 +1,4 @@
-"""The subsystem that keeps the device from falling asleep in the middle of batch work."""
+"""Defines the subsystem that keeps the device from falling asleep in the middle of batch work."""
 
 from __future__ import annotations
 

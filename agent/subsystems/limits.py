@@ -1,4 +1,4 @@
-"""The subsystems that keep all replicas together within what the owner lends."""
+"""Defines the subsystems that keep all replicas together within what the owner lends."""
 
 from __future__ import annotations
 
@@ -33,6 +33,7 @@ class CpuPriority:
 
     def __init__(self, node: Node) -> None:
         def lent_millis() -> int | None:
+            """Returns the lent CPU in millicores, or None if the owner's programs have no priority."""
             device = node.device.known
             return device.capacity.cpu_millis if node.owner.comes_first(device) else None
 

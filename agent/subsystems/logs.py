@@ -1,4 +1,4 @@
-"""The subsystem for the replicas' logs: it rotates them, keeps them after a removal, and ships them."""
+"""Defines the subsystem for the replicas' logs: it rotates them, keeps them after a removal, and ships them."""
 
 from __future__ import annotations
 

@@ -71,8 +71,9 @@ _DNS_WAIT_S: Final = 3.0  # below the 5 s after which resolvers give up
 
 @dataclass(eq=False, repr=False, kw_only=True)
 class Node:
-    """Event loop only. `enrolled` are the credentials at the start, and `enrolled_with` the coordinators that issued
-    them. `has_stand_in`: another process serves the replicas' network until this one does."""
+    """Holds the core parts of one agent. Event loop only. `enrolled` are the credentials at the start, and
+    `enrolled_with` the coordinators that issued them. `has_stand_in`: another process serves the replicas' network
+    until this one does."""
 
     config: AgentConfig
     clock: Clock
@@ -100,6 +101,7 @@ class Node:
 
     @cached_property
     def grants(self) -> AssignmentVerifier:
+        """Returns the verifier that checks the signatures of this node's assignments."""
         return AssignmentVerifier(self.enrolled.history_pem, self.enrolled.spiffe_id)
 
     @cached_property
@@ -122,6 +124,7 @@ class Node:
         )
 
     def _renewed(self, fresh: Credentials) -> None:
+        """Trusts the CA history of renewed credentials, and makes the session and the overlay use them."""
         self.grants.trust(fresh.history_pem)
         self.session.rotate()
         if self.network.overlay is not None:
@@ -145,6 +148,7 @@ class Node:
 
     @cached_property
     def keeper(self) -> Keeper:
+        """Returns the keeper of the sealed secrets for a boot without a coordinator."""
         return Keeper(
             self.config.data_dir / paths.SEALED_DIRECTORY,
             self.fabric,
@@ -200,6 +204,7 @@ class Node:
         ]
 
     def _device_changed(self) -> None:
+        """Tells the session, the cache and the limits that the device's description has changed."""
         self.session.device_changed()
         self.cache_upkeep.wake()
         if (limits := self.subsystems.limits.loaded) is not None:
@@ -208,17 +213,20 @@ class Node:
             cpu_priority.priority.wake()
 
     def subsystems_changed(self) -> None:
+        """Saves which subsystems are off, and refreshes the node's description."""
         self.subsystems.save()
         self.device.refresh()
 
     def device_jobs(self) -> list[Job]:
         def moved() -> None:
+            """Reconnects the session and tells the overlay, after the device has changed networks."""
             # The old connection may be dead, and its timeout comes after the node is declared unreachable.
             self.session.rotate()
             if self.network.overlay is not None:
                 self.network.overlay.moved()
 
         async def follow_runtimes() -> None:
+            """Detects the device again whenever a missing runtime becomes available."""
             while await self.runtimes.await_missing():
                 await self.device.detect()
                 self.session.endpoints_changed()
@@ -240,6 +248,7 @@ class Node:
     @cached_property
     def pressure(self) -> PressureWatch:
         async def before_eviction(replica_id: str, resource: Any) -> None:
+            """Tells the steps subsystem, if loaded, that a replica is about to be evicted."""
             if (steps := self.subsystems.steps.loaded) is not None:
                 await steps.warm.evicting(replica_id, resource)
 
@@ -270,6 +279,7 @@ class Node:
         )
 
     async def _reclaim(self, enough: Callable[[], bool]) -> int:
+        """Frees disk space by trimming the cache, or else by pruning images. Returns how many were removed."""
         from cloudless.agent.images import holds  # only a full disk needs it
 
         if removed := await self.cache_upkeep.trim():
@@ -280,6 +290,7 @@ class Node:
         return len(await self.router.prune_images(needed, unused_for_ms=unused_for_ms, enough=enough))
 
     def _usage(self) -> NodeUsage:
+        """Samples the node's usage and pressure, and keeps the result as the latest."""
         volumes, logs = self.subsystems.volumes.loaded, self.subsystems.logs.loaded
         self._last_usage = dataclasses.replace(
             self._sampler.sample(),
@@ -396,6 +407,7 @@ class Node:
         )
 
     async def _before_removal(self, assignment: Assignment) -> None:
+        """Tells the steps and logs subsystems that a replica is about to be removed."""
         steps, logs = self.subsystems.steps.if_possible(), self.subsystems.logs.if_possible()
         if steps is not None:
             await steps.warm.removing(assignment)
@@ -425,6 +437,7 @@ class Node:
         )
 
     def _relay(self) -> Any:
+        """Opens a stream through the coordinator to a replica on another node."""
         return self.calls.connection().reach_replica()
 
     def network_jobs(self) -> Sequence[Job]:
@@ -498,6 +511,7 @@ class Node:
         )
 
     def coordinators(self) -> Sequence[str]:
+        """Returns the addresses at which to look for a coordinator."""
         return self.discovery.finder.addresses()
 
     @cached_property
@@ -520,6 +534,7 @@ class Node:
         return Connection(address, self.credentials(), self.clock, target=target, on_error=self.tunnel.notice).connect()
 
     def _link_services(self) -> LinkServices:
+        """Collects the parts and callbacks that the session uses."""
         supervisor, network = self.supervisor, self.network
         return LinkServices(
             node=supervisor,
@@ -558,6 +573,7 @@ class Node:
         recovery = RecoveryReceiver(self.recovery_server.store, lambda: self.device.recovery_bytes)
 
         async def operate(kind: str, order: session_pb2.OpenChannel, stream: ChannelStream) -> int | None:
+            """Serves one channel that a coordinator has opened, by its kind."""
             # A node that runs nothing gets the first two, so they must not load the code of the others.
             if kind == "usage_samples":
                 await self._usage_samples.serve(order.usage_samples, stream)

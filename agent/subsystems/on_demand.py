@@ -57,7 +57,8 @@ class DiskOnDemand:
         await self._disk().delete(uid)
 
     def _disk(self) -> VolumeDisk:
-        """Raises OSError if the subsystem is off, which the supervisor does not take for missing volumes."""
+        """Returns the volume disk, loading it if necessary. Raises OSError if the subsystem is off, which the
+        supervisor does not take for missing volumes."""
         if (part := self._volumes.if_possible()) is None:
             raise OSError(errno.EIO, self._volumes.why_off)
         if self._untold is not None:

@@ -1,4 +1,4 @@
-"""The subsystem for the files of running replicas: it updates the mounted ones, and enforces storage limits."""
+"""Defines the subsystem that updates the mounted files of running replicas, and enforces storage limits."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The subsystem for the steps of workflows and the items of batches."""
+"""Defines the subsystem for the steps of workflows and the items of batches."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ class Steps:
 
 
 def _sharing(node: Node) -> Sharing:
-    """A node serves the files of batches under the same conditions as images."""
+    """Builds the settings for sharing batch files with peers, under the same conditions as images."""
     from cloudless.agent.channels.image_blobs import why_not_serving  # only a node with a batch needs these
     from cloudless.agent.steps.batches.transfers import Sharing
 

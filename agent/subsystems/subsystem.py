@@ -36,7 +36,8 @@ PartT = TypeVar("PartT", bound=Part, covariant=True)
 
 @dataclass(eq=False)
 class Subsystem(Generic[PartT]):
-    """Event loop only. `load` imports and builds the part. `changed` is called when `why_off` changes.
+    """Loads and runs one optional part of the agent. Event loop only. `load` imports and builds the part. `changed` is
+    called when `why_off` changes.
 
     The part is loaded by the first use of `part`, or when `until_used` returns. Without that, it is loaded at once.
     """
@@ -73,7 +74,7 @@ class Subsystem(Generic[PartT]):
             try:
                 self._part = self.load()
             except _DENIALS as error:
-                self.report(self.load, _cause(error))
+                self.report(self.load, _first_error_message(error))
                 raise self._off() from error
             self.report(self.load, "")
             self._is_loaded.set()
@@ -118,6 +119,7 @@ class Subsystem(Generic[PartT]):
             return None
 
     async def _keep_running(self, job: Job) -> None:
+        """Runs a job until it returns. Reports each denial by the device, and retries with backoff."""
         backoff = Backoff(first_s=1.0, max_s=_RETRY_S_MAX)
 
         def recovered() -> None:
@@ -131,7 +133,7 @@ class Subsystem(Generic[PartT]):
             except* _DENIALS as errors:
                 if (task := asyncio.current_task()) is not None and task.cancelling():
                     raise asyncio.CancelledError from errors  # its clean-up has failed, and the agent is stopping
-                self.report(job, _cause(errors))
+                self.report(job, _first_error_message(errors))
             else:
                 self.report(job, "")
                 return
@@ -147,7 +149,7 @@ class Subsystem(Generic[PartT]):
         )
 
 
-def _cause(error: BaseException) -> str:
+def _first_error_message(error: BaseException) -> str:
     while isinstance(error, BaseExceptionGroup):
         error = error.exceptions[0]
     return str(error) or type(error).__name__

@@ -1,4 +1,4 @@
-"""The subsystem that receives releases and reports the state of an upgrade."""
+"""Defines the subsystem that receives releases and reports the state of an upgrade."""
 
 from __future__ import annotations
 

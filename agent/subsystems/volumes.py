@@ -1,4 +1,4 @@
-"""The subsystems for persistent volumes: their files, and their snapshots and copies."""
+"""Defines the subsystems for persistent volumes: their files, and their snapshots and copies."""
 
 from __future__ import annotations
 

@@ -25,7 +25,10 @@ async def follow_config(
     *,
     until_occupied: Callable[[], Awaitable[None]] | None = None,
 ) -> None:
-    """Level-triggered, so it also repairs a container that started from an older assignment. Runs until cancelled."""
+    """Updates the running replicas' mounted files every second, until cancelled.
+
+    It is level-triggered, so it also repairs a container that started from an older assignment.
+    """
     failing: dict[str, str] = {}
     while True:
         before, failing = failing, {}

@@ -17,7 +17,7 @@ _CONTENTS: Final = {"persistent": "volumes", "chunks": "objects"}  # by director
 
 
 def what_fills(volume: Volume, folders: Sequence[Path]) -> str:
-    """`folders`: the data directory, then the other monitored ones. Blocks."""
+    """Returns a description of what fills the disk. `folders` are the data directory, then the other ones. Blocks."""
     sizes, unknown = Counter[str](), False
     parts = list(folders[1:])
     with contextlib.suppress(OSError):

@@ -16,7 +16,7 @@ _CONTAINERS = {stage: metrics.CONTAINERS.labels(stage.value) for stage in m.Stag
 
 
 def labels_of(replica_id: str, assignment: Assignment | None) -> dict[str, str]:
-    """The log fields that identify a replica."""
+    """Returns the log fields that identify a replica."""
     if assignment is None:
         return {"replica": replica_id}
     return {"replica": replica_id, "workload": assignment.workload, "namespace": assignment.namespace}

@@ -43,12 +43,13 @@ _EVICTABLE: Final = (ReplicaPhase.STARTING, ReplicaPhase.RUNNING, ReplicaPhase.R
 
 @dataclass(eq=False)
 class PressureWatch:
-    """Event loop only. `active`: the pressure conditions for the next heartbeat. `battery_floor_percent` returns the
-    owner's current floor.
+    """Watches node pressure and evicts replicas. Event loop only.
+
+    `active`: the pressure conditions for the next heartbeat. `battery_floor_percent` returns the owner's current floor.
 
     `reclaim` frees disk space without stopping anything, until its argument returns True. It returns the number of
-    images or cached files removed; 0: none is left to remove. `before_eviction` gets a replica that still runs, and
-    the resource of which the node is short.
+    images or cached files removed; 0: none is left to remove. `before_eviction` gets a replica that still runs, and the
+    resource of which the node is short.
     """
 
     config: PressureConfig
@@ -78,9 +79,9 @@ class PressureWatch:
 
     @property
     def detail(self) -> str:
-        """Explains `active`. Empty until it is known what fills a disk."""
+        """Returns the explanation of `active`, which is empty until it is known what fills a disk."""
         is_full = Resource.DISK.value in self.active
-        details = [self._details[each] for each in Resource if each.value in self.active]
+        details = [self._details[resource] for resource in Resource if resource.value in self.active]
         return "" if is_full and not self._disk_detail else "; ".join(filter(None, (*details, self._disk_detail)))
 
     @property
@@ -133,7 +134,10 @@ class PressureWatch:
         """Evicts one replica because of `detail`, unless an evicted replica is still stopping. Without `is_pressure`,
         the owner lends less than before, which is no replica's doing."""
         if not self._ending():
-            used = {each: await self._memory_of(each, assignment) for each, assignment in self._evictable().items()}
+            used = {
+                replica_id: await self._memory_of(replica_id, assignment)
+                for replica_id, assignment in self._evictable().items()
+            }
             await self._evict(Resource.MEMORY, detail, used, "memory", is_pressure=is_pressure)
 
     async def _relieve_disk(self, shortages: list[Shortage], detail: str) -> None:
@@ -141,15 +145,15 @@ class PressureWatch:
         if self._measured is not None and _is_like(*self._measured, shortages, now_ms=self.clock.monotonic_ms()):
             return
         evictable = self._evictable()
-        uses = {each: await self._use_of(each) for each in evictable}
+        uses = {replica_id: await self._use_of(replica_id) for replica_id in evictable}
         batches = {replica_id for replica_id, assignment in evictable.items() if assignment.spec.batch is not None}
         for shortage in shortages:
-            used = {each: _amount(shortage, found) for each, found in uses.items()}
+            used = {replica_id: _amount(shortage, disk_uses) for replica_id, disk_uses in uses.items()}
             key = shortage.volume.device, shortage.of_inodes
             before = self._used_before[key] = used | self._used_before.get(key, {})
             helpful = pressure.worth_evicting(shortage, used, used_before=before)
             # No service goes while a batch runs, however little that holds.
-            candidates = {each: used[each] for each in helpful | batches} if helpful else {}
+            candidates = {replica_id: used[replica_id] for replica_id in helpful | batches} if helpful else {}
             if await self._evict(Resource.DISK, detail, candidates, "inodes" if shortage.of_inodes else "disk space"):
                 self._disk_detail, self._measured = "replicas that fill it are evicted", None
                 return
@@ -161,14 +165,16 @@ class PressureWatch:
         self._measured = self.clock.monotonic_ms(), shortages
 
     def _clears(self) -> bool:
-        """Whether replicas evicted for disk pressure are still being removed. No other replica is evicted until a later
-        check shows how much space that freed."""
+        """Removes the replicas evicted for disk pressure, and returns whether that is, or just was, still under way.
+
+        No other replica is evicted until a later check shows how much space that freed.
+        """
         before, self._clearing = self._clearing, Resource.DISK.value in self.active and self.supervisor.clear_evicted()
         return before or self._clearing
 
     async def _freed_space(self) -> bool:
-        """Removes cached files and unused images. True if any was removed or disk pressure has ended, as after the
-        cleanup of a partial pull. Eviction is then postponed."""
+        """Removes cached files and unused images. Returns True, which postpones eviction, if any went or disk pressure
+        has ended, as after the cleanup of a partial pull."""
         if self.reclaim is None:
             return False
         limits = self.limits()
@@ -211,20 +217,27 @@ class PressureWatch:
         )
 
     def _ending(self) -> bool:
-        """Whether an evicted replica is still running. The next eviction waits until it has released its resources."""
-        evicted = (each for each in self.supervisor.reports.everything() if each.status.reason == EVICTED)
-        return any(c.state == "running" for each in evicted if not each.gone for c in each.status.containers)
+        """Returns whether an evicted replica is still running. The next eviction waits until it has freed its
+        resources."""
+        evicted = (report for report in self.supervisor.reports.everything() if report.status.reason == EVICTED)
+        return any(
+            container.state == "running"
+            for report in evicted
+            if not report.gone
+            for container in report.status.containers
+        )
 
     def _evictable(self) -> dict[str, Assignment]:
         running = (
-            (key, each, self.supervisor.reports.get(key)) for key, each in sorted(self.supervisor.running().items())
+            (key, assignment, self.supervisor.reports.get(key))
+            for key, assignment in sorted(self.supervisor.running().items())
         )
-        return {key: each for key, each, seen in running if seen and not seen.gone and seen.status.phase in _EVICTABLE}
+        return {key: item for key, item, seen in running if seen and not seen.gone and seen.status.phase in _EVICTABLE}
 
     async def _evict(
         self, resource: Resource, detail: str, used: Mapping[str, int], unit: str, *, is_pressure: bool = True
     ) -> bool:
-        """Evicts the first of the replicas in `used`. Returns whether there was one."""
+        """Evicts the replica in `used` that the eviction order puts first. Returns whether there was one."""
         candidates = []
         for replica_id, assignment in self._evictable().items():
             observation = self.supervisor.reports.get(replica_id)
@@ -232,7 +245,9 @@ class PressureWatch:
                 continue
             containers = running_containers(assignment.spec)
             requests = [container.resources.requests for container in containers]
-            started = [c.started_at_ms for c in observation.status.containers if c.started_at_ms]
+            started = [
+                container.started_at_ms for container in observation.status.containers if container.started_at_ms
+            ]
             candidates.append(
                 Candidate(
                     replica_id,
@@ -240,7 +255,8 @@ class PressureWatch:
                     priority=assignment.spec.priority,
                     used_bytes=used[replica_id],
                     requested_bytes=sum(
-                        {"memory": r.memory_bytes, "disk space": r.storage_bytes}.get(unit, 0) for r in requests
+                        {"memory": need.memory_bytes, "disk space": need.storage_bytes}.get(unit, 0)
+                        for need in requests
                     ),
                     since_ms=min(started, default=observation.status.since_ms),
                     unlimited=resource is Resource.MEMORY and any(map(_is_unlimited, containers)),
@@ -250,7 +266,9 @@ class PressureWatch:
         chosen = pressure.victim(candidates)
         if chosen is None:
             return False
-        message = f"the node is low on {resource.value}: {detail}; priority {chosen.priority}, {_uses(unit, chosen)}"
+        message = (
+            f"the node is low on {resource.value}: {detail}; priority {chosen.priority}, {_describe_use(unit, chosen)}"
+        )
         if chosen.batch:
             message += "; batches are evicted first"
         elif chosen.unlimited:
@@ -274,6 +292,7 @@ class PressureWatch:
         return total
 
     async def _use_of(self, replica_id: str) -> Sequence[DiskUse]:
+        """Returns the replica's disk use, or nothing if the runtime cannot tell."""
         try:
             return await self.runtime.disk_use(replica_id)
         except (CloudlessError, OSError):
@@ -284,19 +303,20 @@ def _is_unlimited(container: Container) -> bool:
     return container.resources.unlimited and not container.resources.limits.memory_bytes
 
 
-def _uses(unit: str, chosen: Candidate) -> str:
+def _describe_use(unit: str, chosen: Candidate) -> str:
     if unit == "inodes":
         return f"it uses {chosen.used_bytes} inodes"
     return f"it uses {chosen.used_bytes / 2**20:.0f}Mi of {unit}, {chosen.requested_bytes / 2**20:.0f}Mi requested"
 
 
 def _amount(shortage: Shortage, uses: Sequence[DiskUse]) -> int:
-    there = (each for each in uses if each.device == shortage.volume.device)
-    return sum(each.inodes if shortage.of_inodes else each.size_bytes for each in there)
+    """Returns the bytes or inodes that these uses take on the file system that is short."""
+    there = (use for use in uses if use.device == shortage.volume.device)
+    return sum(use.inodes if shortage.of_inodes else use.size_bytes for use in there)
 
 
 def _is_like(at_ms: int, before: list[Shortage], now: list[Shortage], *, now_ms: int) -> bool:
-    """Whether a measurement that found nothing to evict still holds."""
+    """Returns whether a measurement that found nothing to evict still holds."""
     if now_ms - at_ms >= _MEASURED_MS or len(before) != len(now):
         return False
     is_recent = now_ms - at_ms < pressure.EVICTION_INTERVAL_MS
@@ -304,8 +324,8 @@ def _is_like(at_ms: int, before: list[Shortage], now: list[Shortage], *, now_ms:
 
 
 def volumes(folders: Sequence[Path], system: System) -> tuple[Volume, ...]:
-    """The distinct file systems of these directories. The first directory need not exist yet; other missing directories
-    are skipped."""
+    """Returns the distinct file systems of the directories. The first need not exist yet; other missing ones are
+    skipped."""
     found: dict[int, Volume] = {}
     for at, folder in enumerate(folders):
         if at and not folder.exists():

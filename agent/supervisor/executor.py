@@ -141,7 +141,10 @@ class EffectExecutor:
                 announce(effect, labels_of(replica_id, local.state.assignment))
 
     def _post_redacted(self, replica_id: str, event: m.Event, mask: ReplicaMask | None = None) -> None:
-        """`mask`: the one from when a check began, as its result may come after the secrets were removed."""
+        """Posts an event to the replica, with secrets masked in its text.
+
+        `mask` is the one from when a check began, as its result may come after the secrets were removed.
+        """
         local = self.replicas.get(replica_id)
         mask = mask or ReplicaMask(replica_id, local.state.assignment if local else None)
         match event:
@@ -159,10 +162,10 @@ class EffectExecutor:
             self.reports.put(replica_id, replace(status, runtime=self.runtime_name(assignment.spec)))
             self.reports.set_assigned(replica_id, local.assigned)
             local.trace.reported(status.phase)
-        count_containers(each.state for each in self.replicas.values())
+        count_containers(other.state for other in self.replicas.values())
 
     def _awaits_forwarding(self, replica_id: str, local: LocalReplica) -> bool:
-        """Whether the replica was last reported as not ready, and its host ports do not forward to it yet."""
+        """Returns whether the replica was last reported as not ready, and its host ports do not forward to it yet."""
         if not has_host_ports(local.state.assignment) or self.port_router.is_forwarded(replica_id):
             return False
         known = self.reports.get(replica_id)
@@ -192,8 +195,11 @@ class EffectExecutor:
             self._post_redacted(replica_id, event)
 
     async def _prepare_image(self, replica_id: str, local: LocalReplica, operation: m.StartContainer) -> m.Event | None:
-        """Returns None once the image, volumes and GPUs are ready. The wait is cancelled if the replica is stopped,
-        held or fails meanwhile."""
+        """Fetches the image and waits for volumes, GPUs and routes. Returns None once they are ready, or else the
+        failure.
+
+        The wait is cancelled if the replica is stopped, held or fails meanwhile.
+        """
 
         def tell(reason: str, message: str) -> None:
             if self.replicas.get(replica_id) is local:
@@ -224,7 +230,7 @@ class EffectExecutor:
 
     async def _await_gpus(self, assignment: Assignment, tell: Callable[[str, str], None]) -> None:
         told = ""
-        while (obstacle := gpu_obstacle(assignment, (each.state for each in self.replicas.values()))) or told:
+        while (obstacle := gpu_obstacle(assignment, (local.state for local in self.replicas.values()))) or told:
             if obstacle == told:
                 await self._stepped.wait()
             else:

@@ -26,8 +26,11 @@ _Runs = frozenset[tuple[str, int]]  # containers and their attempts
 
 @dataclass(eq=False)
 class Freezer:
-    """Event loop only. `state_of` gives a replica's current state. `refused` is called with the id and the cause if a
-    replica cannot be frozen."""
+    """Freezes and thaws replicas as their state demands. Event loop only.
+
+    `state_of` gives a replica's current state. `refused` is called with the id and the cause if a replica cannot be
+    frozen.
+    """
 
     runtime: Runtime
     _: KW_ONLY
@@ -39,11 +42,11 @@ class Freezer:
         self._working: dict[str, asyncio.Task[None]] = {}
 
     def adopt(self, replica_id: str) -> None:
-        """An earlier agent may have left this replica frozen."""
+        """Marks the replica's frozen state as unknown, because an earlier agent may have left it frozen."""
         self._frozen[replica_id] = None
 
     def follow(self, replica_id: str) -> None:
-        """Call after each step of the replica."""
+        """Starts freezing or thawing the replica if its state now demands that. Call it after each step."""
         if replica_id not in self._working and self._frozen.get(replica_id, frozenset()) != self._wanted(replica_id):
             self._working[replica_id] = asyncio.create_task(self._work(replica_id))
 
@@ -54,16 +57,18 @@ class Freezer:
             await asyncio.wait([task], timeout=_TIMEOUT_S)
 
     async def close(self) -> None:
-        """Frozen replicas stay frozen."""
+        """Cancels the work in progress. Frozen replicas stay frozen."""
         await cancel_all(self._working.values())
 
     def _wanted(self, replica_id: str) -> _Runs:
+        """Returns the containers and attempts that should be frozen; none if the replica should be thawed."""
         state = self.state_of(replica_id)
         if state is None or not is_frozen(state):
             return frozenset()
         return frozenset((track.name, track.attempt) for track in state.containers if track.stage is m.Stage.RUNNING)
 
     async def _work(self, replica_id: str) -> None:
+        """Freezes or thaws the replica until it is as wanted, and calls `refused` after repeated failures to freeze."""
         failures = 0
         try:
             while self._frozen.get(replica_id, frozenset()) != (wanted := self._wanted(replica_id)):
@@ -80,7 +85,7 @@ class Freezer:
             del self._working[replica_id]
 
     async def _apply(self, replica_id: str, wanted: _Runs) -> str:
-        """Returns the cause of a failure."""
+        """Freezes or thaws the replica once. Returns the cause of a failure, or an empty string."""
         before, self._frozen[replica_id] = self._frozen.get(replica_id), None
         try:
             if self.state_of(replica_id) is not None:

@@ -15,7 +15,7 @@ _REPORT_S: Final = 0.5
 
 
 async def until_stopped(runtime: Runtime, *, ready: asyncio.Event, connected: Callable[[], bool]) -> None:
-    """Returns when no container runs. It leaves a moment to tell a coordinator, which can then move the replicas."""
+    """Waits until no container runs, and then a moment more to tell a coordinator, which can then move the replicas."""
     await ready.wait()
     while await _runs_containers(runtime):  # noqa: ASYNC110 (runtime events may be missed)
         await asyncio.sleep(_POLL_S)
@@ -31,4 +31,4 @@ async def _runs_containers(runtime: Runtime) -> bool:
         sandboxes = await runtime.list()
     except Unavailable:
         return True
-    return any(each.state is ContainerState.RUNNING for sandbox in sandboxes for each in sandbox.containers)
+    return any(container.state is ContainerState.RUNNING for sandbox in sandboxes for container in sandbox.containers)

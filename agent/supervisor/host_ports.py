@@ -30,7 +30,9 @@ _ADMISSION_S: Final = 30.0
 
 
 def has_host_ports(assignment: Assignment | None) -> bool:
-    return assignment is not None and any(p.host_port for c in running_containers(assignment.spec) for p in c.ports)
+    return assignment is not None and any(
+        port.host_port for container in running_containers(assignment.spec) for port in container.ports
+    )
 
 
 class HostPortRouter:
@@ -65,6 +67,7 @@ class HostPortRouter:
         self._changed.set()
 
     def _to_serve(self) -> frozenset[str]:
+        """Returns the ready replicas, and the leaving ones of workloads that have no ready replica here."""
         served = {self._workloads[replica_id] for replica_id in self._ready}
         last = {replica_id for replica_id, workload in self._leaving.items() if workload not in served}
         return frozenset(self._ready | last)
@@ -75,7 +78,7 @@ class HostPortRouter:
         self._changed.set()
 
     def is_forwarded(self, replica_id: str) -> bool:
-        """Whether the runtime forwards new connections to this replica."""
+        """Returns whether the runtime forwards new connections to this replica."""
         return self._forwarded is not None and replica_id in self._forwarded
 
     async def admitted(self, replica_id: str) -> None:

@@ -35,13 +35,13 @@ EXPIRED = Gauge("cloudless_replicas_lease_expired", "Replicas that may not run b
 
 
 def boottime_ms() -> int:
-    """Milliseconds since boot, including suspend. Falls back to the monotonic clock, which may exclude suspend."""
+    """Returns the milliseconds since boot, including suspend. The fallback, the monotonic clock, may exclude it."""
     clock = getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC)
     return time.clock_gettime_ns(clock) // 1_000_000
 
 
 def hardware_clock_ms() -> int:
-    """The time of the real-time clock; 0 without one. One that has no battery starts from a date long past."""
+    """Returns the time of the real-time clock, or 0 without one. One without a battery starts from a date long past."""
     try:
         return int(Path("/sys/class/rtc/rtc0/since_epoch").read_text()) * 1000
     except (OSError, ValueError):
@@ -49,8 +49,9 @@ def hardware_clock_ms() -> int:
 
 
 class LeaseTracker:
-    """The node's lease and trusted time; one per supervisor. `boottime` is a clock like `boottime_ms`, and `boot_id`
-    identifies this boot. `hardware_ms` is as `hardware_clock_ms`; None: the clock is known to run. Event loop only.
+    """Tracks the node's lease and trusted time; one per supervisor. `boottime` is a clock like `boottime_ms`, and
+    `boot_id` identifies this boot. `hardware_ms` is as `hardware_clock_ms`; None: the clock is known to run. Event loop
+    only.
 
     Without a lease (an older coordinator sent an unsigned set) nothing expires.
     """
@@ -97,29 +98,30 @@ class LeaseTracker:
         self._changed.set()
 
     def shorten(self) -> None:
-        """Call when a coordinator answers that the node is not a member."""
+        """Shortens the lease to that of a removed node. Call it when a coordinator answers that the node is no
+        member."""
         if self.lease is not None:
             self.lease = rules.of_removed_node(self.lease)
             self._changed.set()
 
     def covers(self, granted: VerifiedAssignments | None) -> bool:
-        """Whether the journal already has this set, signed or not, so that only its lease is new."""
+        """Returns whether the journal already has this set, signed or not, so that only its lease is new."""
         if granted is None:
             return self.lease is None
         return self.renewed_by(granted.lease) and self._saved is not None and self._saved.digest == granted.lease.digest
 
     def renewed_by(self, lease: Lease) -> bool:
-        """Whether this is a lease on the node's current assignments."""
+        """Returns whether this is a lease on the node's current assignments."""
         return self.lease is not None and self.lease.digest == lease.digest
 
     def worth_saving(self, lease: Lease, assignments: Iterable[Assignment]) -> bool:
-        """Whether a renewal is far enough ahead of the saved lease to justify a write. A flapping link brings a renewal
-        with each reconnect."""
+        """Returns whether a renewal is far enough ahead of the saved lease to justify a write. A flapping link brings a
+        renewal with each reconnect."""
         saved = self._saved
         return saved is None or self._has_unknown_age(saved) or rules.worth_saving(saved, lease, assignments)
 
     def _has_unknown_age(self, lease: Lease) -> bool:
-        """Whether the device was off for an unknown time since the lease was issued."""
+        """Returns whether the device was off for an unknown time since the lease was issued."""
         stood_still = self._hardware_ms is not None and self._hardware_ms < lease.issued_at_ms
         return stood_still and rules.is_of_earlier_boot(lease, self._time)
 
@@ -128,11 +130,11 @@ class LeaseTracker:
         self._saved = lease
 
     def now_ms(self) -> int:
-        """Trusted time; means nothing without a lease."""
+        """Returns the trusted time, which means nothing without a lease."""
         return self._time.at(self._boottime())
 
     def expired(self, assignment: Assignment) -> bool:
-        """Whether this replica may not run now."""
+        """Returns whether the lease forbids this replica to run now."""
         if self.lease is None:
             return False
         if assignment.fails_over and not assignment.stopping and self._has_unknown_age(self.lease):
@@ -157,7 +159,7 @@ class LeaseTracker:
             await self._save(save)
 
     def _check_expiry(self, assignments: Iterable[Assignment], on_change: Callable[[], None]) -> None:
-        now = tuple(sorted(each.replica_id for each in assignments if self.expired(each)))
+        now = tuple(sorted(item.replica_id for item in assignments if self.expired(item)))
         if now == self._expired:
             return
         lapsed, renewed = sorted(set(now) - set(self._expired)), sorted(set(self._expired) - set(now))
@@ -175,6 +177,7 @@ class LeaseTracker:
         on_change()
 
     def _delay_s(self, assignments: Iterable[Assignment]) -> float:
+        """Returns the time until the next check: that of the next expiry, at most the poll interval."""
         if self.lease is None:
             return _POLL_INTERVAL_S
         now_ms = self.now_ms()

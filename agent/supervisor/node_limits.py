@@ -28,8 +28,8 @@ _HEADROOM_BYTES: Final = 64 * 2**20  # added to the current usage, for kernel me
 
 @dataclass(eq=False)
 class NodeLimits:
-    """Event loop only. `lent` gives the node's capacity now; call `wake` when it changes.
-    `evict` evicts one replica for the given cause. `report` gets a resource, and why it has no limit; the
+    """Sets the parent cgroup's limits. Event loop only. `lent` gives the node's capacity now; call `wake` when it
+    changes. `evict` evicts one replica for the given cause. `report` gets a resource, and why it has no limit; the
     cause is empty once it has."""
 
     cgroup: ParentCgroup
@@ -47,7 +47,7 @@ class NodeLimits:
         self._changed.set()
 
     async def run(self) -> None:
-        """Runs until cancelled."""
+        """Applies the limits whenever the lent capacity changes, until cancelled."""
         while True:
             lent = self.lent()
             is_applied = lent.pids in (0, self._applied["pids"]) and lent.memory_bytes in (0, self._applied["memory"])
@@ -56,7 +56,10 @@ class NodeLimits:
             await self.apply()
 
     async def apply(self) -> None:
-        """Idempotent; touches no file while nothing changes."""
+        """Moves the limits towards the lent capacity, and evicts a replica if they use more memory than that.
+
+        It is idempotent, and touches no file while nothing changes.
+        """
         lent = self.lent()
         await self._set("pids", self.cgroup.limit_pids, lent.pids)
         if lent.memory_bytes in (0, self._applied["memory"]):

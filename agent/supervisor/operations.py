@@ -127,7 +127,7 @@ class OperationRunner:
         """Fetches the container's image, without a time limit and outside the slots. Returns None on success. Raises
         only on cancellation."""
         assignment, name = operation.assignment, operation.container
-        container = next(c for c in all_containers(assignment.spec) if c.name == name)
+        container = next(item for item in all_containers(assignment.spec) if item.name == name)
         try:
             with tracing.span(_tracer, "container.image", {"container": name}, parent=parent):
                 check_config_maps(sandbox_of(assignment), container)
@@ -154,7 +154,7 @@ class OperationRunner:
             case m.EnsureSandbox(assignment):
                 return m.SandboxReady(await runtime.ensure_sandbox(sandbox_of(assignment)))
             case m.StartContainer(assignment, name, attempt):
-                container = next(c for c in all_containers(assignment.spec) if c.name == name)
+                container = next(item for item in all_containers(assignment.spec) if item.name == name)
                 if self.log_recorder is not None:
                     await self.log_recorder.starting(replica_id, name, attempt)
                 if known is not None:  # config maps and labels may have changed during a long pull
@@ -174,6 +174,7 @@ class OperationRunner:
 
 
 def _failure(error: Exception, operation: m.Operation, container: str) -> m.Event:
+    """Converts the exception of an operation into the event for the core."""
     if isinstance(error, NotFound) and isinstance(operation, m.StopContainer):
         return m.ContainerStopped(container)  # nothing to stop; the next observation updates the state
     if isinstance(error, VolumesRequested):

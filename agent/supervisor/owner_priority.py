@@ -46,13 +46,16 @@ class _Tree:
     swept_s: float
 
     def pids(self) -> list[int]:
-        return process_trees.members(each.pid for each in self.roots if each.alive())
+        return process_trees.members(root.pid for root in self.roots if root.alive())
 
 
 @dataclass(eq=False)
 class OwnerPriority:
-    """Event loop only. `lent_millis` returns the lent CPU, or None if replicas need not give way. `device_millis` is
-    all the CPU that replicas could use."""
+    """Lowers the replicas' priority and caps their CPU. Event loop only.
+
+    `lent_millis` returns the lent CPU, or None if replicas need not give way. `device_millis` is all the CPU that
+    replicas could use.
+    """
 
     cgroup: ParentCgroup
     _: KW_ONLY
@@ -71,17 +74,17 @@ class OwnerPriority:
         self._has_trees = asyncio.Event()
 
     def wake(self) -> None:
-        """Call when the result of `lent_millis` may have changed."""
+        """Triggers a new pass. Call it when the result of `lent_millis` may have changed."""
         self._changed.set()
 
     def started(self, replica_id: str) -> None:
-        """Call when a container or an exec has started."""
+        """Has the replica's processes lowered in priority soon. Call it when a container or an exec has started."""
         if self._lent is not None:
             self._stale.add(replica_id)
             self._changed.set()
 
     def describe(self) -> str:
-        """How replicas give way, for the owner."""
+        """Returns a description, for the owner, of how replicas give way."""
         if self._lent is None:
             return "normal, without a CPU cap: the device is dedicated, or is not a phone, laptop or desktop"
         if self._has_cgroup and all(tree.in_cgroup for tree in self._trees.values()):
@@ -119,7 +122,7 @@ class OwnerPriority:
         self._trees.clear()
 
     async def run(self) -> None:
-        """Runs until cancelled."""
+        """Keeps the cgroup, the priorities and the throttling up to date, until cancelled."""
         await self.supervisor.ready.wait()  # the limits of the containers are needed
         async with asyncio.TaskGroup() as group:
             group.create_task(self._throttle())
@@ -134,6 +137,7 @@ class OwnerPriority:
                     await wait_for_event(self._changed, _INTERVAL_S if has_work else None)
 
     async def _sweep(self) -> None:
+        """Lowers the priority of each replica whose processes are new, or were last looked at a while ago."""
         stale, self._stale = self._stale, set()
         running, now_s = self.supervisor.running(), time.monotonic()
         self._trees = {replica_id: tree for replica_id, tree in self._trees.items() if replica_id in running}
@@ -146,6 +150,7 @@ class OwnerPriority:
                         await self._lower(replica_id, now_s)
 
     async def _lower(self, replica_id: str, now_s: float) -> None:
+        """Records the replica's process tree, and gives its processes the idle priority."""
         pids = await self.runtime.processes(replica_id)
         groups = filter(None, map(priority.cpu_cgroup, pids))
         in_cgroup = self._has_cgroup and all(map(self.cgroup.contains, groups))
@@ -161,6 +166,7 @@ class OwnerPriority:
         )
 
     def _is_throttled(self) -> bool:
+        """Returns whether processes outside the cgroup must be throttled, and refreshes the owner's load."""
         if not any(tree.roots and not tree.in_cgroup for tree in self._trees.values()):
             return False
         if time.monotonic() - self._load_read_s >= _LOAD_INTERVAL_S:
@@ -169,7 +175,10 @@ class OwnerPriority:
         return self._allowed_millis() < self.device_millis
 
     async def _throttle(self) -> None:
-        """It signals from the event loop, so that no SIGCONT can follow the decision to freeze a replica."""
+        """Stops and resumes the processes outside the cgroup in a duty cycle, to hold them to the allowed CPU.
+
+        It signals from the event loop, so that no SIGCONT can follow the decision to freeze a replica.
+        """
         stopped: dict[str, list[int]] = {}
         try:
             while True:
@@ -200,7 +209,7 @@ class OwnerPriority:
             self._resume(stopped)
 
     def _read(self, before: dict[str, int] | None = None) -> tuple[dict[str, int], int]:
-        """The CPU time of each replica, with that of its reaped children, and the growth of all since `before`."""
+        """Returns each replica's CPU ticks, with those of its reaped children, and the growth of all since `before`."""
         if not self._is_throttled():
             return {}, 0
         ticks = {
@@ -210,6 +219,7 @@ class OwnerPriority:
         return ticks, sum(max(0, count - (before or {}).get(replica_id, count)) for replica_id, count in ticks.items())
 
     def _stop(self, stopped: dict[str, list[int]]) -> None:
+        """Suspends the processes of the replicas outside the cgroup, and records them in `stopped`."""
         for replica_id, tree in self._trees.items():
             if not tree.in_cgroup and not self.supervisor.is_frozen(replica_id):
                 pids = tree.pids()
@@ -218,6 +228,7 @@ class OwnerPriority:
                     process_trees.stop(pids, patience_s=_PATIENCE_S)
 
     def _resume(self, stopped: dict[str, list[int]]) -> None:
+        """Resumes the processes in `stopped`, except those of frozen replicas, and empties it."""
         for replica_id, pids in stopped.items():
             if not self.supervisor.is_frozen(replica_id):
                 with contextlib.suppress(PermissionError):

@@ -39,14 +39,14 @@ _NOT_A_VERDICT: Final = frozenset({"ContainerNotRunning", "RuntimeUnavailable", 
 
 
 def port_of(container: Container, port: str) -> int | None:
-    """A probe's port number. The port is given as a number, or as the name of one of the container's ports."""
+    """Returns a probe's port number, given as a number or as the name of a container's port; None if unknown."""
     if port.isdigit():
         return int(port)
-    return next((p.container_port for p in container.ports if p.name == port), None)
+    return next((entry.container_port for entry in container.ports if entry.name == port), None)
 
 
 def _place(container: Container, check: Check) -> str:
-    """The HOST:PORT that a check connects to; empty if it connects to none."""
+    """Returns the HOST:PORT that a check connects to, or "" if it connects to none."""
     probe = check.probe
     wanted = probe.http or probe.tcp or probe.grpc
     port = port_of(container, wanted.port) if wanted is not None and probe.exec is None else None
@@ -64,7 +64,7 @@ _WORDS: Final = {
 
 
 def _words(error: OSError, place: str) -> str:
-    """A readable description of the error, without Python's error numbers and tuples."""
+    """Returns a readable description of the error, without Python's error numbers and tuples."""
     words = _WORDS.get(error.errno or 0)
     if place and words:
         return f"{words} {place}"
@@ -78,7 +78,7 @@ class NetworkProber:
     """Checks containers over the network, and through the runtime's exec. A `Prober`."""
 
     def __init__(self, runtime: Runtime, *, connecting: Callable[[str, int], None] = lambda *_: None) -> None:
-        """`connecting` gets the replica's id and the port before each check over the network."""
+        """Creates the prober. `connecting` gets the replica's id and the port before each check over the network."""
         self._connecting = connecting
         self._runtime = runtime
         self._starts = asyncio.Semaphore(_STARTS_AT_ONCE)
@@ -87,7 +87,7 @@ class NetworkProber:
     async def __call__(self, replica_id: str, assignment: Assignment, check: Check) -> tuple[bool | None, str]:
         """Returns whether the check passed, and details if not. The result is None if the check could not run because
         the runtime does not respond or the container is not running. Raises only on cancellation."""
-        container = next((c for c in all_containers(assignment.spec) if c.name == check.container), None)
+        container = next((item for item in all_containers(assignment.spec) if item.name == check.container), None)
         if container is None:
             return False, "no such container"
         limit_ms = timeout_ms(check.probe)
@@ -118,6 +118,7 @@ class NetworkProber:
             return False, str(error) or type(error).__name__
 
     async def _check(self, replica_id: str, container: Container, check: Check) -> tuple[bool, str]:
+        """Runs an HTTP, gRPC or TCP check, and returns whether it passed, with details."""
         probe = check.probe
         wanted = probe.http or probe.tcp or probe.grpc
         if wanted is None:
@@ -145,7 +146,9 @@ class NetworkProber:
             given = {name.lower() for name in probe.headers}
             lines = [f"{k}: {v}" for k, v in headers.items() if k.lower() not in given]
             lines += [f"{k}: {v}" for k, v in probe.headers.items()]
-            if any("\r" in line or "\n" in line for line in lines) or any(c in (probe.path or "/") for c in " \r\n"):
+            if any("\r" in line or "\n" in line for line in lines) or any(
+                char in (probe.path or "/") for char in " \r\n"
+            ):
                 return False, "the probe's path or headers contain a line break or space"
             head = "\r\n".join([f"GET {probe.path or '/'} HTTP/1.1", *lines, "Connection: close"])
             writer.write(head.encode() + b"\r\n\r\n")
@@ -159,6 +162,7 @@ class NetworkProber:
             await _hang_up(writer)
 
     def _context(self) -> ssl.SSLContext:
+        """Returns the TLS context for HTTPS probes, which verifies no certificate."""
         if self._tls is None:
             import ssl
 
@@ -179,7 +183,10 @@ class NetworkProber:
         *,
         start_ms: int,
     ) -> tuple[bool, str]:
-        """`start_ms`: a separate time limit for starting the process; 0: the start counts against `limit_ms`."""
+        """Runs an exec check, and returns whether it exited with 0, with its exit code and last output.
+
+        `start_ms` is a separate time limit for starting the process; with 0, the start counts against `limit_ms`.
+        """
         limit.reschedule(None)
         async with self._starts:
             limit.reschedule(asyncio.get_running_loop().time() + (start_ms or limit_ms) / 1000)
@@ -240,5 +247,5 @@ def _encode_health(service: str) -> bytes:
 
 
 def _decode_health(data: bytes) -> int:
-    """HealthCheckResponse.status: one enum field; absent means 0 (UNKNOWN)."""
+    """Returns HealthCheckResponse.status, its one enum field; if absent, 0 (UNKNOWN)."""
     return data[1] if len(data) >= 2 and data[0] == 0x08 else 0

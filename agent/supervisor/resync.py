@@ -67,7 +67,7 @@ class Resyncer:
         self.resyncing()
 
     async def run(self) -> None:
-        """Runs until cancelled."""
+        """Follows the runtime's events, and lists replicas on demand and periodically, until cancelled."""
         self._wanted.set()
         async with asyncio.TaskGroup() as group:
             group.create_task(self._follow_events())

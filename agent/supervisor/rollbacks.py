@@ -21,7 +21,7 @@ log = structlog.get_logger(__name__)
 
 
 class RollbackGuard:
-    """Event loop only."""
+    """Tracks the coordinators' verdict on this device, and detects volumes that were rolled back. Event loop only."""
 
     def __init__(self, generation: Generation) -> None:
         self.generation = generation
@@ -34,11 +34,11 @@ class RollbackGuard:
 
     @property
     def held(self) -> str:
-        """Why the fabric refuses this device; empty if it does not."""
+        """Returns why the fabric refuses this device, or "" if it does not."""
         return self.generation.wanted.held
 
     def judged(self, cause: str = "") -> None:
-        """A coordinator has refused this device for this cause, or without one has sent it assignments."""
+        """Records a coordinator's verdict: it refused this device for `cause`, or without one sent it assignments."""
         if self.awaits_verdict or cause != self.held:
             self.awaits_verdict = False
             self.generation.note_held(cause)
@@ -46,19 +46,23 @@ class RollbackGuard:
                 watcher()
 
     def expected(self, assigned: Mapping[str, AssignedVolume]) -> dict[str, int]:
-        """The least mark of each volume, by uid. Call it before a scan, during which the marks may advance."""
+        """Returns the least mark that each volume must have, by uid. Call it before a scan, during which marks may
+        advance."""
         marks = self.generation.wanted.volumes.items()
         return {uid: mark for uid, mark in marks if uid not in assigned or assigned[uid].accepted_index <= mark}
 
     @staticmethod
     def examined(volume: StoredVolume, expected: Mapping[str, int]) -> StoredVolume:
-        """A volume without a mark may have lost it to a repair of its file system, which is no evidence."""
+        """Returns the volume, marked as broken and absent if its mark is older than expected.
+
+        A volume without a mark may have lost it to a repair of its file system, which is no evidence.
+        """
         if volume.error or not 0 < volume.mark < expected.get(volume.uid, 0):
             return volume
         return replace(volume, error=VOLUME_OLDER, absent=True, broken=True)
 
     async def run(self) -> None:
-        """Runs until cancelled."""
+        """Runs the generation's task until cancelled, and stops waiting for a verdict after `VERDICT_S`."""
         timer = asyncio.get_running_loop().call_later(VERDICT_S, lambda: self.judged(self.held))
         try:
             await self.generation.run()
@@ -77,8 +81,8 @@ class RollbackGuard:
         while True:
             assigned, stored = await scanned()
             generation = self.generation.stored.generation
-            marks = {uid: each for uid, each in self.expected(assigned).items() if uid in assigned or uid in stored}
-            tried = {uid: each for uid, each in tried.items() if uid in assigned}
+            marks = {uid: least for uid, least in self.expected(assigned).items() if uid in assigned or uid in stored}
+            tried = {uid: last for uid, last in tried.items() if uid in assigned}
             for uid, volume in sorted(assigned.items()):
                 if volume.create or volume.restoring:  # its contents are replaced
                     marks.pop(uid, None)

@@ -26,7 +26,7 @@ _SHARE_OF_TIME: Final = 0.05  # the largest fraction of time spent measuring
 
 
 class StorageWatch:
-    """Event loop only."""
+    """Evicts replicas that exceed their storage limits. Event loop only."""
 
     def __init__(self, supervisor: Supervisor, runtime: Runtime) -> None:
         self._supervisor = supervisor

@@ -47,7 +47,7 @@ _REMOVALS_MAX: Final = 8  # after this many failed removals (a few minutes), evi
 
 @dataclass(frozen=True, slots=True)
 class _Hold:
-    """Why the replicas that `only` selects may not run for now."""
+    """Holds why the replicas that `only` selects may not run for now."""
 
     reason: str
     message: str
@@ -55,7 +55,7 @@ class _Hold:
 
 
 class Supervisor:
-    """One per agent. `ready` is set once all replicas on the node are known; `reports` holds their status.
+    """Runs the node's replicas; one per agent. `ready` is set once all of them are known; `reports` holds their status.
 
     `runtime_name` names the runtime of a spec, for the reports. `jitter` returns numbers in [0, 1). `withdrawn` waits,
     with a timeout, until services route no new connections to a replica. `routed` waits, with a timeout, until
@@ -145,7 +145,7 @@ class Supervisor:
         self._facts = dict(journaled.facts)
         self.revision = journaled.revision
         if journaled.assignments is not None:
-            self._assignments = {a.replica_id: a for a in journaled.assignments}
+            self._assignments = {item.replica_id: item for item in journaled.assignments}
         self.volumes.assign(journaled.volumes)
         self._lease_tracker.resume(journaled.lease, journaled.time)
         assigned = None if self._assignments is None else len(self._assignments)
@@ -185,7 +185,7 @@ class Supervisor:
             if revision < self.revision:
                 log.warning("assignments.stale", revision=revision, known=self.revision)
                 return False
-            wanted = {a.replica_id: a for a in assignments}
+            wanted = {item.replica_id: item for item in assignments}
             recovered = histories.superseded(self.revision, by=revision)  # the journaled revision is the fence
             if wanted == self._assignments and self._lease_tracker.covers(granted) and not recovered:
                 self.revision = revision
@@ -216,7 +216,7 @@ class Supervisor:
 
     @property
     def signed_lease(self) -> bytes:
-        """A coordinator's signature of `revision`; empty if there is none."""
+        """Returns a coordinator's signature of `revision`, or empty bytes if there is none."""
         return lease.signed if (lease := self._lease_tracker.lease) is not None else b""
 
     async def renew(self, renewal: Renewal) -> bool:
@@ -292,19 +292,19 @@ class Supervisor:
         self._apply_hold()
 
     def thaw(self) -> None:
-        """Idempotent."""
+        """Ends the freeze of batch work. Idempotent."""
         if self._freeze is not None:
             self._freeze = None
             self._apply_hold()
 
     def is_frozen(self, replica_id: str) -> bool:
-        """Whether the replica is frozen, or is about to be. Each change is also a change of `reports`, in which a
-        frozen replica has the reason `FROZEN`."""
+        """Returns whether the replica is frozen, or is about to be. Each change is also a change of `reports`, in which
+        a frozen replica has the reason `FROZEN`."""
         local = self._replicas.get(replica_id)
         return local is not None and is_frozen(local.state)
 
     def _not_frozen(self, replica_id: str, cause: str) -> None:
-        """The owner's pause comes first. An eviction is not a failure of the replica."""
+        """Evicts a replica that cannot be frozen, because the owner's pause comes first. That is not its failure."""
         self.evict(replica_id, "Evicted", f"the device is paused: {cause}")
 
     def _apply_hold(self) -> None:
@@ -314,6 +314,7 @@ class Supervisor:
                 self._post(replica_id, wanted)
 
     def _hold_on(self, assignment: Assignment | None) -> m.Held | m.Released:
+        """Returns the hold that a lease, a volume, a freeze or `hold` puts on the replica, or Released."""
         hold = self._hold
         batch = assignment is not None and is_batch(assignment.spec, assignment.labels)
         if assignment is not None and self._lease_tracker.expired(assignment):
@@ -332,54 +333,62 @@ class Supervisor:
         return m.Held(hold.reason, hold.message)
 
     def assignment(self, replica_id: str) -> Assignment | None:
-        """The replica's assignment; None if it is not on this node."""
+        """Returns the replica's assignment, or None if it is not on this node."""
         local = self._replicas.get(replica_id)
         return local.state.assignment if local else None
 
     def phase(self, replica_id: str) -> ReplicaPhase | None:
-        """The replica's phase; None if it is not on this node."""
+        """Returns the replica's phase, or None if it is not on this node."""
         local = self._replicas.get(replica_id)
         return local.state.phase if local else None
 
     def address(self, replica_id: str) -> str:
-        """The replica's IP address; empty if it has none yet, or is not on this node."""
+        """Returns the replica's IP address, or "" if it has none yet or is not on this node."""
         local = self._replicas.get(replica_id)
         return local.state.address if local else ""
 
     def namespace(self, replica_id: str) -> str:
-        """The replica's namespace; empty if it is not assigned to this node."""
+        """Returns the replica's namespace, or "" if it is not assigned to this node."""
         assignment = self.assignment(replica_id)
         return assignment.namespace if assignment is not None else ""
 
     def running(self) -> Mapping[str, Assignment]:
-        """Every assigned replica on this node, by id."""
-        return {r: h.state.assignment for r, h in self._replicas.items() if h.state.assignment is not None}
+        """Returns the assignment of every assigned replica on this node, by id, whatever its phase."""
+        return {
+            key: local.state.assignment for key, local in self._replicas.items() if local.state.assignment is not None
+        }
 
     @property
     def is_empty(self) -> bool:
         return not self._replicas
 
     async def until_occupied(self) -> None:
-        """Returns once the node has a replica. A loop that only concerns replicas waits here, to save power."""
+        """Waits until the node has a replica. A loop that only concerns replicas waits here, to save power."""
         while self.is_empty:
             await self.reports.wait_beyond(self.reports.version)
 
     def assigned(self) -> Collection[Assignment]:
-        """The latest assignments, including those of replicas that have not been observed yet."""
+        """Returns the latest assignments, including those of replicas that have not been observed yet."""
         return (self._assignments or {}).values()
 
     def images(self) -> frozenset[str]:
-        """The images and modules of all assigned replicas, as named in their specs, including replicas that have not
-        been observed yet."""
+        """Returns the images and modules of all assigned replicas, as their specs name them, even if not yet
+        observed."""
         assigned = (*(self._assignments or {}).values(), *self.running().values())
         specs = [assignment.spec for assignment in assigned]
-        names = (name for spec in specs for c in all_containers(spec) for name in (c.image, c.module) if name)
-        pinned = (f"{tag}@{digest}" for each in assigned for tag, digest in each.image_digests.items())
+        names = (
+            name
+            for spec in specs
+            for container in all_containers(spec)
+            for name in (container.image, container.module)
+            if name
+        )
+        pinned = (f"{tag}@{digest}" for item in assigned for tag, digest in item.image_digests.items())
         return frozenset((*names, *pinned))
 
     def _reconcile(self, found: frozenset[str], views: Mapping[str, SandboxView] | None = None) -> None:
         """Reconciles the assigned, known and found replicas. `views`, if given, are current."""
-        known = {r: local.state.assignment if local.assigned else None for r, local in self._replicas.items()}
+        known = {key: local.state.assignment if local.assigned else None for key, local in self._replicas.items()}
         causes = self.causes.take()
         for decision in plan.plan(assignments=self._assignments, known=known, found=found):
             match decision:
@@ -415,6 +424,7 @@ class Supervisor:
                 self._forget_facts(replica_id)
 
     def _begin(self, assignment: Assignment, first: m.Event, cause: str | None = None) -> None:
+        """Starts tracking an assigned replica, and posts its hold, if any, and its `first` event."""
         state = replica.assigned(
             assignment,
             self._facts.get(assignment.replica_id, ()),
@@ -431,6 +441,7 @@ class Supervisor:
         self._post(assignment.replica_id, first)
 
     def _release(self, replica_id: str) -> None:
+        """Marks a replica as unassigned, and stops it, or drops it if its sandbox is gone."""
         local = self._replicas[replica_id]
         local.assigned = False
         self.reports.set_assigned(replica_id, False)
@@ -481,6 +492,7 @@ class Supervisor:
             self._arm(replica_id, local, now_ms)
 
     def _arm(self, replica_id: str, local: LocalReplica, now_ms: int) -> None:
+        """Sets the replica's timer for the next time at which its state needs a step."""
         if local.timer is not None:
             local.timer.cancel()
             local.timer = None

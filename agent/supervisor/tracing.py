@@ -31,7 +31,8 @@ class ReplicaTrace:
         self._stopping = False
 
     def begin(self, assignment: Assignment, cause: str) -> None:
-        """`cause`: the traceparent that came with the assignment; empty: the assignment is not traced."""
+        """Starts the replica's span under `cause`, the traceparent of the assignment, which is empty if it is not
+        traced."""
         self.end("Superseded")
         self._stopping = assignment.stopping
         name = "replica.stop" if assignment.stopping else "replica.start"
@@ -41,11 +42,12 @@ class ReplicaTrace:
         self._timer = asyncio.get_running_loop().call_later(SPAN_S_MAX, self.end, "TakesLong")
 
     def reported(self, phase: ReplicaPhase | None) -> None:
+        """Ends the span of a starting replica once it is reported as ready, succeeded or failed."""
         if phase in _ENDS and not self._stopping:
             self.end(str(phase))
 
     def end(self, outcome: str) -> None:
-        """Idempotent."""
+        """Ends the span with this outcome. Idempotent."""
         if self._timer is not None:
             self._timer.cancel()
         if self._span is not None:
@@ -55,7 +57,7 @@ class ReplicaTrace:
 
 
 class TraceParents:
-    """The traceparents of the newest assignments, kept until the assignments are acted on."""
+    """Keeps the traceparents of the newest assignments until the assignments are acted on."""
 
     def __init__(self) -> None:
         self._announced: Mapping[str, str] | None = None
@@ -65,7 +67,7 @@ class TraceParents:
         self._announced = traceparents
 
     def accept(self) -> None:
-        """Called once the assignments are journaled. Until then, a resync must not take their traceparents."""
+        """Makes the learnt traceparents available to `take`. Call it only once the assignments are journaled."""
         self._known, self._announced = self._announced, None
 
     def take(self) -> Mapping[str, str] | None:

@@ -32,7 +32,7 @@ _IDLE_SAMPLE_S: Final = 5.0
 
 
 class VolumeDisk(Protocol):
-    """The volumes' storage. Every call is idempotent and may raise OSError."""
+    """Stores the volumes. Every call is idempotent and may raise OSError."""
 
     @property
     def sample_interval_s(self) -> float:
@@ -44,17 +44,17 @@ class VolumeDisk(Protocol):
         ...
 
     async def scan(self) -> Sequence[StoredVolume]:
-        """Every volume, with its current use."""
+        """Returns every volume, with its current use."""
         ...
 
     async def create(self, volume: AssignedVolume) -> None:
-        """Atomic."""
+        """Creates the volume atomically."""
         ...
 
     async def record_epoch(self, uid: str, epoch: int) -> None: ...
 
     async def mark(self, uid: str, generation: int) -> None:
-        """Durable, and stored with the volume's files."""
+        """Stores a generation mark durably, with the volume's files."""
         ...
 
     async def grow(self, uid: str, size_bytes: int, *, in_use: bool) -> None: ...
@@ -64,10 +64,9 @@ class VolumeDisk(Protocol):
 
 @dataclass(eq=False)
 class Volumes:
-    """The persistent volumes of one agent. Event loop only. `replicas` gives the states of the node's replicas;
+    """Manages the persistent volumes of one agent. Event loop only. `replicas` gives the states of the node's replicas;
     `epochs_changed` is called when the disk has a newer epoch than the assignments, and when a volume's disk goes or
-    returns. Without a `disk` the node has no
-    volumes."""
+    returns. Without a `disk` the node has no volumes."""
 
     disk: VolumeDisk | None
     _: KW_ONLY
@@ -122,6 +121,7 @@ class Volumes:
         self.replicas_changed()
 
     def replicas_changed(self) -> None:
+        """Wakes everything that waits for a change of the volumes or replicas."""
         self._changed.set()
         self._changed.clear()
 
@@ -130,19 +130,22 @@ class Volumes:
         self.replicas_changed()
 
     def hold_on(self, assignment: Assignment) -> m.Held | None:
-        """Why the replica must not run; None: its attachments are the newest, and their disks are there."""
+        """Returns why the replica must not run, or None if its attachments are the newest and their disks are there."""
         if assignment.volumes and self.guard is not None and self.guard.held:
             return m.Held(rules.NODE_HELD_BACK, self.guard.held)
         if (stale := rules.stale(assignment, self._epochs)) is not None:
             return m.Held(rules.STALE_ATTACHMENT, f"volume {stale.volume} has been attached to a newer replica")
-        for each in assignment.volumes:
-            if cause := self._absent.get(each.uid):
-                return m.Held(rules.VOLUME_UNAVAILABLE, f"cannot open volume {each.volume}: {cause}")
+        for attached in assignment.volumes:
+            if cause := self._absent.get(attached.uid):
+                return m.Held(rules.VOLUME_UNAVAILABLE, f"cannot open volume {attached.volume}: {cause}")
         return None
 
     async def admit(self, assignment: Callable[[], Assignment | None], *, tell: Callable[[str, str], None]) -> None:
-        """Returns when a container of the replica may start. `assignment` returns the current assignment, whose epochs
-        may rise. `tell` gets each new obstacle's reason and message, and empty strings at the end."""
+        """Waits until the volumes allow a container of the replica to start.
+
+        `assignment` returns the current assignment, whose epochs may rise. `tell` gets each new obstacle's reason and
+        message, and empty strings at the end.
+        """
         told = ("", "")
         while True:
             current = assignment()
@@ -168,7 +171,7 @@ class Volumes:
 
     @contextlib.asynccontextmanager
     async def copying(self, uid: str, name: str, *, upload: bool) -> AsyncIterator[None]:
-        """As `require`, held during a `cp`. The last snapshot of a move waits for uploads and refuses new uploads."""
+        """Guards a `cp` as `require` does. The last snapshot of a move waits for uploads, and refuses new ones."""
         await self.require(uid, name)
         if not upload:
             yield
@@ -186,8 +189,10 @@ class Volumes:
 
     @contextlib.asynccontextmanager
     async def exclusively(self, uid: str, *, holds: bool) -> AsyncIterator[bool]:
-        """Held during one step of an import or a mirror. Yields whether a replica may be using the volume. With
-        `holds`, no replica starts until a scan has shown what the step did."""
+        """Locks the volume for one step of an import or a mirror, and yields whether a replica may be using it.
+
+        With `holds`, no replica starts until a scan has shown what the step did.
+        """
         async with self._locks[uid]:
             if holds:
                 self._held_until[uid] = math.inf
@@ -198,9 +203,11 @@ class Volumes:
                     self._held_until[uid] = self._scans + 2  # the next to end may have begun already
 
     async def changed(self) -> None:
+        """Waits for the next change of the volumes or replicas."""
         await self._changed.wait()
 
     def task_obstacle(self, task: VolumeTask) -> str:
+        """Returns why a volume task cannot run yet, or an empty string."""
         if not (uid := task.volume_uid):
             return ""
         if not self._scanned:
@@ -212,7 +219,7 @@ class Volumes:
         return rules.task_obstacle(task, assigned, self._stored.get(uid), written=written, error=self._error(uid))
 
     def reports(self) -> Sequence[VolumeObservation]:
-        """Empty until the disk has been scanned."""
+        """Returns the volumes' observations, which are empty until the disk has been scanned."""
         return self._reports
 
     async def wait_beyond(self, version: int) -> None:
@@ -221,7 +228,7 @@ class Volumes:
             await self._reported.wait()
 
     async def run(self, ready: asyncio.Event) -> None:
-        """Runs until cancelled. `ready` is set once `replicas` is complete."""
+        """Scans, reports and reconciles the volumes until cancelled. `ready` is set once `replicas` is complete."""
         disk = self.disk
         if disk is None:
             return
@@ -238,7 +245,7 @@ class Volumes:
             self._scanned = True
             self._scans += 1
             self._scan_ended.set()
-            before, self._absent = self._absent, {uid: each.error for uid, each in self._stored.items() if each.absent}
+            before, self._absent = self._absent, {uid: vol.error for uid, vol in self._stored.items() if vol.absent}
             if self._see(self._stored.values()) or self._absent != before:
                 self.epochs_changed()
             self._report()
@@ -249,7 +256,7 @@ class Volumes:
             await wait_for_event(self._assigned_changed, self._interval_s(disk))
 
     async def run_guard(self) -> None:
-        """Runs until cancelled."""
+        """Runs the rollback guard, and keeps the volumes' marks current, until cancelled."""
 
         async def scanned() -> tuple[Mapping[str, AssignedVolume], Mapping[str, StoredVolume]]:
             self._scan_ended.clear()
@@ -302,6 +309,7 @@ class Volumes:
         return True
 
     def _see(self, volumes: Iterable[AssignedVolume | StoredVolume]) -> bool:
+        """Records the volumes' epochs, and returns whether any is newer than those seen before."""
         newer = {volume.uid: volume.epoch for volume in volumes if volume.epoch > self._epochs.get(volume.uid, 0)}
         self._epochs |= newer
         return bool(newer)
@@ -319,6 +327,7 @@ class Volumes:
         self.replicas_changed()
 
     def _obstacle(self, assignment: Assignment) -> tuple[str, str]:
+        """Returns the reason and message for which the volumes keep a replica from starting, or empty strings."""
         if (held := self.hold_on(assignment)) is not None:
             return held.reason, held.message
         if assignment.volumes and self.guard is not None and self.guard.awaits_verdict:

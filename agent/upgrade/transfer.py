@@ -17,7 +17,7 @@ _STALL_S: Final = 60.0
 
 
 class Download(Protocol):
-    """A file of which `offset` bytes have arrived. `file` has its `name` and `size_bytes`."""
+    """Describes a file of which `offset` bytes have arrived. `file` has its `name` and `size_bytes`."""
 
     offset: int
 

@@ -23,7 +23,7 @@ _IDLE_INTERVAL_S: Final = 2.0  # reports a request of the coordinator on this ma
 
 
 class Upgrades:
-    """Event loop only. `report` receives each change of the status."""
+    """Stages this node's upgrades. Event loop only. `report` receives each change of the status."""
 
     def __init__(
         self, staging: Staging, *, owner_allows: Callable[[], bool], report: Callable[[ReleaseStatus], None]
@@ -37,7 +37,8 @@ class Upgrades:
         self._requested = asyncio.Event()
 
     async def receive(self, asked: pb.ReleaseOpen, stream: Stream) -> None:
-        """Serves a release channel. Raises as `Staging.begin` and `pull`."""
+        """Downloads a release over a channel, and requests its installation if asked. Raises as `Staging.begin` and
+        `pull`."""
         async with self._receiving:
             if await asyncio.to_thread(self._staging.has_request, asked.request_id):
                 return
@@ -60,6 +61,7 @@ class Upgrades:
                 self._requested.set()
 
     async def refresh(self) -> None:
+        """Reads the staging status, and reports it if it has changed."""
         async with self._refreshing:
             try:
                 status = await asyncio.to_thread(self._staging.status, owner_allows=self._owner_allows())
@@ -71,7 +73,8 @@ class Upgrades:
                 self._report(status)
 
     async def run(self, *, adopted: Callable[[], bool], connected: Callable[[], bool]) -> None:
-        """Runs until cancelled. The agent is healthy once it has adopted its replicas and has had a session."""
+        """Reports the status, confirms a release on trial and tidies up, until cancelled. The agent is healthy once it
+        has adopted its replicas and has had a session."""
         had_session = False
         while self._staging.managed:
             await self.refresh()

@@ -32,7 +32,7 @@ class Mount(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Anchor:
-    """A mounted file system. An id that its type or the kernel does not provide is empty."""
+    """Identifies a mounted file system. An id that its type or the kernel does not provide is empty."""
 
     point: str
     fsid: str = ""
@@ -47,7 +47,7 @@ class Absent(OSError):
 
 
 def mounts() -> list[Mount]:
-    """It asks no file system, so a dead server cannot block it."""
+    """Lists the mounts from /proc. It asks no file system, so a dead server cannot block it."""
     found = []
     for line in os.fsdecode(Path("/proc/thread-self/mountinfo").read_bytes()).split("\n")[:-1]:
         fields = line.split(" ")
@@ -56,12 +56,13 @@ def mounts() -> list[Mount]:
 
 
 def is_mounted(path: Path) -> bool:
-    return any(each.point == str(path) for each in mounts())
+    return any(mount.point == str(path) for mount in mounts())
 
 
 def containing(path: str) -> Mount:
-    above = (each for each in reversed(mounts()) if is_within(path, each.point))
-    return max(above, key=lambda each: len(each.point), default=Mount(0, "/", ""))
+    """Returns the mount that holds the path."""
+    above = (mount for mount in reversed(mounts()) if is_within(path, mount.point))
+    return max(above, key=lambda mount: len(mount.point), default=Mount(0, "/", ""))
 
 
 @contextlib.contextmanager
@@ -97,12 +98,12 @@ def _require_mounted(path: str, point: str, anchor: Anchor | None) -> None:
 
 
 def _configured() -> list[str]:
-    """The mount points of fstab(5), which tell of a disk that is missing already at the first use."""
+    """Returns the mount points of fstab(5), which reveal a disk that is missing already at the first use."""
     try:
         lines = [line.split() for line in os.fsdecode(FSTAB.read_bytes()).splitlines()]
     except OSError:
         return []
-    return [_unescaped(each[1]).rstrip("/") for each in lines if len(each) > 2 and not each[0].startswith("#")]
+    return [_unescaped(fields[1]).rstrip("/") for fields in lines if len(fields) > 2 and not fields[0].startswith("#")]
 
 
 def _identified(descriptor: int, mount: Mount) -> Anchor:
@@ -122,7 +123,7 @@ def _differ(one: Anchor, other: Anchor) -> bool:
 
 
 def _is_unplugged(device: int) -> bool:
-    """A disk that is pulled stays mounted, and answers from the cache."""
+    """Returns whether the block device is gone. A disk that is pulled stays mounted, and answers from the cache."""
     devices = Path("/sys/dev/block")
     return (
         bool(os.major(device))

@@ -48,7 +48,7 @@ Ledger = dict[str, dict[str, str]]
 
 
 class Verdict(enum.Enum):
-    """The action for a file that is new or has changed in the source."""
+    """Names the action for a file that is new or has changed in the source."""
 
     CREATE = "create"
     REPLACE = "replace"
@@ -57,7 +57,7 @@ class Verdict(enum.Enum):
 
 
 class Source(NamedTuple):
-    """What is known of a source besides its files."""
+    """Holds what is known of a source besides its files."""
 
     deleted: Collection[str] = ()  # in git
     is_whole: bool = False  # it has no other files
@@ -67,7 +67,7 @@ _UNKNOWN: Final = Source()
 
 
 def compare(data: Path, digests: Mapping[str, str], *, workload: str, known: Source = _UNKNOWN) -> dict[str, Verdict]:
-    """The verdicts that `copy_changed` would reach now for these source files. Blocks. Raises OSError, BadArchive."""
+    """Returns the verdicts that `copy_changed` would reach now for these files. Blocks. Raises OSError, BadArchive."""
     with opened(data, os.O_DIRECTORY) as root:
         ledger = read_ledger(data)
         note_copied_by_hand(root, ledger)
@@ -99,9 +99,10 @@ def copy_changed(
     is_new: bool = False,
     known: Source = _UNKNOWN,
 ) -> list[str]:
-    """`source` is written by the agent alone, and None if it has no files; `data` is as `VolumeStore.open` returns it.
-    `is_new`: the volume has only the image's files, which are replaced. The copies belong to `uid` and `gid`. Returns
-    the files that were not copied because of the application's changes. Blocks. Raises OSError."""
+    """Copies the new and changed files of `source` into the volume, and returns those that the application's changes
+    prevent. `source` is written by the agent alone, and None if it has no files; `data` is as `VolumeStore.open`
+    returns it. `is_new`: the volume has only the image's files, which are replaced. The copies belong to `uid` and
+    `gid`. Blocks. Raises OSError."""
     found = sorted(source.rglob("*")) if source else []
     files = {path.relative_to(source or "").as_posix(): path for path in found if path.is_file()}
     digests = {name: upload_digest(path.read_bytes(), path.stat().st_mode) for name, path in files.items()}
@@ -144,7 +145,7 @@ def copy_changed(
 
 
 def finish_removals(data: Path, *, workload: str) -> None:
-    """Does for a workload that carries no files what `copy_changed` does first. Blocks. Raises OSError."""
+    """Deletes again what a mirror has deleted, for a workload that carries no files. Blocks. Raises OSError."""
     with editing(data) as (root, ledger):
         _remove_again(root, ledger, workload, carried=())
 
@@ -161,7 +162,7 @@ def _remove_again(root: int, ledger: Ledger, workload: str, *, carried: Collecti
         if is_back and may_delete(root, ledger, name) and move(None, "", root, name):
             forget(ledger, name)
             ledger[REMOVED][name] = digest  # another replica may still have the earlier spec
-            for parent in (str(each) for each in Path(name).parents[:-1] if str(each) not in ledger[NEWEST]):
+            for parent in (str(above) for above in Path(name).parents[:-1] if str(above) not in ledger[NEWEST]):
                 move(None, "", root, parent, is_directory=True)
 
 
@@ -174,7 +175,7 @@ def _leaving(ledger: Ledger, digests: Mapping[str, str], workload: str, known: S
 
 
 def _gives_way(root: int, ledger: Ledger, name: str, deleted: Collection[str]) -> bool:
-    """Whether only files that will be deleted are in this file's way, as when a file has become a directory."""
+    """Returns whether only files that will be deleted are in this file's way, as when a file became a directory."""
     above = [str(parent) for parent in Path(name).parents[:-1] if stored(root, str(parent)) not in (None, {DIRECTORY})]
     obstacles = above[-1:] or _below(root, name)[0]
     return bool(obstacles) and all(path in deleted and may_delete(root, ledger, path) for path in obstacles)
@@ -237,6 +238,7 @@ def read_ledger(data: Path) -> Ledger:
 
 
 def verdicts(root: int, ledger: Ledger, digests: Mapping[str, str], *, workload: str) -> dict[str, Verdict]:
+    """Returns the action for each source file that is new or has changed since it was last copied."""
     decided = {}
     own, newest = ledger.get(workload, {}), ledger.get(NEWEST, {})
     for name, digest in digests.items():
@@ -261,13 +263,13 @@ def is_uploaded(ledger: Ledger, name: str, found: frozenset[str]) -> bool:
 
 
 def may_delete(root: int, ledger: Ledger, name: str) -> bool:
-    """Whether the file is as it was copied."""
+    """Returns whether the file is as it was copied, and is no part of a database that the application has changed."""
     is_unchanged = is_uploaded(ledger, name, stored(root, name) or frozenset())
     return is_unchanged and not has_changed_database(root, ledger, {}, name)
 
 
 def has_changed_database(root: int, ledger: Ledger, digests: Mapping[str, str], name: str) -> bool:
-    """Whether the application has written another file of the database that this one is part of."""
+    """Returns whether the application has written another file of the database that this one is part of."""
     for other in _same_database(name):
         found = stored(root, other)
         if found is None or digests.get(other) in found or is_uploaded(ledger, other, found):
@@ -278,13 +280,13 @@ def has_changed_database(root: int, ledger: Ledger, digests: Mapping[str, str], 
 
 
 def _same_database(name: str) -> list[str]:
-    """The other files that must stay consistent with this file."""
-    base = next((name.removesuffix(each) for each in (*_JOURNALS, "-shm") if name.endswith(each)), name)
-    return [each for each in (base, *(base + suffix for suffix in _JOURNALS)) if each != name and parts(each)]
+    """Returns the other files of a database, such as its journals, that must stay consistent with this file."""
+    base = next((name.removesuffix(suffix) for suffix in (*_JOURNALS, "-shm") if name.endswith(suffix)), name)
+    return [other for other in (base, *(base + suffix for suffix in _JOURNALS)) if other != name and parts(other)]
 
 
 def stored(root: int, name: str) -> frozenset[str] | None:
-    """The possible digests of the volume's entry. Empty for a special file; None if the path does not exist."""
+    """Returns the possible digests of the volume's entry: none for a special file, and None if it does not exist."""
     try:
         with parent_of(root, name) as (folder, leaf):
             status = os.stat(leaf, dir_fd=folder, follow_symlinks=False)
@@ -305,7 +307,7 @@ def stored(root: int, name: str) -> frozenset[str] | None:
 
 
 def is_open_for_writing(root: int, name: str) -> bool:
-    """The kernel refuses a read lease on such a file; see fcntl(2)."""
+    """Returns whether a process has the file open for writing, in which case the kernel refuses a read lease on it."""
     try:
         with opened_file(root, name) as file:
             fcntl.fcntl(file, fcntl.F_SETSIG, signal.SIGURG)  # a broken lease sends SIGIO, which would end the agent
@@ -321,8 +323,8 @@ def parent_of(root: int, name: str) -> Iterator[tuple[int, str]]:
     """Opens an entry's directory without following links. Yields it, and the entry's own name."""
     *above, leaf = parts(name) or (".",)
     with ExitStack() as stack:
-        for each in above:
-            root = os.open(each, _SAFELY | os.O_DIRECTORY, dir_fd=root)
+        for part in above:
+            root = os.open(part, _SAFELY | os.O_DIRECTORY, dir_fd=root)
             stack.callback(os.close, root)
         yield root, leaf
 
@@ -363,7 +365,7 @@ def move(staging: int | None, staged: str, root: int, name: str, *, is_directory
 
 
 def _place(root: int, name: str, file: Path, *, uid: int, gid: int) -> bool:
-    """Uses the unpacker, which follows no links and replaces a file atomically."""
+    """Copies a file into the volume atomically and without following links, and returns whether it could."""
     content, status = file.read_bytes(), file.stat()
     mode = stat.S_IMODE(status.st_mode) | stat.S_IRUSR | stat.S_IWUSR
     entry = Entry(name, Kind.FILE, mode, len(content), int(status.st_mtime), uid=uid, gid=gid)

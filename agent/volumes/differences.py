@@ -33,7 +33,8 @@ class DifferenceWatch:
         self._seen: dict[Path, tuple[tuple[int, int], float, Differences]] = {}  # the ledger's version, the next check
 
     def of(self, data: Path) -> Differences:
-        """Raises nothing: the volume's health is reported separately."""
+        """Returns the volume's differences, from the cache unless a check is due. Raises nothing: the volume's health
+        is reported separately."""
         version, due_s, found = self._seen.get(data, ((0, 0), 0.0, _NONE))
         try:
             status, began_s = (data.parent / copy_from.LEDGER).stat(), time.monotonic()
@@ -50,6 +51,7 @@ class DifferenceWatch:
 
 
 def current(data: Path) -> Differences:
+    """Returns the files whose new versions were not copied, and those that have left the source and stay."""
     with opened(data, os.O_DIRECTORY) as root:
         ledger = copy_from.read_ledger(data)
         if copy_from.note_copied_by_hand(root, ledger):  # the app may change the file again

@@ -1,4 +1,4 @@
-"""The volumes whose files are the user's: directories of the node, and NFS and SMB shares.
+"""Manages the volumes whose files are the user's: directories of the node, and NFS and SMB shares.
 
     DATA_DIR/persistent/.external/UID/volume.json   its format, namespace, name, epoch and anchor
     /run/cloudless-volumes/UID/data/                where it is mounted while it is assigned
@@ -56,8 +56,8 @@ async def no_secrets(namespace: str, name: str) -> Mapping[str, bytes]:
 
 
 class ExternalVolumes:
-    """No method calls into a volume's file system. Only `assign` must be called in the event loop; the others may
-    block for a bounded time, and raise OSError."""
+    """Mounts and watches the external volumes. No method calls into a volume's file system. Only `assign` must be
+    called in the event loop; the others may block for a bounded time, and raise OSError."""
 
     def __init__(
         self,
@@ -78,7 +78,7 @@ class ExternalVolumes:
 
     def assign(self, volumes: Sequence[AssignedVolume]) -> None:
         self._loop = asyncio.get_running_loop()
-        self._assigned = {each.uid: each for each in volumes if each.directory or each.share}
+        self._assigned = {volume.uid: volume for volume in volumes if volume.directory or volume.share}
 
     def has(self, uid: str) -> bool:
         return uid in (self._assigned or ()) or uid in self._records
@@ -88,19 +88,20 @@ class ExternalVolumes:
         return volume is not None and _place(volume).read_only
 
     def written_paths(self) -> list[str]:
-        directories = (each.directory for each in (self._assigned or {}).values())
-        return [each.path for each in directories if each is not None and not each.read_only]
+        directories = (volume.directory for volume in (self._assigned or {}).values())
+        return [directory.path for directory in directories if directory is not None and not directory.read_only]
 
     def directory(self, uid: str) -> Path:
-        """For the agent's own files about the volume."""
+        """Returns the directory for the agent's own files about the volume."""
         return self._root / uid
 
     def mapped(self, uid: str, replica_id: str) -> Path:
+        """Returns where a replica with a user namespace gets the volume's files with mapped owners."""
         return self._mounts / uid / MAPPED / replica_id
 
     def all_mapped(self) -> list[Path]:
         directories = [self._mounts / uid / MAPPED for uid in list(self._records)]
-        return [each / name for each in directories if each.exists() for name in os.listdir(each)]
+        return [directory / name for directory in directories if directory.exists() for name in os.listdir(directory)]
 
     def scan(self) -> list[StoredVolume]:
         found = []
@@ -115,9 +116,9 @@ class ExternalVolumes:
     def create(self, volume: AssignedVolume) -> None:
         with self._lock:
             if not (self.directory(volume.uid) / _RECORD).exists():
-                for each in (self._root.parent, self._root, self.directory(volume.uid)):
-                    make_private_directory(each)
-                    sync_directory(each.parent)
+                for directory in (self._root.parent, self._root, self.directory(volume.uid)):
+                    make_private_directory(directory)
+                    sync_directory(directory.parent)
                 self._write(volume.uid, _Record(volume.namespace, volume.name))
 
     def record_epoch(self, uid: str, epoch: int) -> None:
@@ -140,7 +141,7 @@ class ExternalVolumes:
             self._mounts.rmdir()
 
     def open(self, uid: str, *, name: str) -> Path:
-        """The mounted directory, which has just answered. Raises FailedPrecondition (VolumeUnavailable)."""
+        """Checks the volume now, and returns its mounted directory. Raises FailedPrecondition (VolumeUnavailable)."""
         watched = self._watched.get(uid)
         if error := "it has not been mounted yet" if watched is None else watched.checked().error:
             raise FailedPrecondition(f"cannot open volume {name}: {error}", reason=VOLUME_UNAVAILABLE)
@@ -150,6 +151,7 @@ class ExternalVolumes:
         return f"{record.namespace}/{record.name}" if (record := self._records.get(uid)) else uid
 
     def _examine(self, uid: str) -> StoredVolume:
+        """Returns a volume's state. Starts to watch an assigned one, and releases one that is no longer assigned."""
         record, volume = self._record(uid), (self._assigned or {}).get(uid)
         found = StoredVolume(uid, record.namespace, record.name, epoch=record.epoch, external=True)
         if volume is None:
@@ -199,6 +201,7 @@ class ExternalVolumes:
         return await self.read_secret(namespace, name)
 
     def _allow(self, place: VolumeDirectory | VolumeShare) -> str:
+        """Checks the owner's consent to a directory or share, and returns a directory's real path."""
         if isinstance(place, VolumeShare):
             required(self.access).share()
             return ""
@@ -213,7 +216,7 @@ class ExternalVolumes:
         releasing.join(_RELEASE_S)
 
     def _uids(self) -> list[str]:
-        return sorted(each.parent.name for each in self._root.glob(f"*/{_RECORD}"))
+        return sorted(record.parent.name for record in self._root.glob(f"*/{_RECORD}"))
 
     def _record(self, uid: str) -> _Record:
         if uid not in self._records:

@@ -72,14 +72,14 @@ class ExternalMount:
         threading.Thread(target=self._run, name=f"volume-{self.directory.name[:8]}", daemon=True).start()
 
     def condition(self) -> Condition | None:
-        """None until the first check has ended or is overdue. Never blocks."""
+        """Returns the latest condition, or None until the first check has ended or is overdue. Never blocks."""
         with self._changed:
             if self._began > self._ended and time.monotonic() - self._began_s > self.timing.answer_s:
                 return self._unanswered()
             return self._condition
 
     def checked(self) -> Condition:
-        """The result of a check that begins after this call. Blocks for a bounded time."""
+        """Returns the result of a check that begins after this call. Blocks for a bounded time."""
         with self._changed:
             wanted, self._is_wanted = self._began + 1, True
             self._changed.notify_all()
@@ -108,6 +108,7 @@ class ExternalMount:
                 self._changed.wait_for(lambda: self._is_wanted or self._is_closed, interval_s)
 
     def _check(self) -> Condition:
+        """Mounts the place if necessary, and returns its condition. Unmounts it if it is absent."""
         try:
             if not self.is_current:
                 release(self.directory)
@@ -164,9 +165,10 @@ class ExternalMount:
         return self._secret[0] if self._secret else {}
 
     def _attach(self, mount: Callable[[], None]) -> None:
-        """The mount point exists only while it is mounted, so nothing can write to it in place of the volume."""
-        for each in (self.directory.parent, self.directory, self.directory / DATA):
-            each.mkdir(mode=0o700, exist_ok=True)
+        """Creates the mount point and runs `mount`. The point exists only while it is mounted, so nothing can write to
+        it in place of the volume."""
+        for directory in (self.directory.parent, self.directory, self.directory / DATA):
+            directory.mkdir(mode=0o700, exist_ok=True)
         try:
             mount()
         except OSError:
@@ -176,6 +178,7 @@ class ExternalMount:
             raise Absent("it is no longer assigned")
 
     def _space_warning(self) -> str:
+        """Returns a warning if the mount is full or read-only. Raises Absent or OSError if it does not answer."""
         try:
             usage = os.statvfs(self.directory / DATA)
         except OSError as error:
@@ -196,19 +199,20 @@ class ExternalMount:
 
 
 def _hidden_mounts(real: str) -> str:
-    below = sorted(each.point for each in anchors.mounts() if each.point != real and is_within(each.point, real))
+    """Returns a warning if another disk is mounted below the directory, where replicas do not see it."""
+    below = sorted(mount.point for mount in anchors.mounts() if mount.point != real and is_within(mount.point, real))
     return f"replicas do not see the disk that is mounted at {below[0]}; give it a volume of its own" if below else ""
 
 
 def release(directory: Path) -> None:
     """Unmounts a volume, and removes its mount points. It cannot remove a file. Idempotent."""
     for point in sorted(
-        (each.point for each in anchors.mounts() if is_within(each.point, str(directory))), reverse=True
+        (mount.point for mount in anchors.mounts() if is_within(mount.point, str(directory))), reverse=True
     ):
         linux.libc.umount2(os.fsencode(point), linux.MNT_DETACH | _UMOUNT_NOFOLLOW)
     with contextlib.suppress(OSError):
         for name in os.listdir(directory / MAPPED):
             os.rmdir(directory / MAPPED / name)
-    for each in (directory / MAPPED, directory / DATA, directory):
+    for path in (directory / MAPPED, directory / DATA, directory):
         with contextlib.suppress(OSError):
-            each.rmdir()
+            path.rmdir()

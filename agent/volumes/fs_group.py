@@ -18,7 +18,8 @@ _DEPTH_MAX: Final = 256  # one descriptor for each level; deeper files are left 
 
 
 def is_applied(root: Path, gid: int) -> bool:
-    """Checks only the root directory, as with `fsGroupChangePolicy: OnRootMismatch`. Raises OSError."""
+    """Returns whether the root directory has the group, as `fsGroupChangePolicy: OnRootMismatch` checks. Raises
+    OSError."""
     status = root.stat()
     return status.st_gid == gid and status.st_mode & _DIRECTORY_BITS == _DIRECTORY_BITS
 

@@ -48,27 +48,27 @@ _watching: Final = threading.Lock()
 
 
 def has_space(descriptor: int, *, factor: int) -> bool:
-    """Whether the file system has room for the blocks that are rewritten while clones exist."""
+    """Returns whether the file system has room for the blocks that are rewritten while clones exist."""
     usage = os.fstatvfs(descriptor)
     floor_bytes = min(max(64 * 2**20, usage.f_blocks * usage.f_frsize // 20), 2**30)
     return usage.f_bavail * usage.f_frsize >= factor * floor_bytes
 
 
 def send(channel: socket.socket, held: Held) -> None:
-    """Passes them between the agent and a worker, on a datagram socket. The caller still closes its own."""
+    """Passes clones between the agent and a worker, on a datagram socket. The caller still closes its own."""
     if held.clones or held.is_busy:
         message = json.dumps([held.token, list(held.clones), held.is_busy]).encode()
         socket.send_fds(channel, [message], list(held.clones.values()))
 
 
 def receive(channel: socket.socket) -> Held:
-    """Does not block."""
+    """Returns the clones that wait on the socket, or none. Does not block."""
     channel.setblocking(False)
     with contextlib.suppress(BlockingIOError):
         message, descriptors, _, _ = socket.recv_fds(channel, _MESSAGE_BYTES_MAX, FILES_MAX)
         token, inodes, is_busy = json.loads(message)
-        for each in descriptors:
-            os.set_inheritable(each, False)
+        for descriptor in descriptors:
+            os.set_inheritable(descriptor, False)
         # Fewer descriptors arrive at the limit of open files.
         return Held(token, dict(zip(inodes, descriptors, strict=False)), is_busy)
     return Held("", {})
@@ -86,6 +86,7 @@ def hold(mount: Path, held: Held) -> None:
 
 
 def release(mount: Path, *, to: socket.socket | None = None) -> None:
+    """Closes the clones that are held for a mount, after sending them to the socket `to` if it is given."""
     with _lock:
         held = _held.pop(mount).held if mount in _held else Held("", {})
         held = held._replace(is_busy=mount in _busy)
@@ -98,13 +99,13 @@ def release(mount: Path, *, to: socket.socket | None = None) -> None:
 
 
 def _close(held: Held) -> None:
-    for each in held.clones.values():
-        os.close(each)
+    for descriptor in held.clones.values():
+        os.close(descriptor)
 
 
 def _size_bytes(held: Held) -> int:
     with contextlib.suppress(OSError):
-        return sum(os.fstat(each).st_size for each in held.clones.values())
+        return sum(os.fstat(clone).st_size for clone in held.clones.values())
     return 0  # the file system has failed, which the watcher finds too
 
 
@@ -116,7 +117,7 @@ def _watch() -> None:
                 _watching.release()
                 return
             # They are closed under the lock, so that an unmount after `release` finds none still open.
-            for mount in [each for each in _held if not _may_stay(each)]:
+            for mount in [point for point in _held if not _may_stay(point)]:
                 _close(_held.pop(mount).held)
 
 

@@ -21,7 +21,7 @@ _TOO_LARGE_S: Final = 3600.0  # until a large volume is listed again
 
 
 def fingerprint(directory: Path) -> int:
-    """A digest of the status of all files; 0 if there are too many. Raises OSError."""
+    """Returns a digest of the status of all files, or 0 if there are too many. Raises OSError."""
     digest, unvisited, entries = hashlib.blake2b(digest_size=7), [os.fsencode(directory)], 0
     digest.update(b"%d" % directory.stat().st_ctime_ns)
     while unvisited:
@@ -44,12 +44,12 @@ class Idleness:
         self._next_s = 0.0
 
     def fingerprint_of(self, uid: str) -> int:
-        """0 unless the volume has been unchanged for a while, and was listed just now."""
+        """Returns the volume's fingerprint if it has been unchanged for a while and was listed just now, or else 0."""
         found, first_s, last_s = self._seen.get(uid, (0, 0.0, 0.0))
         return found if last_s - first_s >= QUIET_S and time.monotonic() - last_s <= 2 * INTERVAL_S else 0
 
     def refresh(self, directories: Mapping[str, Path]) -> None:
-        """`directories`: by uid. Does not block."""
+        """Starts a listing of the `directories`, which are by uid, in a thread if one is due. Does not block."""
         if time.monotonic() >= self._next_s and (directories or self._seen):
             self._next_s = float("inf")
             threading.Thread(target=self._list, args=(directories,), name="volume-idleness", daemon=True).start()
@@ -57,7 +57,7 @@ class Idleness:
     def _list(self, directories: Mapping[str, Path]) -> None:
         began_s = time.monotonic()
         try:
-            self._seen = {uid: each for uid, each in self._seen.items() if uid in directories}
+            self._seen = {uid: seen for uid, seen in self._seen.items() if uid in directories}
             for uid, directory in directories.items():
                 self._list_one(uid, directory)
         finally:

@@ -29,7 +29,7 @@ _REPLACE: Final = "add --replace to delete them once the import is complete, or 
 
 @dataclass(frozen=True, slots=True)
 class Progress:
-    """Positions are the client's names for the ends of segments."""
+    """Records how far an import has come. Positions are the client's names for the ends of segments."""
 
     inode: int = 0  # of the directory that is filled; 0: none
     position: str = ""  # everything up to it is on the disk
@@ -46,13 +46,13 @@ def is_empty(data: Path) -> bool:
 
 
 def progress(data: Path) -> Progress:
-    """Of the current import, or else of the last one. Completes one that a crash interrupted after its exchange."""
+    """Returns the progress of the current or last import. Completes one that a crash interrupted after its exchange."""
     with copy_from.locked(data):
         return _progress(data)
 
 
 def begin(data: Path, *, may_replace: bool, in_use: bool) -> None:
-    """Discards an unfinished import. `in_use`: a replica may be running or waiting to."""
+    """Begins an import, and discards an unfinished one. `in_use`: a replica may be running or waiting to."""
     with copy_from.locked(data):
         _progress(data)
         _require_replaceable(data, may_replace)
@@ -68,7 +68,7 @@ def begin(data: Path, *, may_replace: bool, in_use: bool) -> None:
 
 
 def open_segment(data: Path, *, previous: str, position: str) -> Path:
-    """The directory to unpack the segment into. The last segment may be sent again."""
+    """Marks a segment as pending, and returns the directory to unpack it into. The last one may be sent again."""
     with copy_from.locked(data):
         found = _progress(data)
         is_next = found.position == previous and found.pending in ("", position)
@@ -79,14 +79,14 @@ def open_segment(data: Path, *, previous: str, position: str) -> Path:
 
 
 def close_segment(data: Path) -> None:
-    """Call once the segment is on the disk."""
+    """Records the pending segment as complete. Call it once the segment is on the disk."""
     with copy_from.locked(data):
         found = _progress(data)
         _save(data, replace(found, position=found.pending, pending=""))
 
 
 def finish(data: Path, *, position: str, may_replace: bool) -> None:
-    """Idempotent."""
+    """Puts the imported files in the place of the volume's, in one step. Idempotent."""
     with copy_from.locked(data):
         found = _progress(data)
         if not found.inode or (found.position, found.pending) != (position, ""):
@@ -98,7 +98,7 @@ def finish(data: Path, *, position: str, may_replace: bool) -> None:
 
 
 def cancel(data: Path) -> None:
-    """Idempotent. The volume has what it had before."""
+    """Discards an unfinished import, so that the volume has what it had before. Idempotent."""
     with copy_from.locked(data):
         _progress(data)
         _discard(data)
@@ -107,6 +107,7 @@ def cancel(data: Path) -> None:
 
 
 def _progress(data: Path) -> Progress:
+    """Reads the progress, and cleans up after an import whose files have already taken their place."""
     path = data.parent / _PROGRESS
     found = Progress(**json.loads(path.read_bytes())) if path.exists() else Progress()
     if is_importing(data) and found.inode == data.stat().st_ino:

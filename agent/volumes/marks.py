@@ -14,7 +14,7 @@ _ATTRIBUTE: Final = "trusted.cloudless.generation"
 
 
 def read(mount: Path) -> int:
-    """0: it has none."""
+    """Returns the generation that the file system is marked with, or 0 if it has no mark."""
     try:
         return int.from_bytes(os.getxattr(mount, _ATTRIBUTE))
     except OSError:
@@ -22,7 +22,7 @@ def read(mount: Path) -> int:
 
 
 def write(mount: Path, generation: int) -> None:
-    """Durable on return. Blocks while the file system is frozen. Raises OSError."""
+    """Marks the file system with the generation, durably. Blocks while that is frozen. Raises OSError."""
     descriptor = os.open(mount, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
     try:
         if os.fstat(descriptor).st_dev == mount.parent.stat().st_dev:

@@ -26,15 +26,15 @@ _NO_WORKLOADS: Final = (NEWEST, WITHHELD, LEFT)
 
 
 def listing(data: Path) -> bytes:
-    """The digest of each entry that was copied, by path, as JSON. A deleted file that was copied again matches no
-    source, so that the client says whether it stays."""
+    """Returns the digest of each entry that was copied, by path, as JSON. A deleted file that was copied again matches
+    no source, so that the client says whether it stays."""
     ledger = copy_from.read_ledger(data)
     newest = ledger.get(NEWEST, {})
     return json.dumps(newest | dict.fromkeys(newest.keys() & ledger.get(REMOVED, {}).keys(), DELETED)).encode()
 
 
 def stage(data: Path) -> Path:
-    """An empty directory for the new entries. Each is named by the index of its path among the sorted digests."""
+    """Makes an empty directory for the new entries, each named by the index of its path among the sorted digests."""
     staging = data.parent / _STAGING
     imports.discard(staging)
     staging.mkdir(mode=0o700)
@@ -50,7 +50,7 @@ def apply(data: Path, digests: Mapping[str, str]) -> tuple[list[str], list[str]]
     changed, kept = list[str](), list[str]()
     with copy_from.editing(data) as (root, ledger), opened(data.parent / _STAGING, os.O_DIRECTORY) as staging:
         newest, withheld = ledger[NEWEST], ledger[WITHHELD]
-        _check(staging, {staged[name]: each for name, each in wanted.items()}, ledger)
+        _check(staging, {staged[name]: digest for name, digest in wanted.items()}, ledger)
         if TOP in digests and imports.is_empty(data):
             top = os.stat(staged[TOP], dir_fd=staging, follow_symlinks=False)
             os.chown(root, top.st_uid, top.st_gid)

@@ -1,4 +1,4 @@
-"""The file system that the thin volumes of a node share, as directories (ADR 0059).
+"""Manages the file system that the thin volumes of a node share, each as a directory (ADR 0059).
 
     pool.json            the version of this layout; a pool without the file has format 1
     disk.img             XFS; allocated on the node's disk except for the ballast
@@ -43,8 +43,8 @@ _INTERVAL_S, _RETRY_S, _REPAIR_INTERVAL_S = 0.1, 1.0, 60.0
 
 
 class Pool:
-    """`room_bytes(capacity)`: by how much a pool of this capacity may grow; negative if it has too much. Methods block,
-    raise OSError, and may be called from several threads."""
+    """Creates, mounts and resizes the pool of thin volumes. `room_bytes(capacity)`: by how much a pool of this capacity
+    may grow; negative if it has too much. Methods block, raise OSError, and may be called from several threads."""
 
     def __init__(self, directory: Path, room_bytes: Callable[[int], int]) -> None:
         self.directory = directory
@@ -111,13 +111,14 @@ class Pool:
             sync_directory(self._volumes)
 
     def rename(self, uid: str, new_uid: str) -> None:
-        """Idempotent."""
+        """Gives a volume's directory in the pool a new uid. Idempotent."""
         self.open()
         if self.path(uid).exists():
             self.path(uid).rename(self.path(new_uid))
             sync_directory(self._volumes)
 
     def remove_if_empty(self) -> None:
+        """Unmounts and deletes the pool if it is open and holds no volume."""
         with self._lock:
             if self._keeper is not None and not os.listdir(self._volumes):
                 self.close()
@@ -125,7 +126,7 @@ class Pool:
                 remove_tree(doomed)
 
     def free_bytes(self) -> int:
-        """0 unless the pool is mounted."""
+        """Returns the pool's free space, or 0 if it is not mounted."""
         try:
             usage = os.statvfs(self._volumes)
         except OSError:
@@ -133,6 +134,7 @@ class Pool:
         return usage.f_bavail * usage.f_frsize
 
     def growth_bytes(self) -> int:
+        """Returns by how much the pool may still grow; negative if it is too large."""
         return self._room_bytes(self._capacity_bytes())
 
     @contextlib.contextmanager
@@ -147,7 +149,7 @@ class Pool:
             yield
 
     def adjust(self) -> None:
-        """Brings the free space to the headroom, as far as the node has room."""
+        """Grows or shrinks the pool so that its free space equals the headroom, as far as the node's disk allows."""
         with self._lock:
             free, capacity, now_s = self.free_bytes(), self._capacity_bytes(), time.monotonic()
             busy = now_s < self._busy_until_s
@@ -164,7 +166,7 @@ class Pool:
                 self._blocks = self._image.stat().st_blocks
 
     def _check_format(self) -> None:
-        """Before the mount, because opening a pool repairs and resizes it."""
+        """Raises OSError for a damaged or newer format. Call it before mounting, as opening changes the pool."""
         path = self.directory / _FORMAT_FILE
         try:
             found = int(json.loads(path.read_bytes())["format"])
@@ -176,6 +178,7 @@ class Pool:
             raise OSError(errno.ENOTSUP, f"{path} has format {found}, which needs a newer agent; upgrade it")
 
     def _extend(self, weight: ballast.Ballast, more_bytes: int) -> None:
+        """Adds free space by dropping ballast, and then by growing the image and its file system."""
         if dropped_bytes := min(more_bytes, weight.size_bytes):
             weight.drop(dropped_bytes)
         if more_bytes > dropped_bytes:
@@ -188,6 +191,7 @@ class Pool:
                 filesystems.grow_mounted(filesystems.POOL, device, self._mount)
 
     def _repair(self) -> None:
+        """Reallocates the holes in the image. If the node's disk is full, turns the free space into ballast."""
         with ballast.opened(self._image, self._ballast) as weight:
             try:
                 weight.repair()
@@ -205,6 +209,7 @@ class Pool:
         return usage.f_blocks * usage.f_frsize - self._ballast.stat().st_size
 
     def _keep(self) -> None:
+        """Resizes and repairs the pool periodically, until it is closed or unmounted."""
         used_before, told = 2**63, ""
         while True:
             with self._lock:

@@ -28,7 +28,7 @@ class Usage:
         self._next_s = 0.0
 
     def refresh(self, uids: Sequence[str]) -> None:
-        """Does not block."""
+        """Starts a new measurement of these volumes in a thread, if one is due. Does not block."""
         free_bytes, waited_s = self._pool.free_bytes(), time.monotonic() - self._next_s
         if uids and waited_s >= (0 if abs(free_bytes - self._free_bytes) >= _MIB else _UNCHANGED_S):
             self._free_bytes, self._next_s = free_bytes, float("inf")
@@ -48,12 +48,12 @@ class Usage:
 
 
 def _whole_mib(kib: int) -> int:
-    """In bytes. A volume with any data must not look empty to a user who is about to delete it."""
+    """Converts KiB to bytes in whole MiB. Any data counts as 1 MiB, so that the volume does not look empty."""
     return max(kib // 1024, 1) * _MIB if kib else 0
 
 
 def is_in_use(volume: Path) -> bool:
-    """Whether a directory or file within this directory of the pool is mounted in any mount namespace."""
+    """Returns whether a directory or file within this directory of the pool is mounted in any mount namespace."""
     device = volume.stat().st_dev
     wanted = f" {os.major(device)}:{os.minor(device)} /{volume.parent.name}/{volume.name}/".encode()
     # A pattern that goes below the process's directory would itself raise ESRCH for one that is exiting.

@@ -31,7 +31,7 @@ class Record:
 
 
 class Records:
-    """Each is read once. The caller holds the volume's lock. Methods raise OSError."""
+    """Caches the records, so each is read once. The caller holds the volume's lock. Methods raise OSError."""
 
     def __init__(self, root: Path) -> None:
         self._root = root

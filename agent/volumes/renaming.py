@@ -18,8 +18,8 @@ PLAN_FILE: Final = "renamed-volumes.json"
 
 
 def rename_all(store: VolumeStore, *, plan_directory: Path, salt: bytes) -> list[str]:
-    """Returns the volumes' names. The agent must not be running. The plan lets a repeated call finish an interrupted
-    one. An image on another disk keeps its path. Blocks. Raises OSError."""
+    """Gives each volume a new uid, and returns the volumes' names. The agent must not be running. A saved plan lets a
+    repeated call finish an interrupted one. An image on another disk keeps its path. Blocks. Raises OSError."""
     path = plan_directory / PLAN_FILE
     if not path.exists():
         new = {uid: hashlib.sha256(salt + uid.encode()).hexdigest()[:32] for uid in store.uids()}

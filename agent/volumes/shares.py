@@ -39,18 +39,18 @@ _HINTS: Final = {
 
 
 class LoginRefused(OSError):
-    """Repeating the login soon could lock the account."""
+    """The SMB server refused the login. Retrying soon could lock the account."""
 
 
 def why_unavailable(kind: str) -> str:
-    """Why this node cannot mount shares of this type; empty: it can."""
+    """Returns why this node cannot mount shares of this type, or an empty string if it can."""
     if cause := filesystems.why_unavailable():
         return cause
     name, *modules = _KERNEL[kind]
     with contextlib.suppress(OSError):
         if name in Path("/proc/filesystems").read_text().split():
             return ""
-    if any(Path("/lib/modules", os.uname().release, "kernel", each).is_dir() for each in modules):
+    if any(Path("/lib/modules", os.uname().release, "kernel", module).is_dir() for module in modules):
         return ""  # the kernel loads it at the first mount
     return (
         f"its kernel has no {name} module; install a kernel that has one, such as Debian's linux-image-amd64, or "
@@ -59,12 +59,13 @@ def why_unavailable(kind: str) -> str:
 
 
 def mount(share: VolumeShare, target: Path, credentials: Mapping[str, bytes]) -> None:
-    """Raises OSError, whose message has no credentials."""
+    """Mounts the share at `target`. Raises OSError, whose message has no credentials."""
     if problem := why_unavailable(share.type) or next(
-        filter(None, (option_problem(share.type, each) for each in share.options)), ""
+        filter(None, (option_problem(share.type, option) for option in share.options)), ""
     ):
         raise OSError(errno.ENOTSUP, f"cannot mount {share}: {problem}")
-    flags = MS_NOSUID | MS_NODEV | MS_RDONLY * share.read_only | sum(_FLAGS.get(o, 0) for o in set(share.options))
+    flags = MS_NOSUID | MS_NODEV | (MS_RDONLY if share.read_only else 0)
+    flags |= sum(_FLAGS.get(option, 0) for option in set(share.options))
     address = _reach(share)
     attempts = nfs_attempts(share, address) if share.type == NFS else [smb_options(share, address, credentials)]
     host = f"[{share.server}]" if ":" in share.server and share.type == NFS else share.server
@@ -83,23 +84,23 @@ def mount(share: VolumeShare, target: Path, credentials: Mapping[str, bytes]) ->
 
 
 def nfs_attempts(share: VolumeShare, address: str) -> list[bytes]:
-    """The option strings to try in turn. Unlike mount.nfs, the kernel does not negotiate a version."""
-    stated = _values(share)
+    """Returns the mount options for each NFS version to try. Unlike mount.nfs, the kernel negotiates none."""
+    stated = _option_values(share)
     version = stated.get("vers") or stated.get("nfsvers")
     if "minorversion" in stated:
         versions: tuple[str, ...] = (version or "4",)
     else:
         versions = _NFS_VERSIONS[:-1] if version == "4" else (version,) if version else _NFS_VERSIONS
-    rest = [each for each in _passed(share) if each.partition("=")[0] not in ("vers", "nfsvers")]
+    rest = [option for option in _kernel_options(share) if option.partition("=")[0] not in ("vers", "nfsvers")]
     if ":" in address and "proto" not in stated:
         rest.append("proto=tcp6")
-    return [",".join((f"vers={each}", *rest, f"addr={address}")).encode() for each in versions]
+    return [",".join((f"vers={candidate}", *rest, f"addr={address}")).encode() for candidate in versions]
 
 
 def smb_options(share: VolumeShare, address: str, credentials: Mapping[str, bytes]) -> bytes:
-    """Raises OSError."""
+    """Returns the mount options of an SMB share, with its login. Raises OSError for unusable credentials."""
     values = {key: value.rstrip(b"\r\n") for key, value in credentials.items()}
-    stated = {key: value.encode() for key, value in _values(share).items()}
+    stated = {key: value.encode() for key, value in _option_values(share).items()}
     user, domain = (values.get(key) or stated.get(key, b"") for key in ("username", "domain"))
     if b"\\" in user:
         domain, _, user = user.rpartition(b"\\")
@@ -110,22 +111,25 @@ def smb_options(share: VolumeShare, address: str, credentials: Mapping[str, byte
     if b"," in user + domain or password.startswith(b",") or b"\0" in user + domain + password:
         what = "a comma in the user name or domain, or at the start of the password"
         raise OSError(errno.EINVAL, f"the kernel cannot use secret {share.secret}, which has {what}")
-    options = [each.encode() for each in _passed(share) if each.partition("=")[0] not in ("username", "domain")]
-    options += [f"ip={address}".encode(), b"username=" + (user or b"guest"), *([b"domain=" + domain] * bool(domain))]
+    options = [
+        option.encode() for option in _kernel_options(share) if option.partition("=")[0] not in ("username", "domain")
+    ]
+    options += [f"ip={address}".encode(), b"username=" + (user or b"guest"), *([b"domain=" + domain] if domain else [])]
     return b",".join((*options, b"password=" + password.replace(b",", b",,")))
 
 
-def _values(share: VolumeShare) -> dict[str, str]:
-    return {name: value for name, _, value in (each.partition("=") for each in share.options)}
+def _option_values(share: VolumeShare) -> dict[str, str]:
+    return {name: value for name, _, value in (option.partition("=") for option in share.options)}
 
 
-def _passed(share: VolumeShare) -> list[str]:
-    return [each for each in share.options if each not in _FLAGS and each not in _IMPLIED]
+def _kernel_options(share: VolumeShare) -> list[str]:
+    return [option for option in share.options if option not in _FLAGS and option not in _IMPLIED]
 
 
 def _reach(share: VolumeShare) -> str:
-    """The address that answers. The kernel resolves no name, and would wait minutes for a server that is off."""
-    stated = _values(share)
+    """Returns the server's address, after a test connection unless the share uses UDP. The kernel resolves no name, and
+    would wait minutes for a server that is off."""
+    stated = _option_values(share)
     port = int(stated.get("port", "0")) or _PORTS[share.type]
     try:
         if "udp" in stated or stated.get("proto", "").startswith("udp"):
@@ -138,7 +142,10 @@ def _reach(share: VolumeShare) -> str:
 
 
 def _explained(share: VolumeShare, errors: list[OSError]) -> OSError:
-    error = next((each for each in errors if each.errno not in (errno.EPROTONOSUPPORT, errno.EINVAL)), errors[-1])
+    """Returns the most informative error of the mount attempts, with a hint at its cause."""
+    error = next(
+        (failure for failure in errors if failure.errno not in (errno.EPROTONOSUPPORT, errno.EINVAL)), errors[-1]
+    )
     hint = _HINTS.get((share.type, error.errno or 0))
     if hint is None:
         hint = f"{error.strerror}; see the node's kernel log"

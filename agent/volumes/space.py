@@ -1,4 +1,4 @@
-"""How much of the node's disk its volumes may still take."""
+"""Computes how much of the node's disk its volumes may still take."""
 
 from __future__ import annotations
 
@@ -20,24 +20,26 @@ _MIB: Final = 2**20
 
 @dataclass(frozen=True, slots=True)
 class Space:
-    """Volumes take at most `lent_bytes()` together, and leave `floor_bytes` of the disk free (0: a tenth, at most
-    2 GiB, which is twice the default threshold of disk pressure). Methods raise OSError."""
+    """Limits the disk space of a node's volumes. Volumes take at most `lent_bytes()` together, and leave `floor_bytes`
+    of the disk free (0: a tenth, at most 2 GiB, which is twice the default threshold of disk pressure). Methods raise
+    OSError."""
 
     root: Path
     lent_bytes: Callable[[], int]
     floor_bytes: int
 
     def spare_bytes(self) -> int:
+        """Returns the disk's free space above the floor; negative if it is below."""
         disk = os.statvfs(nearest_existing(self.root))
         floor_bytes = self.floor_bytes or min(2 * 2**30, disk.f_blocks * disk.f_frsize // 10)
         return disk.f_bavail * disk.f_frsize - floor_bytes
 
     def room_bytes(self, pool_bytes: int) -> int:
-        """By which a pool of this size may grow."""
+        """Returns by how much a pool of this size may grow."""
         return min(self.lent_bytes() - self._reserved_bytes() - pool_bytes, self.spare_bytes())
 
     def check(self, more_bytes: int, *, thin_bytes: int, pool_free_bytes: int) -> None:
-        """The pool's headroom counts as free."""
+        """Raises OSError if `more_bytes` exceed the lent or the spare space. The pool's headroom counts as free."""
         taken_bytes = self._reserved_bytes() + thin_bytes
         if taken_bytes + more_bytes > (lent_bytes := self.lent_bytes()):
             raise OSError(
@@ -52,6 +54,7 @@ class Space:
             )
 
     def _reserved_bytes(self) -> int:
+        """Returns the total size of the volumes' images, without the pool's."""
         found = (*self.root.glob(f"*/{images.IMAGE}"), *self.root.glob(f"*/{images.OWN}/{images.IMAGE}"))
         total = 0
         for image in found:

@@ -121,6 +121,7 @@ class VolumeStore:
         await asyncio.to_thread(record)
 
     async def mark(self, uid: str, generation: int) -> None:
+        """Writes the generation mark into the volume's file system."""
         await asyncio.to_thread(marks.write, self.directory(uid) / _MOUNT, generation)
 
     async def grow(self, uid: str, size_bytes: int, *, in_use: bool) -> None:
@@ -130,14 +131,14 @@ class VolumeStore:
         await asyncio.to_thread(self.remove, uid)
 
     def uids(self) -> list[str]:
-        """Raises OSError."""
+        """Returns the sorted uids of the volumes on disk, without external ones. Raises OSError."""
         try:
             return sorted(name for name in os.listdir(self.root) if UID.fullmatch(name))
         except FileNotFoundError:
             return []
 
     def describe(self, uid: str) -> str:
-        """The volume's namespace and name, or its uid if its record is unreadable."""
+        """Returns the volume's namespace and name, or its uid if its record is unreadable."""
         if self.external.has(uid):
             return self.external.describe(uid)
         with contextlib.suppress(OSError):
@@ -146,8 +147,8 @@ class VolumeStore:
         return uid
 
     def open(self, uid: str, *, name: str) -> Path:
-        """The directory that containers see, mounted. Unless the volume is external, its parent is for the caller's
-        own files. Raises FailedPrecondition (VolumeMissing, VolumeRestoring, VolumeUnavailable)."""
+        """Mounts the volume, and returns the directory that containers see. Unless the volume is external, its parent
+        is for the caller's own files. Raises FailedPrecondition (VolumeMissing, VolumeRestoring, VolumeUnavailable)."""
         if self.external.has(uid):
             return self.external.open(uid, name=name)
         try:
@@ -176,16 +177,19 @@ class VolumeStore:
                     self._mount(uid, record)
                 return directory / _MOUNT / _DATA
         except OSError as error:
-            raise FailedPrecondition(f"cannot open volume {name}: {_cause(error)}", reason=VOLUME_UNAVAILABLE) from None
+            raise FailedPrecondition(
+                f"cannot open volume {name}: {_describe_error(error)}", reason=VOLUME_UNAVAILABLE
+            ) from None
 
     @contextlib.asynccontextmanager
     async def pinned(self, uid: str, *, name: str) -> AsyncIterator[Path]:
-        """As `open`, and keeps the volume mounted: growth may unmount a volume in which nothing is open."""
+        """Opens the volume like `open`, and keeps it mounted: growth may unmount a volume in which nothing is open."""
         if self.external.has(uid):
             yield await asyncio.to_thread(self.external.open, uid, name=name)
             return
 
         def pin() -> tuple[Path, contextlib.AbstractContextManager[object]]:
+            """Opens the volume, and returns its data directory and a handle that keeps it mounted."""
             with self._locks[uid]:
                 data = self.open(uid, name=name)
                 return data, os.scandir(data)  # unlike a bare descriptor, this closes if the caller was cancelled
@@ -195,7 +199,8 @@ class VolumeStore:
             yield data
 
     def begin_restore(self, uid: str, digest: str, *, receiving: bool = False) -> Path | None:
-        """The volume's mount point; None if the volume already has this snapshot, or round. Raises OSError."""
+        """Marks the volume as being restored, and returns its mount point. Returns None if it already has this snapshot
+        or round. Raises OSError."""
         with self._locks[uid]:
             directory = self.directory(uid)
             with contextlib.suppress(FileNotFoundError):
@@ -208,7 +213,7 @@ class VolumeStore:
             return directory / _MOUNT
 
     def finish_restore(self, uid: str, digest: str) -> None:
-        """Raises OSError."""
+        """Records that the volume now equals this snapshot, so that it can be opened again. Raises OSError."""
         with self._locks[uid]:
             directory = self.directory(uid)
             write_private(directory / _RESTORED, digest.encode())
@@ -216,24 +221,25 @@ class VolumeStore:
             sync_directory(directory)
 
     def spare_for(self, uid: str) -> tuple[int, int]:
-        """The bytes that the node's disk can spare, and those by which the volume grows as it fills. Raises OSError."""
+        """Returns the bytes that the node's disk can spare, and those by which a thin volume can grow. Raises
+        OSError."""
         thin = self._records.get(uid).filesystem == filesystems.POOL
         return self._space.spare_bytes(), max(0, self._pool.growth_bytes()) if thin else 0
 
     def room_bytes(self) -> int | None:
-        """What the node's disk can still spare for volumes, whatever is lent; None: not known."""
+        """Returns what the node's disk can still spare for volumes, whatever is lent, or None if that is unknown."""
         try:
             return max(0, self._space.spare_bytes()) + self._pool.free_bytes()
         except OSError:
             return None
 
     def mounts(self) -> list[Path]:
-        """The mount point of each volume, whether or not it is mounted."""
+        """Returns the mount point of each volume, whether or not it is mounted."""
         return sorted(self.root.glob(f"*/{_MOUNT}"))
 
     def mapped(self, uid: str, replica_id: str) -> Path:
-        """Where to mount the volume with a replica's own ids. It is outside the replica's directories, which are
-        removed recursively."""
+        """Returns where to mount the volume with a replica's own ids. The path is outside the replica's directories,
+        which are removed recursively."""
         if self.external.has(uid):
             return self.external.mapped(uid, replica_id)
         return self.directory(uid) / _MAPPED / replica_id
@@ -276,7 +282,7 @@ class VolumeStore:
             remove_tree(self.root, ignore_errors=True)
 
     def unmount_all(self) -> None:
-        """Keeps the data. The loop devices detach themselves. Raises OSError."""
+        """Unmounts every volume, and keeps the data. The loop devices detach themselves. Raises OSError."""
         self.external.unmount_all()
         if self.root.is_dir():
             self._pool.close()
@@ -290,18 +296,19 @@ class VolumeStore:
                 self._remove_unfinished(leftover.name.removeprefix(_UNFINISHED))
         found = [self._examine(uid) for uid in self.uids()]
         # The pool grows without a scan.
-        self.sample_interval_s = VolumeStore.sample_interval_s if any(not each.thin for each in found) else 1.0
-        self._usage.refresh([each.uid for each in found if each.thin and not each.error])
+        self.sample_interval_s = VolumeStore.sample_interval_s if any(not volume.thin for volume in found) else 1.0
+        self._usage.refresh([volume.uid for volume in found if volume.thin and not volume.error])
         return found + self.external.scan()
 
     def _examine(self, uid: str) -> StoredVolume:
+        """Mounts the volume if necessary, and returns its size, usage and any error."""
         found, directory = StoredVolume(uid), self.root / uid
         with self._locks[uid]:
             try:
                 record = self._records.get(uid)
                 found = StoredVolume(uid, record.namespace, record.name, record.size_bytes, epoch=record.epoch)
                 if record.filesystem == filesystems.POOL:
-                    found = self._measured(found, record)
+                    found = self._with_thin_usage(found, record)
                 other_disks.require(directory)
                 cause, scans = self._failed.pop(uid, ("", 0))
                 if scans:  # a mount that fails can take long and fills the kernel's log
@@ -314,19 +321,20 @@ class VolumeStore:
             except anchors.Absent as error:
                 with contextlib.suppress(OSError):
                     images.unmount(directory)
-                return replace(found, error=_cause(error), absent=True)
+                return replace(found, error=_describe_error(error), absent=True)
             except OSError as error:
                 is_held = isinstance(error, health.FileSystemFailed)  # only until its replicas have stopped
-                self._failed[uid] = _cause(error), _HELD_RETRY_SCANS if is_held else _MOUNT_RETRY_SCANS
-                log.error("volume.unavailable", uid=uid, cause=_cause(error))
-                return replace(found, error=_cause(error), absent=is_held)
+                self._failed[uid] = _describe_error(error), _HELD_RETRY_SCANS if is_held else _MOUNT_RETRY_SCANS
+                log.error("volume.unavailable", uid=uid, cause=_describe_error(error))
+                return replace(found, error=_describe_error(error), absent=is_held)
             if found.thin:
                 return found
             self._keep_reserved(uid)
         # Usage is rounded, so that a change of a few bytes causes no report.
         return replace(found, used_bytes=record.size_bytes - usage.f_bavail * usage.f_frsize // _MIB * _MIB)
 
-    def _measured(self, found: StoredVolume, record: Record) -> StoredVolume:
+    def _with_thin_usage(self, found: StoredVolume, record: Record) -> StoredVolume:
+        """Adds a thin volume's measured usage to its state, and saves a large change in its record."""
         used = self._usage.used_bytes.get(found.uid, record.size_bytes)
         if abs(used - record.size_bytes) > max(16 * _MIB, used // 20):  # the first walk after a restart can take long
             with contextlib.suppress(OSError):
@@ -369,8 +377,8 @@ class VolumeStore:
                 data.mkdir(exist_ok=True)
                 data.chmod(NEW_ROOT_MODE)
                 if volume.thin:  # syncing the whole pool would wait for the writes of other volumes
-                    for each in (data, data.parent, self._pool.path(volume.uid).parent):
-                        sync_directory(each)
+                    for path in (data, data.parent, self._pool.path(volume.uid).parent):
+                        sync_directory(path)
                 else:
                     linux.sync_filesystem(str(data))
                 record.save(partial)
@@ -386,6 +394,7 @@ class VolumeStore:
             sync_directory(self.root.parent)
 
     def _format(self, directory: Path, record: Record, linked: Path | None = None) -> None:
+        """Allocates a volume's image, makes a file system in it, and mounts that."""
         image = linked or images.create(directory)
         self._reserve(image, record.size_bytes)
         filesystems.make(record.filesystem, image)
@@ -393,6 +402,7 @@ class VolumeStore:
         images.mount(directory, record.filesystem, new=True)
 
     def _join_pool(self, uid: str, directory: Path) -> None:
+        """Creates a thin volume's directory in the pool, and the pool if necessary, and bind-mounts it."""
         with self._pool_users:
             if not self._pool.directory.exists():
                 self._check_space(pool.OVERHEAD_BYTES)
@@ -438,6 +448,7 @@ class VolumeStore:
         self._finish_leaving(uid)
 
     def _finish_leaving(self, uid: str) -> None:
+        """Deletes what remains in the pool of a volume that now has its own file system."""
         if (self.root / uid / _OWN).exists():
             self._discard_from_pool(uid)
             images.remove(self.root / uid / _OWN)
@@ -458,7 +469,7 @@ class VolumeStore:
             images.remove(directory)
 
     def _mount(self, uid: str, record: Record) -> None:
-        """Idempotent."""
+        """Mounts the volume's image, or its directory of the pool. Idempotent."""
         directory = self.root / uid
         if record.filesystem != filesystems.POOL:
             other_disks.require(directory)
@@ -466,8 +477,8 @@ class VolumeStore:
             return
         target = directory / _MOUNT
         if filesystems.is_mounted(target) and not images.is_writable(self._pool.path("")):
-            for each in self._records.thin_uids():  # a pool that has failed is released by its last mount
-                images.unmount(self.root / each)
+            for thin_uid in self._records.thin_uids():  # a pool that has failed is released by its last mount
+                images.unmount(self.root / thin_uid)
         self._pool.open()
         if not filesystems.is_mounted(target):
             target.mkdir(mode=0o700, exist_ok=True)
@@ -505,13 +516,16 @@ class VolumeStore:
                 try:
                     if loop.is_mounted(device):
                         remedy = "it grows when its replicas are restarted (cloudlessctl rollout restart)"
-                        raise OSError(errno.EBUSY, f"cannot grow while in use, so {remedy}: {_cause(error)}") from None
+                        raise OSError(
+                            errno.EBUSY, f"cannot grow while in use, so {remedy}: {_describe_error(error)}"
+                        ) from None
                     filesystems.grow_unmounted(device)
                 finally:
                     self._mount(uid, record)
         self._records.write(uid, replace(record, size_bytes=size_bytes))
 
     def _reserve(self, image: Path, size_bytes: int) -> None:
+        """Allocates the image up to this size, if there is space for it. Raises OSError."""
         more_bytes = size_bytes - image.stat().st_size
         if image.is_symlink():
             other_disks.reserve(image, size_bytes, partly=more_bytes < size_bytes)
@@ -525,12 +539,13 @@ class VolumeStore:
         self._space.check(more_bytes, thin_bytes=thin_bytes, pool_free_bytes=self._pool.free_bytes())
 
     def directory(self, uid: str) -> Path:
-        """The volume's directory on the node's own disk. Raises OSError."""
+        """Returns the volume's directory on the node's own disk. Raises OSError."""
         return self._records.directory(uid)
 
 
 def _forget_rounds(directory: Path) -> None:
-    """Durable before the files change, because a source would otherwise send only what differs from that round."""
+    """Deletes the record of the received round. That must be durable before the files change, because a source would
+    otherwise send only what differs from that round."""
     doomed = directory / f"{_UNFINISHED}{images.RECEIVED}"
     remove_tree(doomed, ignore_errors=True)
     if (directory / images.RECEIVED).exists():
@@ -539,6 +554,6 @@ def _forget_rounds(directory: Path) -> None:
         remove_tree(doomed)
 
 
-def _cause(error: OSError) -> str:
+def _describe_error(error: OSError) -> str:
     cause = error.strerror or str(error)
     return f"{error.filename}: {cause}" if error.filename else cause

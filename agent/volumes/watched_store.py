@@ -42,15 +42,16 @@ class WatchedStore:
         self.sample_interval_s = store.sample_interval_s
 
     def assign(self, volumes: Sequence[AssignedVolume]) -> None:
-        self._assigned = {each.uid: each for each in volumes}
+        self._assigned = {volume.uid: volume for volume in volumes}
         self._store.assign(volumes)
 
     async def scan(self) -> Sequence[StoredVolume]:
-        """While a scan hangs on a failed disk, the result is the last one, with that failure."""
+        """Returns the volumes with their health. While a scan hangs on a failed disk, returns the last result with that
+        failure."""
         scan = self._scan = self._scan or asyncio.ensure_future(self._scan_and_probe())
         while not (await asyncio.wait([scan], timeout=_SLOW_SCAN_S))[0]:
-            if any(each.failure() for each in self._probes.values()):
-                return [self._judged(each) for each in self._found]
+            if any(probe.failure() for probe in self._probes.values()):
+                return [self._with_health(volume) for volume in self._found]
         self._scan = None
         try:
             self._found = scan.result()
@@ -58,12 +59,12 @@ class WatchedStore:
             if error.errno not in _DISK_GONE or not self._found:
                 raise
             cause = f"the agent's data directory cannot be read: {error.strerror}"
-            return [each if each.external else _broken(each, cause) for each in self._found]
+            return [volume if volume.external else _broken(volume, cause) for volume in self._found]
         self.sample_interval_s = self._store.sample_interval_s
         self._count_failures()
-        watched = (each.uid for each in self._found if not each.error and self._is_watched(each.uid))
+        watched = (volume.uid for volume in self._found if not volume.error and self._is_watched(volume.uid))
         self._idleness.refresh({uid: self._store.directory(uid) / images.MOUNT / images.DATA for uid in watched})
-        return [self._judged(each) for each in self._found]
+        return [self._with_health(volume) for volume in self._found]
 
     async def create(self, volume: AssignedVolume) -> None:
         self._require_no_scan()
@@ -91,20 +92,22 @@ class WatchedStore:
             raise OSError(errno.EIO, "a disk of this node does not answer")
 
     async def _scan_and_probe(self) -> Sequence[StoredVolume]:
+        """Scans the store, and keeps a disk probe for each usable volume."""
         found = await self._store.scan()
-        known = {each.uid: each.thin for each in self._found}
-        usable = {each.uid: each.thin for each in found if not (each.error or each.external)}
+        known = {volume.uid: volume.thin for volume in self._found}
+        usable = {volume.uid: volume.thin for volume in found if not (volume.error or volume.external)}
         self._probes = {
-            uid: each for uid, each in self._probes.items() if uid in usable and usable[uid] == known.get(uid)
+            uid: probe for uid, probe in self._probes.items() if uid in usable and usable[uid] == known.get(uid)
         }
         for uid in usable.keys() - self._probes.keys():
             with contextlib.suppress(OSError):
                 device = await asyncio.to_thread(health.device_name, self._store.directory(uid) / images.MOUNT)
-                shared = (each for each in self._probes.values() if each.device == device)
+                shared = (probe for probe in self._probes.values() if probe.device == device)
                 self._probes[uid] = next(shared, health.DiskProbe(device))
         return await asyncio.to_thread(self._with_differences, found) if usable else found
 
     def _with_differences(self, volumes: Sequence[StoredVolume]) -> list[StoredVolume]:
+        """Returns the volumes with their lists of unapplied and left files filled in."""
         found = []
         for volume in volumes:
             assigned, unapplied, left = self._assigned.get(volume.uid), tuple[str, ...](), tuple[str, ...]()
@@ -114,7 +117,11 @@ class WatchedStore:
         return found
 
     def _count_failures(self) -> None:
-        failing = {each.uid for each in self._found if each.error and (each.uid in self._failing or _has_failed(each))}
+        failing = {
+            volume.uid
+            for volume in self._found
+            if volume.error and (volume.uid in self._failing or _has_failed(volume))
+        }
         for uid in failing - self._failing:
             self._failed_at_s[uid] = [*self._failed_at_s.get(uid, ()), time.monotonic()][-FAILURES_MAX:]
         self._failing = failing
@@ -122,7 +129,8 @@ class WatchedStore:
     def _is_watched(self, uid: str) -> bool:
         return uid in self._assigned and self._assigned[uid].watched
 
-    def _judged(self, volume: StoredVolume) -> StoredVolume:
+    def _with_health(self, volume: StoredVolume) -> StoredVolume:
+        """Returns the volume with its disk failure, its repeated failures or its idleness fingerprint added."""
         probe, times_s = self._probes.get(volume.uid), self._failed_at_s.get(volume.uid, ())
         if probe is not None and (why := probe.failure()):
             return _broken(volume, why)
@@ -140,5 +148,5 @@ def _has_failed(volume: StoredVolume) -> bool:
 
 
 def _broken(volume: StoredVolume, cause: str) -> StoredVolume:
-    """The agent may be unable to stop the replicas, so the coordinator does too."""
+    """Returns the volume marked as broken, so that the coordinator stops its replicas; the agent may be unable to."""
     return replace(volume, error=cause, absent=True, broken=True)

@@ -23,7 +23,7 @@ class WriteLoad:
         self._heavy_seconds = 0
 
     def is_heavy(self, free_bytes: int, *, now_s: float) -> bool:
-        """Call it at least once a second."""
+        """Takes a sample, and returns whether writes have been heavy for 5 s. Call it at least once a second."""
         since_s, before = self._sample = self._sample or (now_s, free_bytes)
         if now_s - since_s >= 1:
             is_fast = (before - free_bytes) / (now_s - since_s) > max(_BYTES_PER_S_MIN, self.held_bytes * _SHARE_PER_S)

@@ -1,4 +1,4 @@
-"""Exponential backoff. It reads no clock and draws no random number, so pure code may use it too.
+"""Computes exponential backoff. It reads no clock and draws no random number, so pure code may use it too.
 
 Callers do the waiting, and multiply a delay by their own jitter.
 """
@@ -14,7 +14,7 @@ _DOUBLINGS_MAX: Final = 64  # reaches any limit, and cannot overflow a float
 
 
 def exponential_delay(retries: int, *, first: Duration, limit: Duration) -> Duration:
-    """`first`, doubled for each earlier retry and capped at `limit`. Exact for integers, in any unit."""
+    """Returns `first`, doubled for each earlier retry and capped at `limit`. It is exact for integers, in any unit."""
     return min(first * (1 << min(max(retries, 0), _DOUBLINGS_MAX)), limit)
 
 
@@ -26,7 +26,7 @@ class Backoff:
 
     @property
     def delay_s(self) -> float:
-        """The delay after the next failure. A polling loop waits this long between attempts."""
+        """Returns the delay after the next failure. A polling loop waits this long between attempts."""
         return exponential_delay(self.failures, first=self.first_s, limit=self.max_s)
 
     @property

@@ -1,4 +1,4 @@
-"""The injectable clock. I/O code asks a `Clock`; pure code takes `now_ms`."""
+"""Defines the injectable clock. I/O code asks a `Clock`; pure code takes `now_ms`."""
 
 from __future__ import annotations
 
@@ -8,11 +8,11 @@ from typing import Protocol
 
 class Clock(Protocol):
     def now_ms(self) -> int:
-        """Wall clock, milliseconds since the epoch. May jump; never used for leases or timeouts."""
+        """Returns the wall clock in ms since the epoch. It may jump, and is never used for leases or timeouts."""
         ...
 
     def monotonic_ms(self) -> int:
-        """Monotonic milliseconds from an arbitrary origin."""
+        """Returns monotonic milliseconds from an arbitrary origin."""
         ...
 
 

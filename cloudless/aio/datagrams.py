@@ -1,4 +1,4 @@
-"""One UDP socket for all peers, which sends and receives datagrams in batches.
+"""Provides one UDP socket for all peers, which sends and receives datagrams in batches.
 
 On Linux 5.0 and later, a run of equal-sized datagrams passes through one system call as one buffer (UDP_SEGMENT to
 send, UDP_GRO to receive; see udp(7)). System calls are the main cost here.
@@ -24,7 +24,7 @@ _SOCKET_BYTES: Final = 4 * 2**20
 
 
 def bound(host: str, port: int) -> socket.socket:
-    """The socket of a `UdpSocket`. Raises OSError."""
+    """Creates and binds the non-blocking socket of a `UdpSocket`. Raises OSError."""
     if host == "::" and not has_ipv6():
         host = "0.0.0.0"  # noqa: S104 - any peer may send to this socket
     family = socket.AF_INET6 if ":" in host else socket.AF_INET
@@ -44,8 +44,8 @@ def bound(host: str, port: int) -> socket.socket:
 
 
 class UdpSocket:
-    """A UDP socket bound to `host:port`; port 0 picks a free port. `::` is dual-stack, or IPv4 only on a host without
-    IPv6. `opened` replaces them with a result of `bound`. Raises OSError."""
+    """Wraps a UDP socket bound to `host:port`; port 0 picks a free port. `::` is dual-stack, or IPv4 only on a host
+    without IPv6. `opened` replaces them with a result of `bound`. Raises OSError."""
 
     def __init__(self, host: str = "", port: int = 0, *, opened: socket.socket | None = None) -> None:
         self._socket = opened or bound(host, port)
@@ -96,12 +96,12 @@ class UdpSocket:
                     self.joins = False  # the driver does not support UDP_SEGMENT
                     continue
                 if end - start > 1 and error.errno in (errno.EINVAL, errno.EMSGSIZE):
-                    for each in datagrams[start:end]:  # above the MTU; sent singly, they can be fragmented
-                        self.send([each], endpoint)
+                    for datagram in datagrams[start:end]:  # above the MTU; sent singly, they can be fragmented
+                        self.send([datagram], endpoint)
             start = end
 
     def _run(self, datagrams: Sequence[bytes], start: int) -> int:
-        """The end index of a run that can be sent as one buffer: datagrams of equal size, except for a shorter last
+        """Returns the end index of a run that can be sent as one buffer: equal-sized datagrams, and a shorter last
         one."""
         size, end, total = len(datagrams[start]), start + 1, len(datagrams[start])
         while self.joins and end < len(datagrams) and end - start < _SEGMENTS_MAX and len(datagrams[end - 1]) == size:
@@ -116,6 +116,7 @@ class UdpSocket:
         return (f"::ffff:{host}", port) if self.v6 and ":" not in host else (host, port)
 
     def _can_join(self) -> bool:
+        """Enables UDP_GRO, and returns whether the kernel supports both it and UDP_SEGMENT."""
         try:
             self._socket.setsockopt(_SOL_UDP, _UDP_GRO, 1)
             self._socket.getsockopt(_SOL_UDP, _UDP_SEGMENT)

@@ -1,4 +1,4 @@
-"""Flow control for byte streams: the receiver acknowledges data, and the sender waits when the window is full.
+"""Controls the flow of byte streams: the receiver acknowledges data, and the sender waits when the window is full.
 
 gRPC's own flow control lets tens of megabytes accumulate in a proxy. With this window, a coordinator buffers at most
 `WINDOW_BYTES` per stream, regardless of the speed of either side.
@@ -17,7 +17,7 @@ WINDOW_BYTES_MIN: Final = 32 * 2**10
 
 
 class Pace:
-    """The number of bytes that a receiver may have asked for: what its link delivers in `QUEUE_S`. Pure."""
+    """Computes how many bytes a receiver may have asked for: as many as its link delivers in `QUEUE_S`. It is pure."""
 
     def __init__(self) -> None:
         self.window_bytes = WINDOW_BYTES_MIN
@@ -33,7 +33,7 @@ class Pace:
 
 
 class Receipts:
-    """The receiver's count of bytes to acknowledge."""
+    """Counts the bytes that a receiver must acknowledge."""
 
     def __init__(self) -> None:
         self._total = 0
@@ -49,7 +49,7 @@ class Receipts:
 
 
 class Window:
-    """The sender's window; thread-safe. `close` wakes all waiters."""
+    """Limits the sender's unacknowledged bytes, and is thread-safe. `close` wakes all waiters."""
 
     def __init__(self) -> None:
         self._changed = threading.Condition()

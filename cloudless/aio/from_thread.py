@@ -15,8 +15,8 @@ R = TypeVar("R")
 
 @contextmanager
 def blocking(function: Callable[[A], Coroutine[object, object, R]]) -> Iterator[Callable[[A], R]]:
-    """Enter it in the event loop. After its exit, every call raises CancelledError: a thread cannot be cancelled, and
-    must not go on writing for a task that was."""
+    """Yields a blocking wrapper of a coroutine function, for other threads. Enter it in the event loop. After its exit,
+    every call raises CancelledError: a thread cannot be cancelled, and must not go on writing for a task that was."""
     loop, lock, running, is_open = asyncio.get_running_loop(), threading.Lock(), set[Future[R]](), True
 
     def call(argument: A) -> R:
@@ -35,5 +35,5 @@ def blocking(function: Callable[[A], Coroutine[object, object, R]]) -> Iterator[
     finally:
         with lock:
             is_open = False
-            for each in running:
-                each.cancel()
+            for pending in running:
+                pending.cancel()

@@ -25,19 +25,21 @@ _hushed = False
 
 
 def was_dropped() -> bool:
-    """For signal handlers: whether this signal is a dropped interrupt that `again` repeated. True only once."""
+    """Returns, to a signal handler, whether this signal is a dropped interrupt that `again` repeated. True only
+    once."""
     global _dropped
     dropped, _dropped = _dropped, False
     return dropped
 
 
 def hush() -> None:
-    """Call after an interrupt, to silence errors from the finalizers of half-constructed objects."""
+    """Silences errors from the finalizers of half-constructed objects. Call it after an interrupt."""
     global _hushed
     _hushed = True
 
 
 def _without_interrupts(kind: type[BaseException], error: BaseException, trace: TracebackType | None) -> None:
+    """Prints an uncaught exception with the previous hook, unless it is a KeyboardInterrupt."""
     if not issubclass(kind, KeyboardInterrupt):
         _BEFORE(kind, error, trace)
 
@@ -58,7 +60,7 @@ def _interrupt_again(main_thread: int) -> None:
 
 
 def again(main_thread: int) -> None:
-    """Repeats an interrupt whose KeyboardInterrupt was dropped; from another thread."""
+    """Repeats, from another thread, an interrupt whose KeyboardInterrupt was dropped."""
     global _dropped
     _dropped = True
     if hasattr(signal, "pthread_kill"):

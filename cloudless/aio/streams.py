@@ -1,4 +1,4 @@
-"""The message stream interface that sessions use: gRPC in production, a simulated network in tests."""
+"""Defines the message stream interface that sessions use: gRPC in production, a simulated network in tests."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ In = TypeVar("In", covariant=True)
 
 
 class MessageStream(Protocol[Out, In]):
-    """An ordered, reliable, bidirectional stream of messages that can break at any time.
+    """A MessageStream is an ordered, reliable, bidirectional stream of messages that can break at any time.
 
     One task sends at a time and one receives at a time. A broken stream raises `Unavailable` and is unusable.
     """
@@ -19,7 +19,7 @@ class MessageStream(Protocol[Out, In]):
         ...
 
     async def receive(self) -> In | None:
-        """The next message, or None when the peer closed the stream gracefully."""
+        """Returns the next message, or None when the peer closed the stream gracefully."""
         ...
 
     async def close(self) -> None:

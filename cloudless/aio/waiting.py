@@ -31,7 +31,7 @@ async def first_done(*work: asyncio.Future[Any]) -> None:
     alive with its frames until the garbage collector runs. A gRPC call that those frames hold would count as an open
     stream until then.
     """
-    if any(each.done() for each in work):
+    if any(future.done() for future in work):
         return
     woken: asyncio.Future[None] = asyncio.get_running_loop().create_future()
 
@@ -39,13 +39,13 @@ async def first_done(*work: asyncio.Future[Any]) -> None:
         if not woken.done():
             woken.set_result(None)
 
-    for each in work:
-        each.add_done_callback(wake)
+    for future in work:
+        future.add_done_callback(wake)
     try:
         await woken
     finally:
-        for each in work:
-            each.remove_done_callback(wake)
+        for future in work:
+            future.remove_done_callback(wake)
 
 
 async def outcome(work: asyncio.Future[T]) -> T:

@@ -37,7 +37,7 @@ class _Queue:
 
 
 class Turns:
-    """A lock for each share, with a bounded queue. Event loop only."""
+    """Holds a lock for each share, with a bounded queue. Event loop only."""
 
     def __init__(self, waiting_max: int = WAITING_MAX) -> None:
         self._waiting_max = waiting_max
@@ -48,7 +48,8 @@ class Turns:
 
     @asynccontextmanager
     async def take(self, share: str, size_bytes: int = 0) -> AsyncIterator[None]:
-        """Raises ResourceExhausted (SlowDown)."""
+        """Waits for the share's turn, and holds it for the block. Raises ResourceExhausted (SlowDown) if its queue is
+        full."""
         queue = self._queues.setdefault(share, _Queue())
         if queue.count and (queue.count >= self._waiting_max or queue.size_bytes + size_bytes > WAITING_BYTES_MAX):
             raise ResourceExhausted(
@@ -119,7 +120,8 @@ _POOLS: Final[weakref.WeakKeyDictionary[asyncio.AbstractEventLoop, _Pool]] = wea
 
 
 def share_of(actor: str, namespaces: Iterable[str]) -> str:
-    """The share of a request whose namespace is unknown before parsing. `namespaces` come from the caller's roles."""
+    """Returns the share of a request whose namespace is unknown before parsing: the only namespace of the caller's
+    roles, or else the actor."""
     distinct = set(namespaces)
     return distinct.pop() if len(distinct) == 1 and "*" not in distinct else actor
 
@@ -136,7 +138,8 @@ async def run(share: str, function: Callable[..., T], *args: Any, size_bytes: in
 
 
 async def compute(share: str, function: Callable[..., T], *args: object, size_bytes: int = 0) -> T:
-    """As `run`, for a pure function that reports its cost to `allowance.spend`. A cheap call runs inline."""
+    """Calls a pure function that reports its cost to `allowance.spend`: inline if it is cheap, or else as `run`
+    does."""
     try:
         return Allowance().call(partial(function, *args) if args else function)
     except Exceeded:

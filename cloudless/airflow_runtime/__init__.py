@@ -1,5 +1,5 @@
-"""The code that runs beside Airflow. It is copied into the image of DAG files as the package `cloudless_airflow`, and
-imports only Airflow and Airflow's dependencies. No program of the fabric imports its modules.
+"""Holds the code that runs beside Airflow. It is copied into the image of DAG files as the package `cloudless_airflow`,
+and imports only Airflow and Airflow's dependencies. No program of the fabric imports its modules.
 
     describe   imports DAG files once, and writes their graphs as JSON for `cloudless.resources.workflow.airflow`
     task       runs one attempt of one task with Airflow's task runner

@@ -1,4 +1,4 @@
-"""`python -m cloudless_airflow task`, or `describe OUTPUT FILE...`, in the directory that contains dags/."""
+"""Runs `python -m cloudless_airflow task`, or `describe OUTPUT FILE...`, in the directory that contains dags/."""
 
 import gc
 import importlib

@@ -1,4 +1,4 @@
-"""The run that a task belongs to, and whether other runs let the task start."""
+"""Builds the run that a task belongs to, and decides whether other runs let the task start."""
 
 from __future__ import annotations
 
@@ -16,6 +16,7 @@ _RUNS_SEARCHED = 20  # for an earlier instance of a task
 
 
 def run_of(given: dict[str, Any], dag: Any) -> Any:
+    """Returns Airflow's DagRun for the step's input."""
     run = given["run"]
     run_type, date = dates.RUN_TYPES.get(run["cause"], "manual"), datetime.fromisoformat(run["time"])
     run_id = run["key"] or f"{run_type}__{date.isoformat()}_{run['id']}"
@@ -29,7 +30,8 @@ def run_of(given: dict[str, Any], dag: Any) -> Any:
 
 
 def hold(own: Supervisor, task: Any) -> dict[str, Any] | None:
-    """The step's output, if the task must not start yet."""
+    """Returns the step's output if `depends_on_past` holds the task. Otherwise loads its triggering asset events, if
+    any."""
     depends = task.depends_on_past or task.wait_for_downstream
     if depends or (own.given.get("producers") and own.run.run_type == "asset_triggered"):
         from .task_api import other_runs
@@ -42,12 +44,12 @@ def hold(own: Supervisor, task: Any) -> dict[str, Any] | None:
         if not has_begun:
             own.wait.started = time.time()
         own.triggers = other_runs.triggering_events(own)
-        own.run.consumed_asset_events = [AssetEventDagRunReference(**other_runs.shown(x)) for x in own.triggers]
+        own.run.consumed_asset_events = [AssetEventDagRunReference(**other_runs.shown(event)) for event in own.triggers]
     return None
 
 
 def _past_obstacle(own: Supervisor, task: Any) -> str:
-    """Why `depends_on_past` holds the task, by the rules of Airflow's PrevDagrunDep. Empty if it may start."""
+    """Returns why `depends_on_past` holds the task, by the rules of Airflow's PrevDagrunDep. Empty if it may start."""
     from . import fabric
     from .task_api import other_runs
 
@@ -61,11 +63,11 @@ def _past_obstacle(own: Supervisor, task: Any) -> str:
     if catchup and task.start_date and 0 < last.logical_date_ms < fabric.milliseconds(task.start_date):
         return ""
     instances = fabric.instances(last)
-    if not any(each.task_id == task.task_id for each in instances):
-        older = (fabric.instances(each) for each in other_runs.earlier(own, limit=_RUNS_SEARCHED))
-        if task.ignore_first_depends_on_past and all(x.task_id != task.task_id for each in older for x in each):
+    if not any(ti.task_id == task.task_id for ti in instances):
+        older = (fabric.instances(past) for past in other_runs.earlier(own, limit=_RUNS_SEARCHED))
+        if task.ignore_first_depends_on_past and all(ti.task_id != task.task_id for tis in older for ti in tis):
             return ""
         return f"the run {last.run_id} does not have this task; for a new task, set ignore_first_depends_on_past"
     awaited = {task.task_id, *(task.downstream_task_ids if task.wait_for_downstream else ())}
-    pending = (each for each in instances if each.task_id in awaited and each.state not in ("success", "skipped"))
-    return next((f"{each.task_id} has not succeeded in the run {last.run_id}" for each in pending), "")
+    pending = (ti for ti in instances if ti.task_id in awaited and ti.state not in ("success", "skipped"))
+    return next((f"{ti.task_id} has not succeeded in the run {last.run_id}" for ti in pending), "")

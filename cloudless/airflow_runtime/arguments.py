@@ -1,4 +1,5 @@
-"""What becomes of each argument of a DAG, an operator and a sensor. A test holds this against the SDK's signatures.
+"""Lists how each argument of a DAG, an operator and a sensor is treated. A test compares this with the SDK's
+signatures.
 
 An argument with a message is reported if its value differs from the default.
 """

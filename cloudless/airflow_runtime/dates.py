@@ -1,4 +1,4 @@
-"""A run in Airflow's terms."""
+"""Computes the dates of a run in Airflow's terms."""
 
 from __future__ import annotations
 
@@ -20,8 +20,9 @@ RUN_TYPES = {
 
 
 def dag_run(dag: Any, run_id: str, run_type: str, time: Any, stored: tuple[Any, ...], **fields: Any) -> Any:
-    """`time` is the run's due time, or the date that its user gave it. `stored` is its logical date and the ends of
-    its interval; it is empty for a run without a date, and for one that release 0.2 has started."""
+    """Returns Airflow's DagRun with its logical date and data interval. `time` is the run's due time, or the date that
+    its user gave it. `stored` is its logical date and the ends of its interval; it is empty for a run without a date,
+    and for one that release 0.2 has started."""
     time, timetable, scheduled = pendulum.instance(time), timetables.timed(dag), run_type in ("scheduled", "backfill")
     if stored and timetables.is_implicit(dag):
         logical = pendulum.instance(stored[0])

@@ -28,11 +28,14 @@ from .waits import questions
 _IMPORT_S = 120
 _places: dict[int, tuple[Any, tuple[str, int]]] = {}  # by the id of a DAG or task, which the entry keeps alive
 _of_airflow_2: dict[int, bool] = {}  # by the id of a DAG with arguments of that version: whether it lacks `catchup`
-_OPERATOR_DEFAULTS = {name: x.default for name, x in inspect.signature(BaseOperator.__init__).parameters.items()}
+_OPERATOR_DEFAULTS = {
+    name: param.default for name, param in inspect.signature(BaseOperator.__init__).parameters.items()
+}
 
 
 def main(words: Sequence[str]) -> int:
-    """Standard input has the config map of the variables, as a JSON object."""
+    """Imports the DAG files, and writes their description to the output file. Standard input has the config map of the
+    variables, as a JSON object."""
     output, *files = words
     task_runner.SUPERVISOR_COMMS = Settings(Variables(json.load(sys.stdin.buffer)))
     legacy.install()
@@ -44,7 +47,7 @@ def main(words: Sequence[str]) -> int:
         try:
             _limit_time()
             for dag in loading.dags_in(file):
-                dags.append(_dag(dag, file))
+                dags.append(_describe_dag(dag, file))
         except (Exception, SystemExit) as error:
             errors.append(_error(error, _at(dag, file)))
     with open(output, "w", encoding="utf-8") as target:
@@ -55,7 +58,7 @@ def main(words: Sequence[str]) -> int:
 def _notices(files: Sequence[str]) -> Iterator[dict[str, object]]:
     """Yields compatibility warnings for the DAG files and the project modules that they or their tasks import."""
     _limit_time()
-    loaded = {os.path.relpath(each) for each in map(_file_of, list(sys.modules.values())) if each}
+    loaded = {os.path.relpath(path) for path in map(_file_of, list(sys.modules.values())) if path}
     texts = {name: Path(name).read_text("utf-8-sig", "replace") for name in {*files, *loaded}}
     imports = re.findall(r"(?m)^[ \t]*(?:from|import) .*", "\n".join(texts.values()))
     words = set(re.findall(r"\w+", " ".join(imports)))
@@ -68,7 +71,7 @@ def _notices(files: Sequence[str]) -> Iterator[dict[str, object]]:
 
 
 def _file_of(module: object) -> str:
-    """Empty for a module that is not the project's."""
+    """Returns the source file of a module of the project, or "" for any other module."""
     path = str(getattr(module, "__dict__", {}).get("__file__"))
     return path if path.startswith(os.getcwd() + os.sep) and path.endswith(".py") else ""
 
@@ -82,6 +85,7 @@ def _limit_time() -> None:
 
 
 def _record_places(name: str, position: int) -> None:
+    """Wraps a method of DAG so that it records where in the user's code its argument at `position` was defined."""
     method = getattr(DAG, name)
 
     @functools.wraps(method)
@@ -96,13 +100,14 @@ def _record_places(name: str, position: int) -> None:
 
 
 def _place(frames: Iterable[tuple[Any, int]]) -> tuple[str, int] | None:
-    """The first frame in the user's code."""
+    """Returns the file and line of the first frame in the user's code, or None."""
     own = tuple(os.path.abspath(name) + os.sep for name in ("dags", "plugins", "include"))
     found = ((frame.f_code.co_filename, line) for frame, line in frames)
     return next(((os.path.relpath(file), line) for file, line in found if file.startswith(own)), None)
 
 
 def _at(item: object, file: str) -> tuple[str, int]:
+    """Returns the file and line where a DAG or task was defined, or else the first line of `file`."""
     return _places.get(id(item), (item, (file, 1)))[1]
 
 
@@ -118,7 +123,8 @@ def _seconds(value: Any) -> float:
     return value.total_seconds() if isinstance(value, timedelta) else float(value or 0)
 
 
-def _dag(dag: Any, file: str) -> dict[str, object]:
+def _describe_dag(dag: Any, file: str) -> dict[str, object]:
+    """Validates the DAG, and returns its JSON description."""
     dag.validate()
     dag.check_cycle()
     start, end = timetables.bounds(dag)
@@ -140,38 +146,40 @@ def _dag(dag: Any, file: str) -> dict[str, object]:
         "implicit_schedule": timetables.is_implicit(dag),
         "paused": _is_paused(dag),
         "max_failed_runs": dag.max_consecutive_failed_dag_runs,
-        "run_types": sorted(getattr(each, "value", each) for each in dag.allowed_run_types or ()),
+        "run_types": sorted(getattr(kind, "value", kind) for kind in dag.allowed_run_types or ()),
         "fail_fast": bool(dag.fail_fast),
         "max_active_runs": dag.max_active_runs,
         "max_active_tasks": dag.max_active_tasks,
         "timeout_s": _seconds(dag.dagrun_timeout),
-        "params": json.loads(json.dumps({name: each.schema for name, each in params.items()}, default=str)),
-        "callbacks": [each for each in ("success", "failure") if getattr(dag, f"on_{each}_callback")],
-        "settings": [x for x, each in arguments.OF_DAG.items() if each.message and _is_set(dag, x)],
+        "params": json.loads(json.dumps({name: param.schema for name, param in params.items()}, default=str)),
+        "callbacks": [outcome for outcome in ("success", "failure") if getattr(dag, f"on_{outcome}_callback")],
+        "settings": [name for name, treatment in arguments.OF_DAG.items() if treatment.message and _is_set(dag, name)],
         "tasks": [_task(task, file) for task in dag.tasks],
     }
 
 
 def _is_paused(dag: Any) -> bool:
-    """Unlike in Airflow, the setting is off unless it is stated."""
+    """Returns whether the DAG starts paused. Unlike in Airflow, the setting is off unless it is stated."""
     if dag.is_paused_upon_creation is not None:
         return bool(dag.is_paused_upon_creation)
     return os.environ.get("AIRFLOW__CORE__DAGS_ARE_PAUSED_AT_CREATION", "").strip().lower() in ("true", "t", "1")
 
 
 def _is_set(dag: object, name: str) -> bool:
-    """False differs from the default only where that is None."""
+    """Returns whether the DAG sets this argument. False differs from the default only where that is None."""
     value = getattr(dag, name)
     return value is not None if name == "rerun_with_latest_version" else bool(value)
 
 
 def _differs(name: str, value: Any) -> bool:
+    """Returns whether an operator's argument differs from its default."""
     if name == "executor_config":
         return bool(set(value or ()) - {"cloudless"})
     return value is not None and value != _OPERATOR_DEFAULTS[name]
 
 
 def _stated(item: object, *names: str) -> list[str]:
+    """Returns those of the named attributes that are set on the item."""
     return [name for name in names if getattr(item, name, None)]
 
 
@@ -188,7 +196,10 @@ def _timetable(dag: Any) -> dict[str, object]:
 
 def _mappers(timetable: Any) -> dict[str, object]:
     try:
-        own = [(_condition(x), partitions.described(each)) for x, each in timetable.partition_mapper_config.items()]
+        own = [
+            (_condition(asset), partitions.described(mapper))
+            for asset, mapper in timetable.partition_mapper_config.items()
+        ]
         return {"mapper": partitions.described(timetable.default_partition_mapper), "mappers": own}
     except partitions.Unsupported as error:
         return {"custom_mapper": str(error)}
@@ -196,20 +207,21 @@ def _mappers(timetable: Any) -> dict[str, object]:
 
 def _condition(asset: object) -> dict[str, object]:
     if hasattr(asset, "objects"):
-        return {"any" if type(asset).__name__ == "AssetAny" else "all": [_condition(each) for each in asset.objects]}
+        return {"any" if type(asset).__name__ == "AssetAny" else "all": [_condition(part) for part in asset.objects]}
     names = {name: getattr(asset, name, "") for name in ("name", "uri")}
     return {**names, "alias": isinstance(asset, AssetAlias), "watched": bool(getattr(asset, "watchers", ()))}
 
 
 def _assets(items: Iterable[object]) -> list[dict[str, object]]:
-    known = (each for each in items if isinstance(each, Asset | AssetAlias) or type(each).__name__.endswith("Ref"))
-    return [_condition(each) for each in known]
+    known = (item for item in items if isinstance(item, Asset | AssetAlias) or type(item).__name__.endswith("Ref"))
+    return [_condition(asset) for asset in known]
 
 
 def _task(task: Any, file: str) -> dict[str, object]:
+    """Returns the JSON description of a task."""
     cls = task.operator_class if task.is_mapped else type(task)
     groups = list(task.iter_mapped_task_groups())
-    expansions = [each._expand_input for each in groups]
+    expansions = [group._expand_input for group in groups]
     expansions += [task._get_specified_expand_input()] if task.is_mapped else []
 
     def field(name: str) -> Any:
@@ -219,7 +231,7 @@ def _task(task: Any, file: str) -> dict[str, object]:
         "id": task.task_id,
         "at": _at(task, file),
         "operator": task.operator_name,
-        "classes": [each.__name__ for each in cls.__mro__],
+        "classes": [base.__name__ for base in cls.__mro__],
         "upstream": sorted(task.upstream_task_ids),
         "trigger_rule": getattr(task.trigger_rule, "value", task.trigger_rule),
         "retries": task.retries or 0,
@@ -239,7 +251,7 @@ def _task(task: Any, file: str) -> dict[str, object]:
         "fails_run": not task.is_teardown or task.on_failure_fail_dagrun,
         "depends_on_past": bool(task.depends_on_past or task.wait_for_downstream),
         "waits_for_downstream": bool(task.wait_for_downstream),
-        "length": {"op": "product", "of": [_expansion(each) for each in expansions]} if expansions else None,
+        "length": {"op": "product", "of": [_expansion(expansion) for expansion in expansions]} if expansions else None,
         "mapped_group": groups[0].group_id if groups else "",
         "pulls": not cls.__module__.startswith(("airflow.providers.standard.", "airflow.sdk."))
         or "xcom_pull" in repr([field(name) for name in task.template_fields]),
@@ -247,16 +259,22 @@ def _task(task: Any, file: str) -> dict[str, object]:
         "inlets": _assets(task.inlets),
         "outlets": _assets(task.outlets),
         "job": (task.executor_config or {}).get("cloudless", {}),
-        "settings": [x for x, each in arguments.OF_OPERATOR.items() if each.message and _differs(x, field(x))],
+        "settings": [
+            name
+            for name, treatment in arguments.OF_OPERATOR.items()
+            if treatment.message and _differs(name, field(name))
+        ],
     }
 
 
 def _expansion(expand_input: Any) -> dict[str, object]:
+    """Returns the expression for the number of instances into which a mapped task expands."""
     value = expand_input.value
     return {"op": "product", "of": list(map(_length, value.values()))} if isinstance(value, dict) else _length(value)
 
 
 def _length(value: Any) -> dict[str, object]:
+    """Returns the expression for the length of a mapped argument, which may depend on other tasks' results."""
     from airflow.sdk.definitions._internal.types import is_arg_set
 
     if not isinstance(value, XComArg):

@@ -1,4 +1,5 @@
-"""The paths and settings with which DAG files are imported and tasks run. Airflow reads them when it is imported."""
+"""Sets the paths and settings with which DAG files are imported and tasks run. Airflow reads them when it is
+imported."""
 
 import contextlib
 import json
@@ -14,19 +15,19 @@ MANIFEST_VERSION = 1
 
 
 def prepare() -> None:
-    """Makes the project the working directory."""
+    """Makes the project the working directory, and sets up `sys.path`, Airflow's settings and its home."""
     package = os.path.dirname(os.path.abspath(__file__))
     runtime = os.path.dirname(package)
     root = os.path.dirname(runtime).rstrip("/") + PROJECT  # on a user's machine, a directory stands in for the image
     os.chdir(root)
     with open(os.path.join(package, MANIFEST), encoding="utf-8") as file:
         stated = json.load(file)["environment"]
-    first = [os.path.abspath(each) for each in stated.pop("PYTHONPATH", "").split(":") if each]
+    first = [os.path.abspath(path) for path in stated.pop("PYTHONPATH", "").split(":") if path]
     if first:
         os.environ["PYTHONPATH"] = ":".join(filter(None, (*first, os.environ.get("PYTHONPATH"))))
     # Airflow's order. The runtime's directory is last, because modules found by its links would not find their files.
     own = [*(os.path.join(root, name) for name in ("dags", "config", "plugins")), root, runtime]
-    sys.path[:] = [*first, *(each for each in sys.path if each not in (runtime, "")), *own]
+    sys.path[:] = [*first, *(path for path in sys.path if path not in (runtime, "")), *own]
     defaults = {
         "AIRFLOW__CORE__DAGS_FOLDER": os.path.join(root, "dags"),
         "AIRFLOW__CORE__PLUGINS_FOLDER": os.path.join(root, "plugins"),

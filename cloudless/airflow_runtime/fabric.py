@@ -21,7 +21,7 @@ _ACCOUNT = 'give the task executor_config={"cloudless": {"serviceAccount": "airf
 
 
 class Conflict(RuntimeError):
-    """Another writer came first."""
+    """Signals that another writer came first."""
 
 
 @cache
@@ -38,7 +38,8 @@ def _connection() -> tuple[Any, Any]:
 
 
 def call(service: str, name: str, /, **fields: Any) -> Any:
-    """The call must be repeatable. Raises LookupError if its subject does not exist, Conflict, and RuntimeError."""
+    """Calls an API method in the task's namespace, with retries, so the call must be repeatable. Raises LookupError if
+    its subject does not exist, Conflict, and RuntimeError."""
     pool, channel = _connection()
     method = pool.FindMethodByName(f"cloudless.api.v1.{service}Service.{name}")
     request: Any = message_factory.GetMessageClass(method.input_type)(**fields)
@@ -64,7 +65,8 @@ def _translated(error: Any) -> Exception:
 
 
 def runs(dag_id: str, *conditions: tuple[str, str, Any], order: str = "-id", limit: int = 200) -> list[Any]:
-    """A condition is a field, an operator, and texts or times. One without values always holds."""
+    """Searches a DAG's runs. A condition is a field, an operator, and texts or times. One without values always
+    holds."""
     stated = [
         {"field": field, "operator": operator}
         | ({"texts": values} if isinstance(values[0], str) else {"numbers": list(map(milliseconds, values))})
@@ -87,18 +89,19 @@ def instances(run: Any) -> list[Any]:
 
 
 def outputs(run_id: int, task_id: str) -> dict[int, Any]:
-    """By map index. An instance that has failed or was skipped has only its XComs, or no entry."""
+    """Returns the outputs of a task in a run, by map index. A failed or skipped instance has only its XComs, or no
+    entry."""
     step, found = step_name(task_id), {}
     listed = call("Airflow", "ListTaskInstances", run=run_id).instances
-    for index in (each.map_index for each in listed if each.step == step and each.ended_ms):
-        for each in call("Airflow", "ListTaskInstances", run=run_id, step=step, map_index=index).instances:
-            if each.output_json:
-                found[index] = json.loads(each.output_json) or {}
+    for index in (ti.map_index for ti in listed if ti.step == step and ti.ended_ms):
+        for ti in call("Airflow", "ListTaskInstances", run=run_id, step=step, map_index=index).instances:
+            if ti.output_json:
+                found[index] = json.loads(ti.output_json) or {}
     return found
 
 
 def stored(name: str) -> Any:
-    """A config map, or None."""
+    """Returns the config map of this name, or None."""
     try:
         return call("ConfigMap", "GetConfigMap", name=name).configmap
     except LookupError:
@@ -106,9 +109,9 @@ def stored(name: str) -> Any:
 
 
 def replace_in_secret(name: str, key: str, value: str | None) -> bool:
-    """Whether the secret has the key. None deletes it."""
+    """Replaces a key's value if the secret has that key, and returns whether it did. None deletes the key."""
     try:
-        keys = [each.key for each in call("Secret", "GetSecret", name=name).secret.entries]
+        keys = [entry.key for entry in call("Secret", "GetSecret", name=name).secret.entries]
     except LookupError:
         return False
     if key in keys:
@@ -121,7 +124,9 @@ def store(name: str, changes: dict[str, str | None]) -> None:
     """Changes keys of a config map. None deletes one."""
     for _ in range(_TRIES):
         old = stored(name)
-        data = {key: each for key, each in (dict(old.spec.data if old else {}) | changes).items() if each is not None}
+        data = {
+            key: value for key, value in (dict(old.spec.data if old else {}) | changes).items() if value is not None
+        }
         spec = {"data": data, "binary_data": dict(old.spec.binary_data) if old else {}}
         metadata, revision = (old.metadata, old.revision) if old else ({"name": name}, 0)
         try:

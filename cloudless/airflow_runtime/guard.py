@@ -25,7 +25,7 @@ _stopped = threading.Event()
 
 
 class Death(NamedTuple):
-    """`stage` is how far the child had come."""
+    """Describes why the task's process died. `stage` is how far it had come."""
 
     code: str
     message: str
@@ -33,7 +33,8 @@ class Death(NamedTuple):
 
 
 def guarded(work: Callable[[Callable[[int], None]], int], *, timeout_s: float = 0) -> int | Death:
-    """`work` reports its stages, and returns the exit status. A task that is told to stop has not died."""
+    """Runs `work` in a child process, and returns its exit status or how it died. `work` reports its stages, and
+    returns the exit status. A task that is told to stop has not died."""
     stage, kills = mmap.mmap(-1, 1), _oom_kills()
     sys.stdout.flush()
     signal.pthread_sigmask(signal.SIG_BLOCK, _FORWARDED)
@@ -94,10 +95,12 @@ def exit_if_stopped() -> None:
 
 
 def _run(work: Callable[[Callable[[int], None]], int], stage: mmap.mmap) -> None:
-    """Does not return. As under Airflow, the interpreter is not finalized, which would also take long."""
+    """Runs `work` and the exit handlers in the child, and exits. As under Airflow, the interpreter is not finalized,
+    which would also take long."""
     status, own = 1, os.getpid()
 
     def leave(*_: object) -> None:
+        """Flushes the output, marks the task as done, and exits the process at once."""
         with contextlib.suppress(OSError, ValueError, RuntimeError):
             sys.stdout.flush()
             sys.stderr.flush()
@@ -123,6 +126,7 @@ def _run(work: Callable[[Callable[[int], None]], int], stage: mmap.mmap) -> None
 
 
 def _cause(status: int, *, was_short: bool) -> tuple[str, str]:
+    """Returns the error code and message for a child's exit status. `was_short`: an OOM kill has occurred."""
     if status >= 0:
         return "TaskExited", f"the task's process exited with status {status} before the task had ended"
     if was_short and status == -signal.SIGKILL:

@@ -1,4 +1,4 @@
-"""`importing OUTPUT FILE...`: `describe`, which also notes the settings that the files read, and lets out no secret.
+"""Implements `importing OUTPUT FILE...`: runs `describe`, notes the settings that the files read, and masks secrets.
 
 Standard input is a JSON object: `variables` has the config map, `provided` the names in the environment that are the
 fabric's, and `confidential` those whose values are secret. The description gets the fields `reads` and `leaks`.
@@ -49,12 +49,13 @@ def main(arguments: Sequence[str]) -> int:
 
 
 def _record(reads: set[str], provided: set[str]) -> None:
+    """Patches `os.environ` and `Variables` so that the names which DAG files read are added to `reads`."""
     project = os.getcwd() + os.sep
     environ: Any = type(os.environ)
     get_item, iterate, get_variable, names = environ.__getitem__, environ.__iter__, Variables.get, Variables.names
 
     def reader() -> tuple[bool, str]:
-        """Whether it is the project's code, and its top-level package."""
+        """Returns whether the code that reads the environment is the project's, and its top-level package."""
         frame = sys._getframe(2)
         while frame.f_back and _PASSING_ON.fullmatch(frame.f_globals.get("__name__", "")):
             frame = frame.f_back
@@ -89,23 +90,25 @@ def _record(reads: set[str], provided: set[str]) -> None:
 
 
 def _parts(value: str) -> Iterator[str]:
-    """The value, and the passwords in it if it is a URI or JSON."""
+    """Yields the secret parts of a value: itself, and the passwords in it if it is a URI or JSON. Short ones are left
+    out."""
     yield from [value.strip()] if len(value.strip()) >= _SECRET_MIN else []
     passwords = re.findall(r"://[^:/@]*:([^@]+)@", value)
     passwords += re.findall(r'(?i)(?:pass|secret|token|key)\w*(?:=|\\?": *\\?")([^"&\\]+)', value)
-    yield from (each for found in passwords for each in {found, unquote(found)} if len(each) >= _PASSWORD_MIN)
+    yield from (form for found in passwords for form in {found, unquote(found)} if len(form) >= _PASSWORD_MIN)
 
 
 def _without(value: object, secret: str) -> object:
+    """Returns the JSON value with each occurrence of the secret replaced by asterisks."""
     if isinstance(value, dict):
-        return {_without(key, secret): _without(each, secret) for key, each in value.items()}
+        return {_without(key, secret): _without(item, secret) for key, item in value.items()}
     if isinstance(value, list):
-        return [_without(each, secret) for each in value]
+        return [_without(item, secret) for item in value]
     return value.replace(secret, "***") if isinstance(value, str) else value
 
 
 def _is_in_code(text: str) -> bool:
-    """Then it is no secret, as with the password `airflow`."""
+    """Returns whether a Python file of the project has the text. It is then no secret, like the password `airflow`."""
     for path in Path().rglob("*.py"):
         with contextlib.suppress(OSError):
             if text.encode(errors="replace") in path.read_bytes():

@@ -1,4 +1,4 @@
-"""The volume that the tasks of a namespace share, as the compiler, the tasks and the REST API know it.
+"""Defines the volume that the tasks of a namespace share, as the compiler, the tasks and the REST API know it.
 
     tmp/, var-tmp/, projects/NAME/   mounted at /tmp, /var/tmp and the project's directory
     home/                            $HOME
@@ -29,6 +29,6 @@ _XCOM_PATH = re.compile(r"xcoms/[0-9]{1,19}/[0-9a-f]{32}\.json")
 
 
 def xcom_path(value: object) -> str | None:
-    """The file in the volume that a value stands for."""
+    """Returns the file in the volume that an XCom value refers to, or None if it is no such reference."""
     path = value.get(XCOM_KEY) if isinstance(value, dict) and value.keys() == {XCOM_KEY, "bytes"} else None
     return path if isinstance(path, str) and _XCOM_PATH.fullmatch(path) else None

@@ -43,7 +43,7 @@ _NO_SCHEMAS = SimpleNamespace(validators=SimpleNamespace(validator_for=lambda _:
 
 
 class _StandIn(type):
-    """A class, because Airflow checks that for some."""
+    """Stands in for a module or name until its first use. It is a class, because Airflow checks that for some."""
 
     _of: tuple[str, str]  # a module, and a name in it; without one, the module's top package
 
@@ -64,6 +64,7 @@ class _StandIn(type):
 
 @contextlib.contextmanager
 def lazily() -> Iterator[None]:
+    """Defers the listed imports within the block."""
     real = builtins.__import__
 
     def imported(name: str, globals: Any = None, locals: Any = None, fromlist: Any = (), level: int = 0) -> Any:
@@ -79,6 +80,7 @@ def lazily() -> Iterator[None]:
 
 
 def _stand_in(importer: str, module: str, names: Sequence[str]) -> object:
+    """Returns the lazy replacement for this import, or None if it is not deferred."""
     if module == "jsonschema" and importer in _CHECKING:
         return _NO_SCHEMAS
     if list(names) == ["ObjectStoragePath"] and importer == "airflow.sdk.definitions._internal.templater":

@@ -15,7 +15,7 @@ from . import own_code
 
 
 def dags_in(file: str) -> list[Any]:
-    """Raises whatever the file raises."""
+    """Imports a DAG file, and returns its DAGs in the order of their ids. Raises whatever the file raises."""
     path = os.path.abspath(file)
     stem = os.path.splitext(os.path.basename(file))[0].replace(".", "_").replace("-", "_")
     # Operators recognise a DAG's module by this prefix.
@@ -27,7 +27,7 @@ def dags_in(file: str) -> list[Any]:
     DagContext.autoregistered_dags.clear()
     DagContext.current_autoregister_module_name = name
     spec.loader.exec_module(module)
-    named = [each for each in vars(module).values() if isinstance(each, DAG)]
+    named = [value for value in vars(module).values() if isinstance(value, DAG)]
     found = {id(dag): dag for dag in (*named, *(dag for dag, _ in DagContext.autoregistered_dags))}
     for dag in found.values():
         dag.fileloc, dag.relative_fileloc = path, os.path.relpath(file, "dags")

@@ -1,4 +1,4 @@
-"""The names for Airflow's tasks and variables. Stored workflows and their images depend on them."""
+"""Maps the names of Airflow's tasks and variables to the fabric's. Stored workflows and their images depend on it."""
 
 from __future__ import annotations
 
@@ -12,7 +12,8 @@ TIMED_OUT = "_timedOut"
 
 
 def step_name(task_id: str) -> str:
-    """The dot after a task group becomes two hyphens. Names that begin with `_-` are left to steps that are no task."""
+    """Returns the workflow step's name for a task id. The dot after a task group becomes two hyphens. Names that begin
+    with `_-` are left to steps that are no task."""
     name = task_id.replace(".", "--")
     if re.fullmatch(r"[A-Za-z_][A-Za-z0-9_-]{0,62}", name) and not re.search(r"--|-\.|\.-|^_[-.]", task_id):
         return name
@@ -21,7 +22,8 @@ def step_name(task_id: str) -> str:
 
 
 def variable_key(name: str) -> str:
-    """The key in a config map. A name that is no valid key gets the prefix `_-`, and `_XX` for each other byte."""
+    """Returns a variable's key in a config map. A name that is no valid key gets the prefix `_-`, and `_XX` for each
+    other byte."""
     if re.fullmatch(r"(?!\.\.|\.\Z|_-)[A-Za-z0-9_.-]*", name):
         return name
     return "_-" + re.sub(rb"[^A-Za-z0-9.-]", lambda byte: b"_%02X" % byte[0][0], name.encode(errors="replace")).decode()

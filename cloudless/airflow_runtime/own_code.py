@@ -57,7 +57,8 @@ def loader_of(name: str, path: str) -> SourceFileLoader:
 
 
 def _in_image(path: str) -> Path:
-    """Raises ImportError for a path outside the project, as a path hook must."""
+    """Returns the image's copy of a project path. Raises ImportError for a path outside the project, as a path hook
+    must."""
     absolute = Path(os.path.abspath(path))
     for project in filter(absolute.is_relative_to, (PROJECT, ASTRONOMER)):
         return PROJECT_SOURCE / absolute.relative_to(project)

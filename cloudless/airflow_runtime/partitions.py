@@ -1,4 +1,4 @@
-"""Partitioned DAGs: their mappers in the form of `startOn.partitions`, and the partition of a run."""
+"""Describes the mappers of partitioned DAGs in the form of `startOn.partitions`, and finds the partition of a run."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ class Unsupported(Exception):
 
 
 def of_run(dag: Any, run_type: str, time: Any, conf: dict[str, Any]) -> dict[str, object]:
-    """Fields of the DagRun whose input is `conf`."""
+    """Returns the partition fields of the DagRun whose input is `conf`; none if the DAG is not partitioned."""
     kind, key, date = type(dag.timetable).__name__, conf.get("partitionKey"), conf.get("partitionTime")
     if "Partition" not in kind:
         return {}
@@ -34,11 +34,15 @@ def of_run(dag: Any, run_type: str, time: Any, conf: dict[str, Any]) -> dict[str
         date, key = core(dag.timetable)._get_partition_info(pendulum.instance(time))
     elif kind == "CronPartitionTimetable" and run_type == "backfill":  # its dates are those of the partitions
         date, key = time, core(dag.timetable)._format_key(pendulum.instance(time))
-    return {"partition_key": key, "partition_date": date, "conf": {x: conf[x] for x in conf if x not in _INPUT}}
+    return {
+        "partition_key": key,
+        "partition_date": date,
+        "conf": {name: conf[name] for name in conf if name not in _INPUT},
+    }
 
 
 def excess(output: dict[str, Any]) -> str:
-    """Why the partitions in a task's output would start no runs. Empty if they do."""
+    """Returns why a task's output has too many partitions to start runs, or "" if it has not."""
     counts = [len(keys) for keys in output.get("partitions", {}).values()]
     if counts and (max(counts) > _KEYS_MAX or len(json.dumps(output)) > _OUTPUT_BYTES_MAX):
         limits = f"{_KEYS_MAX} of an asset, and {_OUTPUT_BYTES_MAX // 1024} KiB with its events and XComs"
@@ -47,13 +51,14 @@ def excess(output: dict[str, Any]) -> str:
 
 
 def _kind(item: object, suffix: str) -> str:
+    """Returns the name of the item's class without the suffix. Raises Unsupported unless it is one of Airflow's."""
     if not type(item).__module__.startswith(("airflow.sdk.", "airflow.partition_mappers.")):
         raise Unsupported(type(item).__name__)
     return type(item).__name__.removesuffix(suffix)
 
 
 def described(mapper: Any) -> dict[str, object]:
-    """Raises Unsupported, with the name of a class."""
+    """Returns a partition mapper in the form of `startOn.partitions`. Raises Unsupported, with the name of a class."""
     limit = {"maxKeys": min(mapper.max_downstream_keys, _KEYS_MAX)} if getattr(mapper, "max_downstream_keys", 0) else {}
     if _kind(mapper, "Mapper") != "Rollup":
         return _mapper(mapper) | limit

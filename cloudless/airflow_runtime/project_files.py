@@ -19,7 +19,7 @@ _VERSIONS_MAX = 1000
 
 
 def shared_directory(path: Path) -> Path:
-    """Tasks may run as different users."""
+    """Creates the directory and its parents, writable by all, because tasks may run as different users."""
     if not path.is_dir():
         shared_directory(path.parent)
         with contextlib.suppress(FileExistsError):
@@ -29,7 +29,7 @@ def shared_directory(path: Path) -> Path:
 
 
 def shared_file(path: Path) -> TextIO:
-    """Opens it for appending."""
+    """Opens the file for appending, and makes it writable by all."""
     file = path.open("a", encoding="utf-8")
     with contextlib.suppress(PermissionError):
         path.chmod(0o666)
@@ -37,7 +37,7 @@ def shared_file(path: Path) -> TextIO:
 
 
 class Version(NamedTuple):
-    """The project in a task's image."""
+    """Identifies the version of the project in a task's image."""
 
     image: str
     applied_ms: int = 0  # orders the versions of a project, also after a return to earlier files
@@ -45,7 +45,8 @@ class Version(NamedTuple):
 
 
 class ProjectFiles:
-    """`source` is the project in the image. The record has each installed file's digest, size and time.
+    """Installs a project's files from the image into the workspace. `source` is the project in the image. The record
+    has each installed file's digest, size and time.
 
     As on one machine, the directory has the files that were applied last, and a task of an older version changes none.
     """
@@ -56,7 +57,8 @@ class ProjectFiles:
         self._loading, self._running = shared_file(self._own / "loading"), shared_file(self._own / "running")
 
     def install(self, version: Version) -> bool:
-        """Returns whether the directory has a newer version. No task changes it until `loaded`. Raises OSError."""
+        """Brings the directory up to this version, and returns whether it has a newer one. No task changes it until
+        `loaded`. Raises OSError."""
         fcntl.flock(self._loading, fcntl.LOCK_SH)
         while self._is_outdated(self._record(), version):
             fcntl.flock(self._loading, fcntl.LOCK_EX)
@@ -70,10 +72,11 @@ class ProjectFiles:
         return _is_older(record, version)
 
     def loaded(self) -> None:
+        """Releases the lock that keeps other tasks from changing the directory."""
         fcntl.flock(self._loading, fcntl.LOCK_UN)
 
     def close(self) -> None:
-        """The end of the process does the same."""
+        """Releases both locks, as the end of the process also does."""
         self._loading.close()
         self._running.close()
 
@@ -109,7 +112,9 @@ class ProjectFiles:
         digests = {name: _digest(self._source / name) for name in shipped}
         changed = [name for name in shipped if files.get(name, [""])[0] != digests[name]]
         # A task that lists a directory must not find a withdrawn file. Modules stay for the tasks that still run.
-        withdrawn = [x for x in record["obsolete"] if version.is_whole and not is_older and not x.endswith(".py")]
+        withdrawn = [
+            name for name in record["obsolete"] if version.is_whole and not is_older and not name.endswith(".py")
+        ]
         # After an interruption, these may be of either version.
         files |= {name: ["", *files.get(name, [""])[1:]] for name in (*changed, *withdrawn)}
         self._store(record | {"version": None})
@@ -122,19 +127,20 @@ class ProjectFiles:
         self._store(record)
 
     def _install_file(self, name: str, digest: str, installed: list[int], version: Version) -> list[int]:
-        """Returns the size and time of the copy. `installed` has those of the previous one."""
+        """Copies a file from the image unless a task has written it since the apply. Returns the copy's size and time,
+        or nothing if it was not copied. `installed` has those of the previous one."""
         target = self._target / name
-        if (found := _facts(target)) and found != installed and _digest(target) != digest:
+        if (found := _size_and_mtime(target)) and found != installed and _digest(target) != digest:
             # The files are copied when the version's first task starts, which may be long after the apply.
             if found[1] > version.applied_ms * 10**6 > 0 and target.is_file() and target.suffix != ".py":
                 sys.stderr.write(f"note: {name} stays, because it was written after the project was applied\n")
                 return []
             self._set_aside(name)
         self._copy(name)
-        return _facts(target)
+        return _size_and_mtime(target)
 
     def _remove_unchanged(self, name: str, files: dict[str, list[Any]]) -> None:
-        if files[name][1:] == (found := _facts(self._target / name)):
+        if files[name][1:] == (found := _size_and_mtime(self._target / name)):
             if found:
                 (self._target / name).unlink()
             del files[name]
@@ -143,8 +149,10 @@ class ProjectFiles:
         """Yields each directory with its files. A task's own volume in the project gets none."""
         for directory, inner, names in os.walk(self._source):
             here = Path(directory).relative_to(self._source)
-            links = [each for each in inner if os.path.islink(os.path.join(directory, each))]
-            inner[:] = [x for x in inner if x != "__pycache__" and not os.path.ismount(self._target / here / x)]
+            links = [name for name in inner if os.path.islink(os.path.join(directory, name))]
+            inner[:] = [
+                name for name in inner if name != "__pycache__" and not os.path.ismount(self._target / here / name)
+            ]
             yield here, [name for name in (*names, *links) if not os.path.ismount(self._target / here / name)]
 
     def _shipped(self) -> Iterator[str]:
@@ -168,6 +176,7 @@ class ProjectFiles:
             shutil.rmtree(target.parent / "__pycache__", ignore_errors=True)
 
     def _set_aside(self, name: str) -> None:
+        """Moves a file that a task has written to the directory of replaced files, with a warning."""
         kept = self._replaced / time.strftime("%Y%m%dT%H%M%SZ", time.gmtime()) / name
         shared_directory(kept.parent)
         shutil.move(self._target / name, kept)
@@ -176,7 +185,7 @@ class ProjectFiles:
         )
 
     def _remove_obsolete(self) -> None:
-        """Modules that this version lacks stay while a task runs, which may be of the version that has them."""
+        """Deletes the files that this version lacks, unless a task runs, which may be of the version that has them."""
         try:
             fcntl.flock(self._running, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError:
@@ -191,7 +200,7 @@ def _is_older(record: dict[str, Any], version: Version) -> bool:
     return bool(version.image != record.get("newest") and version.applied_ms < record.get("applied", 0))
 
 
-def _facts(path: Path) -> list[int]:
+def _size_and_mtime(path: Path) -> list[int]:
     try:
         found = path.lstat()
     except (FileNotFoundError, NotADirectoryError):

@@ -38,7 +38,8 @@ def import_airflow() -> None:
 
 
 def configure_logging() -> None:
-    """Looking for a remote log's handler imports the database models."""
+    """Sets up Airflow's logging. It skips the lookup of an unused remote log handler, which imports the database
+    models."""
     log: Any = importlib.import_module("airflow.sdk.log")
     find_handler = log.load_remote_log_handler
     if not importlib.import_module("airflow.sdk.configuration").conf.getboolean("logging", "remote_logging"):
@@ -49,7 +50,8 @@ def configure_logging() -> None:
 
 
 def _reading_settings_once(load: Any) -> Any:
-    """Airflow's core and its SDK each read the long description of all settings, and change what they get."""
+    """Wraps `yaml.load` so that it parses the long description of all settings once. Airflow's core and its SDK each
+    read that, and change what they get."""
     read: dict[str, Any] = {}
 
     def loaded(stream: Any, Loader: object) -> Any:  # noqa: N803
@@ -70,5 +72,5 @@ def _module(name: str, **members: object) -> ModuleType:
 
 
 def _parse_module(source: str) -> object:
-    """Only tasks that run in another interpreter rewrite their source. They get the real libcst here."""
+    """Parses source with the real libcst, which only tasks that run in another interpreter need."""
     return importlib.reload(sys.modules[_DECORATORS]).cst.parse_module(source)

@@ -79,28 +79,30 @@ def _await_input() -> dict[str, Any]:
 
 
 def _store(output: dict[str, object] | None) -> int:
-    """Returns the exit status."""
+    """Writes the step's output, if there is one, and returns the exit status."""
     if output is not None:
         Path(os.environ["CLOUDLESS_OUTPUT"]).write_text(json.dumps(output), encoding="utf-8")
     return int(output is None or "error" in output)
 
 
 def _supervisor(given: dict[str, Any]) -> Supervisor | None:
+    """Imports the DAG file, and installs and returns the task's supervisor; None if the file no longer has the task."""
     if workspace.mounted():
         workspace.add_named_programs(given["file"])
-    dag = {each.dag_id: each for each in loading.dags_in(given["file"])}.get(given["dag"])
+    dag = {loaded.dag_id: loaded for loaded in loading.dags_in(given["file"])}.get(given["dag"])
     if space := workspace.mounted():
         space.loaded()
     if dag is None or given["task"] not in dag.task_dict:
         return None
     if "callback" in given:  # as in Airflow, it gets the context of a task that failed
-        failed = (each for each in dag.task_ids if given["steps"][step_name(each)]["state"] == "failed")
+        failed = (task for task in dag.task_ids if given["steps"][step_name(task)]["state"] == "failed")
         given["task"] = next(failed, given["task"])
     own = task_runner.SUPERVISOR_COMMS = Supervisor(given, dag, admission.run_of(given, dag))
     return own
 
 
 def _work(given: dict[str, Any], reach: Callable[[int], None]) -> int:
+    """Runs the task or the DAG's callbacks in the child process, stores the output, and returns the exit status."""
     started, space = time.time(), workspace.mounted()
     if (own := _supervisor(given)) is None:
         return _store(_failed("TaskNotFound", f"{given['file']} no longer defines this task; apply the file again"))
@@ -124,7 +126,7 @@ def _work(given: dict[str, Any], reach: Callable[[int], None]) -> int:
 
 
 def _add_receipt(output: dict[str, Any] | None) -> None:
-    """Raises OSError."""
+    """Adds a workspace receipt to the output of a task that has succeeded or failed. Raises OSError."""
     if output is None or (space := workspace.mounted()) is None:
         return
     if "error" not in output:
@@ -134,20 +136,21 @@ def _add_receipt(output: dict[str, Any] | None) -> None:
 
 
 def _mark() -> Path:
-    """A file that outlives the container only if that is lost."""
+    """Returns the path of the file that marks a running attempt. It outlives the container only if that is lost."""
     space = workspace.mounted()
     directory = space.root / "attempts" if space else Path(os.environ.get("CLOUDLESS_CHECKPOINT", "/tmp"))  # noqa: S108
     return directory / quote(os.environ.get("CLOUDLESS_STEP_KEY", "task"), safe="")
 
 
 def _after_death(given: dict[str, Any], death: guard.Death, _: Callable[[int], None]) -> int:
+    """Calls the callbacks of a task whose process has died."""
     if own := _supervisor(given):
         _call_back_task(own, death.message, retried=given["failures"] < given.get("retries", 0))
     return 0
 
 
 def _call_back_task(own: Supervisor, cause: str, *, retried: bool) -> None:
-    """For a failure that the runner has not seen. Also sends the task's emails."""
+    """Calls the task's retry or failure callbacks and sends its emails, for a failure that the runner has not seen."""
     ti, context = _instance(own)
     ti.state, ti.end_date = TaskInstanceState("up_for_retry" if retried else "failed"), datetime.now(UTC)
     error = context["exception"] = AirflowException(cause)
@@ -159,7 +162,7 @@ def _failed(code: str, message: str) -> dict[str, Any] | None:
 
 
 def _instance(own: Supervisor) -> tuple[Any, Any]:
-    """The task instance, and its context."""
+    """Builds the task instance, and its context."""
     task, attempt = own.dag.task_dict[own.task_id], own.given["failures"] + 1
     retries = task.retries or 0
     server = TIRunContext(
@@ -189,7 +192,7 @@ def _instance(own: Supervisor) -> tuple[Any, Any]:
 
 
 def _attempt(own: Supervisor, reach: Callable[[int], None]) -> dict[str, Any] | None:
-    """The step's output. None: the attempt has failed, and may be retried."""
+    """Runs one attempt of the task, and returns the step's output, or None if it has failed and may be retried."""
     task, log = own.dag.task_dict[own.task_id], structlog.get_logger(logger_name="task")
     if _is_skipped(own, task):
         return _SKIPPED
@@ -236,6 +239,7 @@ def _attempt(own: Supervisor, reach: Callable[[int], None]) -> dict[str, Any] | 
 
 
 def _unsuccessful(state: Any, error: BaseException | None, xcom: dict[str, object], log: Any) -> dict[str, Any]:
+    """Returns the output of a failed or skipped task, with its XComs if they fit."""
     cause = (type(error).__name__, str(error)) if error else ("TaskFailed", f"it ended as {state.value}")
     output: Any = _SKIPPED if state == "skipped" else _failed(*cause)
     if len(json.dumps(xcom)) > _DETAILS_BYTES_MAX:
@@ -268,7 +272,8 @@ def _execute(own: Supervisor, log: Any) -> tuple[Any, Any, Any, BaseException | 
 
 
 def _prepare_waits(own: Supervisor) -> None:
-    """A mapped task becomes an operator only inside the runner."""
+    """Patches the runner to prepare waiting and stopping just before execution, when a mapped task has become an
+    operator."""
     execute = task_runner._execute_task
 
     def prepared(context: object, ti: Any, log: object) -> Any:
@@ -281,16 +286,22 @@ def _prepare_waits(own: Supervisor) -> None:
 
 
 def _is_skipped(own: Supervisor, task: Any) -> bool:
-    """Within a mapped task group, an instance follows the upstream instances of its own index. Elsewhere it follows
-    all of them, which the engine cannot check in a large output."""
+    """Returns whether upstream results skip this instance. Within a mapped task group, it follows the upstream
+    instances of its own index. Elsewhere it follows all of them, which the engine cannot check in a large output."""
     group = task.get_closest_mapped_task_group()
-    inside = [each for each in task.upstream_list if group and each.get_closest_mapped_task_group() is group]
-    outputs = [own.outputs(each.task_id).get(own.map_index) for each in inside]
-    others = (own.given["steps"][step_name(x.task_id)]["output"] for x in task.upstream_list if x not in inside)
-    if task.trigger_rule in ("all_success", "none_skipped") and any(isinstance(x, list) and None in x for x in others):
+    inside = [
+        upstream for upstream in task.upstream_list if group and upstream.get_closest_mapped_task_group() is group
+    ]
+    outputs = [own.outputs(upstream.task_id).get(own.map_index) for upstream in inside]
+    others = (
+        own.given["steps"][step_name(other.task_id)]["output"] for other in task.upstream_list if other not in inside
+    )
+    if task.trigger_rule in ("all_success", "none_skipped") and any(
+        isinstance(output, list) and None in output for output in others
+    ):
         return True
-    branches = (each for each in outputs if each and "skipmixin_key" in each.get("xcom", ()))
-    for choice in (masked.xcom_of(each, "skipmixin_key", own.root) for each in branches):
+    branches = (output for output in outputs if output and "skipmixin_key" in output.get("xcom", ()))
+    for choice in (masked.xcom_of(branch, "skipmixin_key", own.root) for branch in branches):
         if task.task_id in choice.get("skipped", ()) or task.task_id not in choice.get("followed", [task.task_id]):
             return True
     if task.trigger_rule in ("one_success", "none_failed_min_one_success"):
@@ -299,6 +310,7 @@ def _is_skipped(own: Supervisor, task: Any) -> bool:
 
 
 def _call_back(own: Supervisor) -> dict[str, object] | None:
+    """Calls the DAG's success or failure callbacks, and returns an empty output."""
     kind = own.given["callback"]
     own.output = own.given["steps"][step_name(own.task_id)]["output"]
     own.output = own.output if isinstance(own.output, dict) and "xcom" in own.output else {"xcom": {}}

@@ -18,28 +18,30 @@ _NATIVE = ("Null", "Once", "Continuous", "CronDataInterval")
 
 
 def timed(dag: Any) -> object:
-    """The DAG's timetable, without a condition on assets beside it."""
+    """Returns the DAG's timetable, without a condition on assets beside it."""
     return getattr(dag.timetable, "timetable", dag.timetable)
 
 
 def is_implicit(dag: Any) -> bool:
-    """Whether it has only Airflow 2's default of one day, which gives it data intervals but starts no run."""
+    """Returns whether the DAG has only Airflow 2's default of one day, which gives it data intervals but starts no
+    run."""
     return dag.schedule is None and hasattr(dag.timetable, "delta")
 
 
 def _field(timetable: Any, name: str) -> Any:
-    """The SDK's classes have it as a public field, and the scheduler's as a private one."""
+    """Returns a timetable's field, which is public in the SDK's classes and private in the scheduler's."""
     return getattr(timetable, name, None) or getattr(timetable, f"_{name}", None)
 
 
 def bounds(dag: Any) -> tuple[Any, Any]:
-    """The first and last logical date, or None. Without dates of its own, a DAG has the widest of its tasks."""
+    """Returns the first and last logical date, or None. Without dates of its own, a DAG has the widest of its tasks."""
     starts, ends = ([getattr(task, name) for task in dag.tasks] for name in ("start_date", "end_date"))
     start = dag.start_date or min(filter(None, starts), default=None)
     return start, dag.end_date or (max(ends) if ends and all(ends) else None)
 
 
 def text(time: object) -> str:
+    """Formats a time in ISO 8601 and UTC; None becomes ""."""
     return str(pendulum.instance(time).in_timezone("UTC").strftime("%Y-%m-%dT%H:%M:%SZ")) if time else ""
 
 
@@ -61,14 +63,15 @@ def described(dag: Any) -> dict[str, object]:
 
 
 def _zone(name: str) -> str:
-    """A fixed offset of whole hours has a name in the time zone database, with the opposite sign."""
+    """Translates a fixed offset of whole hours to its name in the time zone database, which has the opposite sign."""
     if re.fullmatch(r"[+-]\d\d:00", name):
         return f"Etc/GMT{-int(name[:3]):+}" if int(name[:3]) else "UTC"
     return name
 
 
 def _plain_cron(expression: str) -> str:
-    """In Debian's syntax, which takes a day field that begins with `*` as unrestricted, and has no `?`."""
+    """Translates a cron expression to Debian's syntax, which has no `?`, and takes a day field `*...` as
+    unrestricted."""
     fields = expression.replace("?", "*").split()
     if len(fields) != 5:
         return expression.replace("@quarterly", "0 0 1 */3 *")
@@ -85,7 +88,8 @@ def _plain_cron(expression: str) -> str:
 
 
 def due_time(dag: Any, date: Any, *, first: bool) -> str:
-    """A DAG's dates limit the starts of data intervals, and a run is due at the end of its interval."""
+    """Returns the due time of the first or last run that a DAG's start or end date allows, or "". Those dates limit the
+    starts of data intervals, and a run is due at the end of its interval."""
     timetable = timed(dag)
     if date and "DataInterval" in type(timetable).__name__ and not is_listed(timetable):
         start, end = next(_runs(core(timetable), date)).data_interval
@@ -94,14 +98,17 @@ def due_time(dag: Any, date: Any, *, first: bool) -> str:
 
 
 def is_listed(timetable: object) -> bool:
+    """Returns whether the timetable is neither a cron expression nor a fixed period, so that its runs must be
+    listed."""
     kind = type(timetable).__name__.removesuffix("Timetable")
     if kind in ("DeltaTrigger", "DeltaDataInterval", "CronTrigger"):
-        return not all(isinstance(_field(timetable, x) or timedelta(), timedelta) for x in ("delta", "interval"))
-    bases = " ".join(each.__name__ for each in type(timetable).__mro__)
+        return not all(isinstance(_field(timetable, name) or timedelta(), timedelta) for name in ("delta", "interval"))
+    bases = " ".join(base.__name__ for base in type(timetable).__mro__)
     return not (kind in _NATIVE or "Asset" in bases or "Partition" in bases or getattr(timetable, "partitioned", False))
 
 
 def core(timetable: Any) -> Any:
+    """Converts a timetable of the SDK to the scheduler's class."""
     from airflow.serialization.encoders import coerce_to_core_timetable  # slow to import
     from airflow.timetables.events import EventsTimetable
 
@@ -128,7 +135,8 @@ def _start(dag: Any, time: Any) -> object:
 
 
 def _listed(dag: Any, timetable: Any) -> dict[str, Any]:
-    """Fields of its description. They stay the same for a month, so that a repeated `apply` changes nothing."""
+    """Returns the listed due times and data intervals of a timetable. They stay the same for a month, so that a
+    repeated `apply` changes nothing."""
     month, runs, past = pendulum.now("UTC").start_of("month"), list[Any](), 0
     horizon, days = month.add(years=_YEARS).end_of("year"), None
     for run in _runs(timetable, _start(dag, month), bounds(dag)[1]):
@@ -138,21 +146,21 @@ def _listed(dag: Any, timetable: Any) -> dict[str, Any]:
         runs.append(run)
         if run.run_after < month and not dag.catchup and (past := past + 1) > _PAST_MAX:
             del runs[0]
-    times = [text(each.run_after) for each in runs]
-    intervals = ["/".join(map(text, each.data_interval or (each.run_after,) * 2)) for each in runs]
+    times = [text(run.run_after) for run in runs]
+    intervals = ["/".join(map(text, run.data_interval or (run.run_after,) * 2)) for run in runs]
     return {
         "times": times,
-        "intervals": [] if intervals == [f"{each}/{each}" for each in times] else intervals,
+        "intervals": [] if intervals == [f"{due}/{due}" for due in times] else intervals,
         "days_listed": days,
         "runs_latest": not dag.catchup and _runs_latest(dag, timetable),
     }
 
 
 def _runs_latest(dag: Any, timetable: Any) -> bool:
-    """Whether a new DAG without catchup gets the run of a past due time."""
+    """Returns whether a new DAG without catchup gets the run of a past due time."""
     from airflow.timetables.base import TimeRestriction
 
-    start, end = (each and pendulum.instance(each) for each in bounds(dag))
+    start, end = (date and pendulum.instance(date) for date in bounds(dag))
     first = start and timetable.next_dagrun_info_v2(
         last_dagrun_info=None, restriction=TimeRestriction(start, end, False)
     )
@@ -160,11 +168,11 @@ def _runs_latest(dag: Any, timetable: Any) -> bool:
 
 
 def interval(dag: Any, timetable: Any, time: Any, *, scheduled: bool) -> Any:
-    """The data interval of the run at `time`. That of a manual run usually leads to it without a search."""
+    """Returns the data interval of the run at `time`. That of a manual run usually leads to it without a search."""
     timetable = core(timetable)
     manual = timetable.infer_manual_data_interval(run_after=time)
     for start in (manual.start, _start(dag, time)) if scheduled else ():
-        found = next(itertools.dropwhile(lambda each: each.run_after < time, _runs(timetable, start)), None)
+        found = next(itertools.dropwhile(lambda run: run.run_after < time, _runs(timetable, start)), None)
         if found is not None and found.run_after.replace(microsecond=0) == time:
             return found.data_interval
     return manual

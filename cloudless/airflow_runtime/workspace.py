@@ -34,19 +34,21 @@ _BYTECODE = "__pycache__"
 
 
 class Workspace:
-    """The volume at `root`. The methods raise OSError."""
+    """Manages the workspace volume at `root`. The methods raise OSError."""
 
     def __init__(self, root: Path) -> None:
         self.root = root
         self._project: ProjectFiles | None = None
 
     def install_project(self, version: Version) -> None:
-        """The directory keeps its version until `loaded`. If that is newer, the task imports its image's code."""
+        """Installs the project's files, which keep their version until `loaded`. If the directory has a newer one, the
+        task imports its image's code."""
         self._project = self._project or ProjectFiles(Path(PROJECT_SOURCE), Path(PROJECT), self.root / "replaced")
         if self._project.install(version):
             own_code.install()
 
     def loaded(self) -> None:
+        """Lets other tasks change the project's directory again."""
         if self._project:
             self._project.loaded()
 
@@ -62,7 +64,8 @@ class Workspace:
                     _unquote(quoted)
 
     def receipt(self, now: float) -> str:
-        """Goes into the task's output. A volume that was replaced, or put back to an earlier state, lacks it."""
+        """Writes a new receipt, syncs the volume, and returns the receipt for the task's output. A volume that was
+        replaced, or put back to an earlier state, lacks it."""
         day, line = _day(now), os.urandom(6).hex()
         with shared_file(shared_directory(self.root / "receipts") / day) as file:
             file.write(f"{line}\n")
@@ -72,8 +75,9 @@ class Workspace:
         return f"{day}-{line}"
 
     def lacks(self, receipts: Iterable[str]) -> bool:
+        """Returns whether one of these receipts is missing from the volume."""
         days: dict[str, set[str]] = {}
-        for day, _, line in (each.partition("-") for each in receipts):
+        for day, _, line in (receipt.partition("-") for receipt in receipts):
             days.setdefault(day, set()).add(line)
         try:
             return any(lines - set((self.root / "receipts" / day).read_text().split()) for day, lines in days.items())
@@ -92,12 +96,12 @@ class Workspace:
         before = now - layout.KEPT_DAYS * _DAY_S
         unused = [path for name in _EXPIRING for path in _unused(self.root / name, before)]
         files = [str(path.relative_to(self.root)) for path in unused if not path.is_dir()]
-        temporary = [each for each in files if each.startswith(("tmp/", "var-tmp/"))]
+        temporary = [file for file in files if file.startswith(("tmp/", "var-tmp/"))]
         # First the receipts, so that no task of those days can go on without its files.
         last_day = _day(before if temporary else now - _RECEIPT_DAYS * _DAY_S)
-        for each in shared_directory(self.root / "receipts").iterdir():
-            if each.name <= last_day:
-                each.unlink(missing_ok=True)
+        for day_file in shared_directory(self.root / "receipts").iterdir():
+            if day_file.name <= last_day:
+                day_file.unlink(missing_ok=True)
         for path in unused:
             with contextlib.suppress(OSError):  # a directory that has files
                 path.rmdir() if path.is_dir() and not path.is_symlink() else path.unlink()
@@ -106,12 +110,13 @@ class Workspace:
 
 @functools.cache
 def mounted() -> Workspace | None:
-    """That of this task."""
+    """Returns this task's workspace, or None if it has none."""
     return Workspace(Path(layout.ROOT)) if os.path.isdir(layout.ROOT) else None
 
 
 def prepare() -> None:
-    """Call it before Airflow is imported, which reads its settings from the project. Raises OSError."""
+    """Installs the project into the workspace, and sets the task's home. Call it before Airflow is imported, which
+    reads its settings from the project. Raises OSError."""
     if space := mounted():
         stated = json.loads(Path(__file__).with_name(MANIFEST).read_bytes())
         image, applied = os.environ.get(layout.IMAGE_VARIABLE, ""), int(os.environ.get(layout.APPLIED_VARIABLE, "0"))
@@ -120,9 +125,10 @@ def prepare() -> None:
 
 
 def begin_task() -> None:
-    """Call it when the task has its input. Other tasks may have run since `prepare`. Raises OSError."""
+    """Removes unused files, and prepares the workspace again, as other tasks may have run since `prepare`. Call it when
+    the task has its input. Raises OSError."""
     if (space := mounted()) and (removed := space.sweep(time.time())):
-        names = ", ".join(removed[:20]) + ", ..." * (len(removed) > 20)
+        names = ", ".join(removed[:20]) + (", ..." if len(removed) > 20 else "")
         sys.stderr.write(f"note: removed {len(removed)} files that were unused for {layout.KEPT_DAYS} days: {names}\n")
     prepare()
     if os.path.isdir(packages := site.getusersitepackages()):  # an earlier task may have run `pip install`
@@ -143,7 +149,7 @@ def add_named_programs(dag_file: str) -> None:
 
 def in_shared_memory() -> list[str]:
     """Returns the files in /dev/shm, without those that worker processes use to communicate."""
-    return [str(each) for each in Path("/dev/shm").glob("*") if not each.name.startswith(_OF_WORKERS)]  # noqa: S108
+    return [str(file) for file in Path("/dev/shm").glob("*") if not file.name.startswith(_OF_WORKERS)]  # noqa: S108
 
 
 def failure(error: OSError) -> str:
@@ -168,7 +174,8 @@ def _day(now: float) -> str:
 
 
 def _unused(top: Path, before: float) -> Iterator[Path]:
-    """Each directory follows its files. Listing a directory is no use of it."""
+    """Yields the files and directories that were not used since `before`, children first. Listing a directory is no
+    use."""
     for directory, inner, names in os.walk(top, topdown=False):
         for name in (*names, *inner):
             with contextlib.suppress(FileNotFoundError):
@@ -178,10 +185,12 @@ def _unused(top: Path, before: float) -> Iterator[Path]:
 
 
 def written_since(started: float, directories: Iterable[str]) -> Iterator[str]:
-    """For a task without a workspace: the files that go with its container."""
+    """Yields the files written since `started`, which a task without a workspace loses with its container."""
     for top in directories:
         for directory, inner, names in os.walk(top):
-            inner[:] = [x for x in inner if x != _BYTECODE and not os.path.ismount(os.path.join(directory, x))]
+            inner[:] = [
+                name for name in inner if name != _BYTECODE and not os.path.ismount(os.path.join(directory, name))
+            ]
             for path in (os.path.join(directory, name) for name in names if not os.path.ismount(top)):
                 with contextlib.suppress(OSError):
                     if os.lstat(path).st_ctime >= started:

@@ -1,4 +1,4 @@
-"""The gRPC API, one subpackage for each version. `rpc` has a typed call for each RPC.
+"""Defines the gRPC API, with one subpackage for each version. `rpc` has a typed call for each RPC.
 
 May import: `cloudless.core`.
 """

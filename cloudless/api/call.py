@@ -1,4 +1,4 @@
-"""The step that makes a unary call. It has its own module, so that the CLI starts without building it."""
+"""Defines the step that makes a unary call. It has its own module, so that the CLI starts without building it."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from typing import Any
 
 @dataclass(frozen=True, slots=True, repr=False)  # a request may hold secret values
 class Call:
-    """A unary call, with retries. Results in the response."""
+    """Describes a unary call, with retries. The step's result is the response."""
 
     service: str
     method: str

@@ -1,4 +1,4 @@
-"""How both ends of an upload name a version of a file. Volumes store these digests, so they must not change."""
+"""Computes the digests by which both ends of an upload name file versions. Volumes store them: never change them."""
 
 from __future__ import annotations
 
@@ -18,15 +18,15 @@ def link_digest(target: str) -> str:
 
 
 def large_digest(status: os.stat_result) -> str:
-    """For a file above HASHED_BYTES_MAX. As rsync does, this trusts the size and the time."""
+    """Returns the digest of a file above HASHED_BYTES_MAX. As rsync does, this trusts the size and the time."""
     return f"{status.st_size}@{status.st_mtime_ns}"
 
 
 def upload_digest(content: bytes, mode: int) -> str:
-    """Of the mode, only the execute bits count."""
+    """Returns the digest of a file's content and its execute bits."""
     return hashlib.sha256(b"%o\0%s" % (mode & 0o111, content)).hexdigest()
 
 
 def content_digests(content: bytes) -> frozenset[str]:
-    """The digests of this content with every mode."""
+    """Returns the digests of this content with every mode."""
     return frozenset(upload_digest(content, mode) for mode in range(0o112) if not mode & ~0o111)

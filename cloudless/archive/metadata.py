@@ -14,12 +14,12 @@ XATTR_PREFIXES: Final = (b"user.", b"system.posix_acl_", b"security.capability",
 
 
 def path_in(folder: int, name: str) -> str:
-    """For the calls that take no directory descriptor; pass `follow_symlinks=False`."""
+    """Returns a /proc path to `name`, for calls that take no directory descriptor; pass `follow_symlinks=False`."""
     return f"/proc/self/fd/{folder}/{name}"
 
 
 def xattrs(place: int | str) -> tuple[tuple[bytes, bytes], ...]:
-    """The extended attributes to keep, of an open file or of the file or link at a path."""
+    """Returns the extended attributes to keep, of an open file or of the file or link at a path."""
     follow = isinstance(place, int)
     try:
         names = sorted(map(os.fsencode, os.listxattr(place, follow_symlinks=follow)))
@@ -32,7 +32,7 @@ def xattrs(place: int | str) -> tuple[tuple[bytes, bytes], ...]:
 
 
 def data_ranges(descriptor: int, size: int) -> list[Range]:
-    """The parts of the first `size` bytes that are not holes."""
+    """Returns the ranges of the first `size` bytes that are not holes."""
     ranges, end = [], 0
     try:
         while end < size and (start := os.lseek(descriptor, end, os.SEEK_DATA)) < size:

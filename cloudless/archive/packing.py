@@ -21,8 +21,8 @@ _FOLDER: Final = os.O_RDONLY | portable.O_NOFOLLOW | portable.O_DIRECTORY
 
 
 class Packer:
-    """`stream` yields the archive. Unreadable entries and devices are skipped and listed in `report`; without `exact`,
-    so are sockets and pipes. Symbolic links are stored, never followed."""
+    """Packs files into a tar stream. Unreadable entries and devices are skipped and listed in `report`; without
+    `exact`, so are sockets and pipes. Symbolic links are stored, never followed."""
 
     def __init__(
         self,
@@ -59,6 +59,7 @@ class Packer:
         yield END
 
     def _tree(self, descriptor: int, prefix: str) -> Iterator[bytes]:
+        """Yields the tar data of everything below an open directory."""
         # Iterative: one directory is open per level, and no listing is held in memory.
         levels = [(os.dup(descriptor), prefix, os.scandir(descriptor))]
         try:
@@ -93,6 +94,7 @@ class Packer:
                 os.close(folder)
 
     def _leaf(self, folder: int, name: str, path: str, status: os.stat_result) -> Iterator[bytes]:
+        """Yields the tar data of an entry that is not a directory, or reports it as skipped."""
         inode, place = (status.st_dev, status.st_ino), metadata.path_in(folder, name)
         first, left = self._linked.pop(inode, ("", status.st_nlink))
         before = self.report.files
@@ -120,16 +122,19 @@ class Packer:
             self._linked[inode] = (first or path, left - 1)
 
     def _unreadable(self, path: str, error: OSError | BadArchive) -> None:
+        """Reports an entry as skipped, or raises OSError in strict mode."""
         why = getattr(error, "strerror", "") or str(error)
         if self._strict:
             raise OSError(getattr(error, "errno", 0), why, path)
         self.report.leave_out(path, why)
 
     def _bare(self, entry: Entry) -> Iterator[bytes]:
+        """Yields the header of an entry that has no content, and counts it as a file."""
         yield header(entry)
         self.report.files += 1
 
     def _file(self, file: int, path: str, status: os.stat_result) -> Iterator[bytes]:
+        """Yields the header, content and padding of an open regular file."""
         if not status.st_size and os.read(file, 1):
             self.report.leave_out(path, "the file does not report its size; read it with `exec -- cat`")
             return
@@ -154,7 +159,7 @@ class Packer:
         yield padding(entry.size)
 
     def _entry(self, path: str, kind: Kind, status: os.stat_result, place: int | str, *, target: str = "") -> Entry:
-        """`place`: a descriptor or path of the file."""
+        """Builds the tar entry of a file. `place` is its descriptor or path."""
         entry = Entry(
             path,
             kind,
@@ -171,6 +176,7 @@ class Packer:
 
 
 def _read(file: int, ranges: tuple[Range, ...]) -> Iterator[bytes]:
+    """Yields the data of the file's ranges. Raises OSError if the file has shrunk."""
     for start, length in ranges:
         offset, end = start, start + length
         while offset < end:

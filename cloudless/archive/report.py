@@ -1,4 +1,4 @@
-"""The result of a copy: the entries copied and the entries skipped."""
+"""Records the result of a copy: the entries copied and the entries skipped."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ NAMED_MAX: Final = 20
 
 @dataclass(slots=True)
 class Report:
-    """`left_out` lists the first skipped entries with their reasons; `left_out_count` counts all."""
+    """Counts copied and skipped entries. `left_out` lists the first skipped ones with their reasons."""
 
     files: int = 0
     bytes: int = 0

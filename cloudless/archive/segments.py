@@ -29,14 +29,15 @@ class Segment:
 
 
 def number_of(position: str) -> int:
-    """0 for the empty position, which precedes the first segment."""
+    """Returns the segment number in a position; 0 for the empty one, which precedes the first segment."""
     number = position.partition(":")[0]
     return int(number) if number.isdecimal() else 0
 
 
 def cut(pieces: Iterable[bytes], *, strip: int = 0, left_out: Callable[[str], None]) -> Iterator[Segment]:
-    """Drops the first `strip` parts of each name. `left_out` gets the names of devices, and of the files that have too
-    few parts. The last segment comes only once `pieces` has ended without an error. Raises BadArchive."""
+    """Yields the segments of a tar stream. Drops the first `strip` parts of each name. `left_out` gets the names of
+    devices, and of the files that have too few parts. The last segment comes only once `pieces` has ended without an
+    error. Raises BadArchive."""
     decoder, cutter = Decoder(sparse=True), _Cutter()
     entry, is_empty = None, True
     for piece in pieces:
@@ -57,6 +58,7 @@ def cut(pieces: Iterable[bytes], *, strip: int = 0, left_out: Callable[[str], No
 
 
 def _normalised(entry: Entry, strip: int) -> Entry | None:
+    """Returns the entry without `strip` leading parts and with a stable access time, or None to leave it out."""
     names = parts(entry.path)
     if len(names) < strip + (entry.kind is not Kind.DIRECTORY) or (entry.kind is Kind.OTHER and not entry.special):
         return None
@@ -77,6 +79,7 @@ class _Cutter:
         self._part_bytes = self._left_bytes = 0  # of the current file in this segment: all, and still to come
 
     def begin(self, entry: Entry) -> Iterator[Segment]:
+        """Starts an entry, first yielding the current segment if it is full."""
         if len(self._data) >= BYTES:
             yield self.flush()
         while self._above and self._above[-1].path != "." and not entry.path.startswith(self._above[-1].path + "/"):
@@ -87,11 +90,12 @@ class _Cutter:
             self._files += 1
         if entry.size > BYTES:
             ranges = entry.sparse.ranges if entry.sparse is not None else ((0, entry.size),)
-            self._ranges = deque(each for each in ranges if each[1])
+            self._ranges = deque(span for span in ranges if span[1])
             entry = self._next_part(entry)
         self._start(entry)
 
     def write(self, entry: Entry, data: bytes) -> Iterator[Segment]:
+        """Appends content of the current file, and yields each segment that it fills."""
         view = memoryview(data)
         while view:
             if not self._left_bytes:
@@ -105,6 +109,7 @@ class _Cutter:
                 self._data += padding(self._part_bytes)
 
     def flush(self) -> Segment:
+        """Ends and returns the current segment, and begins the next with the enclosing directories."""
         self._data += END
         self._digest.update(self._data)
         self._number += 1
@@ -118,6 +123,7 @@ class _Cutter:
         self._part_bytes = self._left_bytes = entry.size
 
     def _next_part(self, entry: Entry) -> Entry:
+        """Returns a sparse entry for the next BYTES of a large file."""
         ranges, room = [], BYTES
         while self._ranges and room:
             offset, length = self._ranges.popleft()

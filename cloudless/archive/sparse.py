@@ -1,4 +1,4 @@
-"""The maps of sparse files in tar archives. See "Sparse Formats" in the manual of GNU tar."""
+"""Handles the maps of sparse files in tar archives. See "Sparse Formats" in the manual of GNU tar."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ Range = tuple[int, int]  # offset, length
 
 @dataclass(frozen=True, slots=True)
 class Sparse:
-    """A file of `size` bytes. The archive has only the `ranges`, one after the other; the rest is holes."""
+    """Describes a file of `size` bytes. The archive has only the `ranges`, one after the other; the rest is holes."""
 
     size: int
     ranges: tuple[Range, ...]
@@ -31,13 +31,13 @@ class Sparse:
         return end <= self.size
 
     def encoded(self) -> bytes:
-        """Format 1.0. GNU tar takes the file's size from the last range, so an empty one marks the end."""
+        """Encodes the map in format 1.0. GNU tar takes the size from the last range, so an empty one marks the end."""
         ranges = (*self.ranges, (self.size, 0))
-        return b"%d\n" % len(ranges) + b"".join(b"%d\n%d\n" % each for each in ranges)
+        return b"%d\n" % len(ranges) + b"".join(b"%d\n%d\n" % span for span in ranges)
 
 
 def coalesced(ranges: Sequence[Range], count_max: int = RANGES_MAX - 1) -> tuple[Range, ...]:
-    """At most `count_max` ranges that cover these. The smallest holes become data."""
+    """Returns at most `count_max` ranges that cover these. The smallest holes become data."""
     hole_bytes = 4096
     while len(ranges) > count_max:
         merged: list[Range] = []

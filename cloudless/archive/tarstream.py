@@ -52,9 +52,10 @@ _KINDS: Final = {b"0": Kind.FILE, b"\0": Kind.FILE, b"7": Kind.FILE, b"1": Kind.
 
 @dataclass(frozen=True, slots=True)
 class Entry:
-    """`size` is the length of the content that follows, 0 for all but files. `mode` has only the permission bits.
-    `target` is a link's target. `special` is the type of a pipe, a socket, or the character device 0:0 with which
-    overlayfs marks a deleted file; else 0. `mtime_ns` and `atime_ns` are None where the archive has only `mtime_s`."""
+    """Describes an archive member. `size` is the length of the content that follows, 0 for all but files. `mode` has
+    only the permission bits. `target` is a link's target. `special` is the type of a pipe, a socket, or the character
+    device 0:0 with which overlayfs marks a deleted file; else 0. `mtime_ns` and `atime_ns` are None where the archive
+    has only `mtime_s`."""
 
     path: str
     kind: Kind
@@ -81,8 +82,7 @@ DONE: Final = Done.DONE
 
 
 def parts(path: str) -> tuple[str, ...]:
-    """The components of an archive's name, without a leading slash, empty ones and dots. Raises BadArchive if it
-    contains `..`."""
+    """Returns the components of an archive's name, without empty ones and dots. Raises BadArchive for `..`."""
     found = tuple(part for part in path.split("/") if part not in ("", "."))
     if ".." in found:
         raise BadArchive(f"the name {path!r} points outside the archive")
@@ -90,14 +90,14 @@ def parts(path: str) -> tuple[str, ...]:
 
 
 def last_name(path: str) -> str:
-    """The top-level name in the archive of the file or directory at `path`. Empty if the path does not end in a name
-    (`/`, `a/.`, `..`); its contents are copied instead."""
+    """Returns the top-level name in the archive of the file or directory at `path`. It is empty if the path does not
+    end in a name (`/`, `a/.`, `..`); its contents are copied instead."""
     name = path.rstrip("/").rpartition("/")[2]
     return "" if name in (".", "..") else name
 
 
 def header(entry: Entry) -> bytes:
-    """The header blocks before an entry's content. Raises BadArchive if the format cannot represent the entry."""
+    """Returns the header blocks before an entry's content. Raises BadArchive if tar cannot represent the entry."""
     name, target = _bytes(entry.path), _bytes(entry.target)
     if entry.kind is Kind.DIRECTORY and not name.endswith(b"/"):
         name += b"/"
@@ -139,14 +139,14 @@ def _metadata_records(entry: Entry) -> bytes:
             records += _record(key, str(number).encode())
     for key, time_ns in ((b"mtime", entry.mtime_ns), (b"atime", entry.atime_ns)):
         if time_ns is not None:
-            records += _record(key, b"%s%d.%09d" % (b"-" * (time_ns < 0), *divmod(abs(time_ns), 10**9)))
+            records += _record(key, b"%s%d.%09d" % (b"-" if time_ns < 0 else b"", *divmod(abs(time_ns), 10**9)))
     for name, value in entry.xattrs:
         records += _record(_XATTR.encode() + name.replace(b"%", b"%25").replace(b"=", b"%3D"), value)
     return records
 
 
 def padding(size: int) -> bytes:
-    """The zeros that pad content of this size to a whole block."""
+    """Returns the zeros that pad content of this size to a whole block."""
     return bytes(-size % BLOCK)
 
 
@@ -155,6 +155,7 @@ def _bytes(text: str) -> bytes:
 
 
 def _record(key: bytes, value: bytes) -> bytes:
+    """Encodes one pax record."""
     rest = b" " + key + b"=" + value + b"\n"
     length = len(rest)
     while len(str(length)) + len(rest) != length:
@@ -169,6 +170,7 @@ def _octal(value: int, width: int) -> bytes:
 def _block(
     name: bytes, target: bytes, kind: bytes, *, mode: int, size: int, mtime_s: int, owner: tuple[int, int] = (0, 0)
 ) -> bytes:
+    """Encodes one ustar header block, with its checksum."""
     fields = (
         name[:_NAME].ljust(_NAME, b"\0"),
         _octal(mode, 8),
@@ -185,7 +187,7 @@ def _block(
 
 
 class Decoder:
-    """An incremental tar decoder. Accepts the stream in chunks of any size, and yields entries, chunks of file content,
+    """Decodes tar incrementally. Accepts the stream in chunks of any size, and yields entries, chunks of file content,
     and DONE after each file. Buffers at most one block or one bounded header."""
 
     def __init__(self, *, sparse: bool = False) -> None:
@@ -204,7 +206,8 @@ class Decoder:
         self._next: dict[str, str] = {}  # fields for the next entry from extended headers
 
     def feed(self, data: bytes) -> Iterator[Entry | bytes | Done]:
-        """Raises BadArchive, after which the decoder is unusable."""
+        """Yields the entries, content and DONE marks in `data`. Raises BadArchive, after which the decoder is
+        unusable."""
         view = memoryview(data)
         while len(view) and not self.ended:
             if self._content:
@@ -236,6 +239,8 @@ class Decoder:
                             yield DONE
 
     def _take(self, collected: bytes) -> Entry | None:
+        """Processes a collected header, extended header or map block, and returns the entry that it completes, if
+        any."""
         if self._map is not None:
             self._map.add(collected)
             return self._mapped(self._map)
@@ -270,6 +275,7 @@ class Decoder:
         return self._mapped(_Map(entry, block, pax))
 
     def _mapped(self, found: _Map) -> Entry | None:
+        """Starts a sparse file's content and returns its entry once its map is complete, else None."""
         self._map = None if found.is_complete else found
         return self._start_content(found.entry()) if found.is_complete else None
 
@@ -311,6 +317,7 @@ class Decoder:
         return replace(entry, kind=Kind.DIRECTORY) if entry.kind is Kind.FILE and path.endswith("/") else entry
 
     def _remember(self, kind: bytes, content: bytes) -> None:
+        """Stores the fields of an extended header for the next entry."""
         if kind == _LONG_NAME:
             self._next["path"] = _text(content)
         elif kind == _LONG_LINK:
@@ -345,7 +352,7 @@ class _Map:
             return
         self._size = _decimal(pax.get("GNU.sparse.realsize") or pax.get("GNU.sparse.size", ""))
         if "GNU.sparse.map" in pax:
-            self._numbers, self.is_complete = [_decimal(each) for each in pax["GNU.sparse.map"].split(",")], True
+            self._numbers, self.is_complete = [_decimal(digits) for digits in pax["GNU.sparse.map"].split(",")], True
         elif pax.get("GNU.sparse.major") != "1":
             raise BadArchive("a sparse file has an unknown format")
 
@@ -364,9 +371,9 @@ class _Map:
         return replace(self._entry, size=self._stored_bytes, sparse=sparse)
 
     def _add_old(self, fields: bytes) -> None:
-        """Numbers of 12 bytes, then a byte that says whether another block follows."""
+        """Adds an old GNU map block: numbers of 12 bytes, then a byte that says whether another block follows."""
         numbers = (fields[at : at + 12] for at in range(0, len(fields) - 1, 12))
-        self._numbers += [_number(each, "sparse") for each in numbers if any(each)]
+        self._numbers += [_number(digits, "sparse") for digits in numbers if any(digits)]
         self.is_complete = not fields[-1]
 
     def _add_lines(self, block: bytes) -> None:
@@ -385,6 +392,7 @@ class _Map:
 
 
 def _special(kind: bytes, mode: int, block: bytes) -> int:
+    """Returns the file type of a pipe, a socket or the character device 0:0, else 0."""
     found = _SPECIAL.get(kind, 0)
     if found == stat.S_IFCHR and block[329:345].strip(b"0 \0"):  # the numbers of a real device
         return 0
@@ -405,6 +413,7 @@ def _xattr_name(key: str) -> bytes:
 
 
 def _records(content: bytes) -> Iterator[tuple[str, str]]:
+    """Yields the keys and values of a pax header. Raises BadArchive."""
     at = 0
     while at < len(content):
         space = content.find(b" ", at, at + 8)
@@ -436,7 +445,7 @@ def _decimal(text: str) -> int:
 
 
 def _id(extended: str | None, digits: bytes) -> int:
-    """Returns 0 for an invalid id: most readers ignore owners, so it should not fail the archive."""
+    """Parses a uid or gid. An invalid one gives 0: most readers ignore owners, so it should not fail the archive."""
     try:
         number = _number(digits, "owner") if extended is None else _decimal(extended)
     except BadArchive:
@@ -445,7 +454,7 @@ def _id(extended: str | None, digits: bytes) -> int:
 
 
 def _number(field: bytes, what: str) -> int:
-    """Octal digits, or GNU's base 256."""
+    """Parses a numeric header field: octal digits, or GNU's base 256."""
     if field[:1] == b"\x80":
         return int.from_bytes(field[1:], "big")
     text = field.replace(b"\0", b" ").strip()

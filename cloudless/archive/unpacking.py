@@ -84,7 +84,8 @@ class Unpacker:
         self._closed: list[tuple[tuple[str, ...], int]] = []  # directories that get their final mode at the end
 
     def feed(self, data: bytes) -> None:
-        """Raises BadArchive, and OSError for errors that affect more than one entry, such as a full disk."""
+        """Extracts the next bytes of the archive. Raises BadArchive, and OSError for errors that affect more than one
+        entry, such as a full disk."""
         for item in self._decoder.feed(data):
             if isinstance(item, bytes):
                 self._write(item)
@@ -94,7 +95,7 @@ class Unpacker:
                 self._begin(item)
 
     def finish(self) -> Report:
-        """Call at the end of the stream. Raises BadArchive if the archive is truncated."""
+        """Sets the directories' final modes, and returns the report. Raises BadArchive if the archive is truncated."""
         if not self._decoder.ended:
             raise BadArchive("the archive ended too early")
         self._finish_folders(None)
@@ -117,6 +118,7 @@ class Unpacker:
         self._release()
 
     def _begin(self, entry: Entry) -> None:
+        """Creates an entry, or opens its file for the content that follows. Skips it on an error of that entry."""
         path = self._renamed(parts(entry.path))
         self._finish_folders(path)
         if not path:  # the target directory itself
@@ -146,8 +148,8 @@ class Unpacker:
             self._skip_entry("/".join(path), error)
 
     def _updates_folder(self, entry: Entry) -> bool:
-        """Whether an existing directory gets the entry's owner and mode. Only a backup does this, and is recognised by
-        its access times; a plain `tar c .` must not take the volume away from its containers' user."""
+        """Returns whether an existing directory gets the entry's owner and mode. Only a backup does this, and is
+        recognised by its access times; a plain `tar c .` must not take the volume away from its containers' user."""
         return self.exact and entry.kind is Kind.DIRECTORY and entry.atime_ns is not None
 
     def _finish_folders(self, following: tuple[str, ...] | None) -> None:
@@ -163,6 +165,7 @@ class Unpacker:
                 self._skip_entry("/".join(path) or ".", error)
 
     def _special(self, path: tuple[str, ...], entry: Entry) -> None:
+        """Creates a pipe, a socket or an overlayfs whiteout."""
         parent = self._open(path[:-1])
 
         def make(temporary: str) -> None:
@@ -173,7 +176,7 @@ class Unpacker:
         self.report.files += 1
 
     def _access(self, parent: int, name: str, entry: Entry) -> tuple[int, tuple[int, int] | None]:
-        """The mode and owner of a new entry. An owner of None means this process."""
+        """Returns the mode and owner of a new entry. An owner of None means this process."""
         mode = entry.mode & self.mode_mask
         if self.owners is not Owners.DIRECTORY:
             return mode, (entry.uid, entry.gid) if self.owners is Owners.ARCHIVE else None
@@ -185,6 +188,7 @@ class Unpacker:
         return mode, (model.st_uid, model.st_gid)
 
     def _renamed(self, path: tuple[str, ...]) -> tuple[str, ...]:
+        """Applies `rename` to a path. Raises BadArchive for a second top-level name where only one is allowed."""
         if not self._one_name or not path:
             return path
         self._first = self._first or path[0]
@@ -217,6 +221,7 @@ class Unpacker:
         self.report.bytes += file.size
 
     def _folder(self, path: tuple[str, ...], entry: Entry) -> None:
+        """Creates a directory, unless it exists, and schedules its final mode and metadata."""
         parent = self._open(path[:-1])
         mode, owner = self._access(parent, path[-1], entry)
         try:
@@ -301,6 +306,7 @@ class Unpacker:
         return here
 
     def _release(self) -> None:
+        """Closes the cached directory descriptor."""
         if self._held is not None:
             os.close(self._held[1])
             self._held = None
@@ -313,8 +319,8 @@ class Unpacker:
 
 
 class _File:
-    """A file being extracted. It is written under a temporary name and renamed when complete. If only the file is
-    writable, not its directory (a mounted file, for example), it is overwritten in place."""
+    """Extracts one file. It is written under a temporary name and renamed when complete. If only the file is writable,
+    not its directory (a mounted file, for example), it is overwritten in place."""
 
     def __init__(
         self, name: str, entry: Entry, mode: int, owner: tuple[int, int] | None = None, *, exact: bool = False
@@ -335,7 +341,8 @@ class _File:
         self._descriptor = -1
 
     def open(self, parent: int) -> None:
-        """Raises OSError after cleaning up. After any other exception, such as an interrupt, call `discard`."""
+        """Opens a temporary file, or the file itself if its directory is not writable. Raises OSError after cleaning
+        up. After any other exception, such as an interrupt, call `discard`."""
         _refuse_folder(parent, self.name)
         self._parent = os.dup(parent)
         self._temporary = _temporary(self.name)
@@ -352,7 +359,7 @@ class _File:
             raise
 
     def open_in_place(self, parent: int, *, exists: bool) -> None:
-        """Raises OSError."""
+        """Opens the file under its final name, and keeps its content only if `exists` is set. Raises OSError."""
         if not exists:
             with suppress(FileNotFoundError):
                 os.unlink(self.name, dir_fd=parent)
@@ -411,7 +418,7 @@ class _File:
         os.utime(self._descriptor, (self._mtime_s, self._mtime_s))
 
     def _into_place(self, busy: OSError) -> None:
-        """The target is a mount point, so overwrite its content instead of renaming."""
+        """Copies the temporary file's content into the target, a mount point, which a rename cannot replace."""
         target = _present(self._parent, self.name, busy)
         try:
             os.lseek(self._descriptor, 0, os.SEEK_SET)
@@ -425,7 +432,7 @@ class _File:
 
 
 def _run(data: memoryview, offset: int) -> tuple[int, bool]:
-    """The length of the leading run of pages that are all holes or all data, and whether they are holes."""
+    """Returns the length of the leading run of pages that are all holes or all data, and whether they are holes."""
     end = min(len(data), _PAGE_BYTES - offset % _PAGE_BYTES)
     is_hole = _is_zero(data[:end])
     while end < len(data) and _is_zero(data[end : end + _PAGE_BYTES]) is is_hole:
@@ -438,6 +445,7 @@ def _is_zero(data: memoryview) -> bool:
 
 
 def _restore(parent: int, name: str, entry: Entry) -> None:
+    """Restores the metadata of a directory entry, without following a link."""
     itself = os.open(name, _ITSELF, dir_fd=parent)
     try:
         metadata.restore(itself, entry)
@@ -498,9 +506,9 @@ def _temporary(name: str) -> str:
 
 
 def _stays_inside(path: tuple[str, ...], target: str) -> bool:
-    """Whether a symlink at `path` stays inside the target directory, given that all other links do. Its target may have
-    `..` only at the start, where the parents are real directories, and never above the top. `path` is empty if the link
-    would replace the target directory itself."""
+    """Returns whether a symlink at `path` stays inside the target directory, given that all other links do. Its target
+    may have `..` only at the start, where the parents are real directories, and never above the top. `path` is empty if
+    the link would replace the target directory itself."""
     if target.startswith("/") or not path:
         return False
     names = [part for part in target.split("/") if part not in ("", ".")]

@@ -1,4 +1,4 @@
-"""The copies that protect a fabric's data.
+"""Manages the copies that protect a fabric's data.
 
 control_plane  backups and recovery copies of the coordinators' state
 repository     the stored format of the snapshots of volumes and buckets

@@ -1,4 +1,4 @@
-"""The workflow of a batch: one fan-out over the items of each run."""
+"""Defines the workflow of a batch: one fan-out over the items of each run."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ _CPU_REQUEST_MILLIS: Final = 10  # the lowest weight: on a busy node, items get 
 
 
 def command_of(words: Sequence[str], options: MapOptions) -> s.BatchCommand:
-    """The command without its artifacts and its directory."""
+    """Builds the batch command from the options, without its artifacts and its directory."""
     return s.BatchCommand(
         command=tuple(words),
         env=dict(options.env),
@@ -40,18 +40,18 @@ def command_of(words: Sequence[str], options: MapOptions) -> s.BatchCommand:
 
 
 def settings_of(options: MapOptions) -> str:
-    """Identifies the options that decide where and how items run, but not their results."""
+    """Returns a label that identifies the options which decide where and how items run, but not their results."""
     limits = options.cpu_millis, options.memory_bytes, options.jobs, options.retries, options.timeout_ms
     text = repr(
         (sorted(options.node_selector.items()), sorted(options.pull_secrets), options.allow_unsandboxed, limits)
     )
     if options.gpus or options.shm_size_bytes:  # without them, a batch of an earlier release keeps its label
         text += repr((options.gpus, options.shm_size_bytes))
-    return ONCE * options.at_most_once + hashlib.sha256(text.encode()).hexdigest()[:12]
+    return (ONCE if options.at_most_once else "") + hashlib.sha256(text.encode()).hexdigest()[:12]
 
 
 def _resources(options: MapOptions) -> s.Resources:
-    """The items of a node share one container, so it can have limits only if their number is known."""
+    """Returns the resources of the container that a node's items share, with limits only if --jobs is set."""
     memory_bytes = max(MEMORY_REQUEST_BYTES, options.memory_bytes * max(options.jobs, 1))
     requests = s.ResourceAmounts(cpu_millis=_CPU_REQUEST_MILLIS, memory_bytes=memory_bytes)
     limits = s.ResourceAmounts(
@@ -66,7 +66,8 @@ def _resources(options: MapOptions) -> s.Resources:
 def request_of(
     namespace: str, name: str, each: s.BatchCommand, options: MapOptions, *, bucket: str = ""
 ) -> workflow_pb2.PutWorkflowRequest:
-    """Without an image, a node that runs none uses its own programs, in the sandbox of processes."""
+    """Builds the request that defines a batch's workflow. Without an image, a node that runs none uses its own
+    programs, in the sandbox of processes."""
     # A process would run without the GPUs and with a /dev/shm of another size.
     needs_container = options.image or options.gpus or options.shm_size_bytes
     container = s.Container(
@@ -75,7 +76,7 @@ def request_of(
         image_pull_policy=None if options.image else s.ImagePullPolicy.NEVER,
         process=() if needs_container else ("sh",),
         devices=(s.Device(cdi=_GPU_KIND, count=options.gpus),) if options.gpus else (),
-        env_from=tuple(s.EnvSource(secret_ref=s.EnvReference(each)) for each in options.secrets),
+        env_from=tuple(s.EnvSource(secret_ref=s.EnvReference(secret)) for secret in options.secrets),
         resources=_resources(options),
     )
     job = s.WorkloadSpec(

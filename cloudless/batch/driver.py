@@ -41,7 +41,8 @@ _LOSSES: Final = (artifacts.MISSING, batches.INPUT_MISSING)
 
 
 class Driver:
-    """`planned` has the items that have to run, and `known` the keys of all items."""
+    """Submits a batch's items and polls for their outcomes. `planned` has the items that have to run, and `known` the
+    keys of all items."""
 
     def __init__(
         self,
@@ -58,7 +59,7 @@ class Driver:
     ) -> None:
         self._remote, self._supply, self._submitter, self._collector = remote, supply, submitter, collector
         self._summary, self._observer, self._options = summary, observer, options
-        self._open = {each.key: each for each in planned}  # the items without an outcome
+        self._open = {item.key: item for item in planned}  # the items without an outcome
         self._known = set(known)
         self._todo: deque[str] = deque()
         self._pages: list[runs.Page] = []
@@ -75,27 +76,29 @@ class Driver:
         self._pages = list(runs.existing(self._remote))
         has_other_settings = self._apply_settings()
         # Collecting may take long, and an interrupt meanwhile must not leave the live runs without their files.
-        self._summary.is_submitted = any(each.is_live for each in self._pages)
-        self._summary.needs_client = any(each.is_live and each.on_demand for each in self._pages)
+        self._summary.is_submitted = any(run.is_live for run in self._pages)
+        self._summary.needs_client = any(run.is_live and run.on_demand for run in self._pages)
         failed: dict[str, runs.Outcome] = {}
         for page in self._pages:
             self._activity(COLLECTING)
             found = runs.outcomes(self._remote, page)
-            self._take([each for each in found if not each.code])
-            failed |= {each.key: each for each in found if each.code and each.code != batches.INPUT_MISSING}
+            self._take([outcome for outcome in found if not outcome.code])
+            failed |= {
+                outcome.key: outcome for outcome in found if outcome.code and outcome.code != batches.INPUT_MISSING
+            }
         if has_other_settings and (count := self._summary.succeeded):
             what = f"{counted(count, 'item')} had finished under the earlier options of this batch, such as its nodes"
             self._observer.note(f"warning: {what}")
         pending = {page.keys[at] for page in self._pages if page.is_live for at in page.open}
         if self._options.at_most_once:  # the user has not seen these failures yet
-            self._take([each for key, each in failed.items() if key not in pending])
+            self._take([outcome for key, outcome in failed.items() if key not in pending])
         self._todo = deque(key for key in self._open if key not in pending)
         self._summary.is_submitted = bool(pending)
         if pending & self._open.keys():
             self._observer.note(
                 f"{self._summary.batch} still runs, with {counted(len(pending & self._open.keys()), 'item')} left"
             )
-        for page in [each for each in self._pages if not each.is_live]:
+        for page in [run for run in self._pages if not run.is_live]:
             self._retire(page)
         self._summary.needs_client = bool(self._supplied())
         if self._pages:
@@ -104,11 +107,11 @@ class Driver:
     def _supplied(self) -> list[Span]:
         """Returns the files that sent items may still need from this machine, and adds them to the supply."""
         found: dict[Span, None] = {}
-        for page in (each for each in self._pages if each.on_demand and each.is_live):
+        for page in (run for run in self._pages if run.on_demand and run.is_live):
             self._submitter.prepare()
             for planned in filter(None, (self._open.get(page.keys[at]) for at in sorted(page.open))):
                 found |= {} if found else self._supply.shared
-                found |= {self._supply.add(page.groups[0], each): None for each in planned.contents().values()}
+                found |= {self._supply.add(page.groups[0], content): None for content in planned.contents().values()}
         return list(found)
 
     def hand_over(self, *, is_interrupted: bool = False) -> None:
@@ -117,7 +120,7 @@ class Driver:
             return
         try:
             spans = self._supplied()
-            size_bytes = sum(each.size for each in spans)
+            size_bytes = sum(span.size for span in spans)
             if is_interrupted and size_bytes > artifacts.PART_BYTES:
                 what = f"sending up to {size_bytes / 1e6:.0f} MB, so that the batch can go on without this machine"
                 self._observer.note(f"{what}; another Ctrl-C skips that")
@@ -128,15 +131,15 @@ class Driver:
             self._summary.needs_client = False
 
     def _apply_settings(self) -> bool:
-        """Returns whether the existing runs have other settings. A live run keeps them. If none of its items runs, as
-        after a mistyped selector, it is replaced."""
+        """Handles runs with other settings, and returns whether there are any. A live run keeps its settings. If none
+        of its items runs, as after a mistyped selector, it is replaced."""
         remote, wanted = self._remote, definition.settings_of(self._options)
         if not self._pages or (stored := remote.settings()) in (None, wanted):
             return False
         if not runs.live(remote):
             return True
-        is_own = all(self._known.issuperset(each.keys) for each in self._pages)
-        is_working = any(each.items or not each.reason for each in remote.nodes())
+        is_own = all(self._known.issuperset(page.keys) for page in self._pages)
+        is_working = any(node.items or not node.reason for node in remote.nodes())
         if is_own and not is_working and not (stored or "").startswith(definition.ONCE):
             runs.cancel(remote)
         else:
@@ -145,10 +148,12 @@ class Driver:
         return True
 
     def abandon(self) -> None:
+        """Cancels the batch's runs, and cleans up after them."""
         runs.cancel(self._remote)
         self._clean_up()
 
     def finish(self) -> None:
+        """Submits items and collects outcomes until all are done, or the batch halts or detaches."""
         nodes, summary = NodeWatch(self._remote, self._summary, self._observer.note), self._summary
         while self._open and not (self._options.detach and not self._todo) and not self._has_halted():
             started_s = time.monotonic()
@@ -174,12 +179,13 @@ class Driver:
         self.hand_over()
 
     def _once(self, note: str) -> None:
+        """Shows a note, unless it was already shown."""
         if note not in self._noted:
             self._noted.add(note)
             self._observer.note(note)
 
     def _has_halted(self) -> bool:
-        """Applies --halt. The items that have not run stay missing."""
+        """Applies --halt, and returns whether the batch is over. The items that have not run stay missing."""
         if self._halt is None or not (cause := self._halt.cause(self._summary)):
             return False
         running = len(self._open) - len(self._todo)
@@ -193,8 +199,8 @@ class Driver:
         return self._halt.is_now or not running
 
     def _allowance(self) -> int:
-        """How many items may be sent now. Nodes start whatever was sent, so --halt sends an item only for a free slot,
-        or for short items, as many as end in half a second."""
+        """Returns how many items may be sent now. Nodes start whatever was sent, so --halt sends an item only for a
+        free slot, or for short items, as many as end in half a second."""
         if self._halt is None:
             return len(self._todo)
         if (now_s := time.monotonic()) >= self._slots_due_s:
@@ -208,12 +214,13 @@ class Driver:
         self._observer.activity(self._summary, text)
 
     def _period_s(self) -> float:
-        """A poll takes the same cores as items, so there are fewer while the end is far."""
+        """Returns the time between polls, which is longer while the end is far, as polls take CPU from items."""
         ended, elapsed_s = self._summary.succeeded + len(self._summary.failed), time.monotonic() - self._began_s
         left_s = 0.0 if self._halt else elapsed_s * (len(self._open) / ended if ended else 0.5)
         return max(POLL_S, min(POLL_S_MAX, left_s / 10), POLL_S_PER_RUN * len(self._pages))
 
     def _submit(self) -> bool:
+        """Submits the next page of items if that is possible, and returns whether it did."""
         if not self._todo or self._waits_for_room or len(self._pages) >= PAGES_MAX or not (count := self._allowance()):
             return False
         if not self._submitter.is_defined:
@@ -234,11 +241,12 @@ class Driver:
         for _ in keys:
             self._todo.popleft()
         self._summary.is_submitted = True
-        if self._supply.on_demand and (self._supply.shared or any(each.contents() for each in page)):
+        if self._supply.on_demand and (self._supply.shared or any(item.contents() for item in page)):
             self._summary.needs_client = True
         return True
 
     def _poll(self) -> None:
+        """Collects new outcomes, and retires ended runs. Raises FailedPrecondition if one ended with items left."""
         for page in list(self._pages):
             self._take(runs.outcomes(self._remote, page))
             if page.is_live:
@@ -253,14 +261,14 @@ class Driver:
         self._polled_s = time.monotonic()
 
     def _take(self, outcomes: Sequence[runs.Outcome]) -> None:
-        """Only the first outcome of an item counts."""
-        own = [(self._open.pop(each.key), each) for each in outcomes if each.key in self._open]
+        """Passes each item's first outcome to the collector, and queues again the items whose files were lost."""
+        own = [(self._open.pop(outcome.key), outcome) for outcome in outcomes if outcome.key in self._open]
         self._ended_s += [time.monotonic()] * (len(own) if self._halt else 0)
         lost = self._collector.succeeded([(item, outcome) for item, outcome in own if not outcome.code])
         if len(lost) < sum(not outcome.code for _, outcome in own):
             self._resubmitted.clear()  # a client that sleeps loses all waiting items each time
         if self._remote.inbox is not None and self._collector.has_journal and not self._options.at_most_once:
-            for _, outcome in (each for each in own if each[1].output.artifact and not each[1].code):
+            for _, outcome in (pair for pair in own if pair[1].output.artifact and not pair[1].code):
                 self._remote.inbox.release(Span.parse(outcome.output.artifact))
         for item, outcome in (*lost, *((item, outcome) for item, outcome in own if outcome.code)):
             may_repeat = outcome.code == batches.INPUT_MISSING or not self._options.at_most_once
@@ -277,7 +285,7 @@ class Driver:
                 self._collector.failed(item, outcome)
 
     def _retire(self, page: runs.Page) -> None:
-        """A run with items of another command line keeps their results."""
+        """Stops tracking a run and deletes it, unless it has results for another command line's items."""
         self._pages.remove(page)
         self._waits_for_room = False
         if self._known.issuperset(page.keys):

@@ -1,4 +1,4 @@
-"""When --halt ends a batch, and with which exit status, as in GNU parallel. Pure."""
+"""Decides when --halt ends a batch, and with which exit status, as in GNU parallel. Pure."""
 
 from __future__ import annotations
 
@@ -16,7 +16,8 @@ _VERBS: Final = {"fail": "failed", "success": "succeeded", "done": "ended"}
 
 
 class Policy(NamedTuple):
-    """Only the items of this call count. With `is_now`, the running ones are stopped; otherwise they finish."""
+    """Describes a --halt condition. Only the items of this call count. With `is_now`, the running ones are stopped;
+    otherwise they finish."""
 
     is_now: bool
     counts: str  # fail, success or done
@@ -29,6 +30,7 @@ class Policy(NamedTuple):
         )
 
     def _count(self, summary: MapSummary) -> int:
+        """Returns how many items count towards the limit: the failed ones, the successful ones, or both."""
         failed, succeeded = len(summary.failed), summary.succeeded
         return {"fail": failed, "success": succeeded, "done": failed + succeeded}[self.counts]
 
@@ -52,7 +54,7 @@ class Policy(NamedTuple):
 
 
 def policy_of(text: str) -> Policy | None:
-    """Returns None for a batch that never halts. Raises InvalidArgument."""
+    """Parses a --halt condition. Returns None for a batch that never halts. Raises InvalidArgument."""
     whole = re.sub(r"^(\d+%)$", r"soon,fail=\1", _SHORT.get(text, text))
     if whole in ("", "never"):
         return None

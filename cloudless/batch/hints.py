@@ -1,4 +1,4 @@
-"""The next step after failed items. Pure."""
+"""Suggests the next step after failed items. Pure."""
 
 from __future__ import annotations
 
@@ -32,12 +32,14 @@ _BY_CODE: Final = {
 
 
 def after(failed: Sequence[MapResult], sent: Payload, options: MapOptions, *, has_results: bool = False) -> str:
+    """Returns a hint on how to fix the failed items, or an empty string if there are none."""
     if not failed:
         return ""
-    codes, lines = {each.code for each in failed}, {line for each in failed[:100] for line in each.last_lines}
-    needed = (_NEEDED.match(each.error) for each in failed if each.code == batch_files.FILE_NOT_SENT)
+    codes, lines = {result.code for result in failed}, {line for result in failed[:100] for line in result.last_lines}
+    needed = (_NEEDED.match(result.error) for result in failed if result.code == batch_files.FILE_NOT_SENT)
     if found := next(filter(None, needed), None):
-        name, kept = shlex.quote(found[1]), "; with --keep, the items that are done stay done" * has_results
+        name = shlex.quote(found[1])
+        kept = "; with --keep, the items that are done stay done" if has_results else ""
         return f"--include {name} sends it, and so does its directory; --exclude {name} hides it from items{kept}"
     if hint := next((hint for code, hint in _BY_CODE.items() if code in codes), ""):
         return hint
@@ -57,6 +59,6 @@ def after(failed: Sequence[MapResult], sent: Payload, options: MapOptions, *, ha
             "items that were stopped, as by a drain or for a service that needed the room, may have run in part; "
             "the same command starts them again"
         )
-    if any("status 137" in each.error for each in failed):
+    if any("status 137" in result.error for result in failed):
         return "if items ran out of memory, state what one needs with --memory, and repeat the command"
     return "the same command runs the failed items again; add --keep if you change it or its script"

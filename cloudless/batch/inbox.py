@@ -1,4 +1,4 @@
-"""The results that nodes have delivered to this machine, until they are collected: `GROUP/NAME.PART` in a directory.
+"""Keeps the results that nodes deliver to this machine until they are collected, as `GROUP/NAME.PART`.
 
 They outlast the client, so a repeated command finds them. Their spans have digests, so a damaged one counts as lost.
 """
@@ -27,7 +27,7 @@ class Inbox:
         self._released = Counter[Path]()  # bytes, of parts that several results share
 
     def put(self, name: str, part: int, data: bytes) -> bool:
-        """Returns whether it has stored the part. Any thread may call it."""
+        """Stores a part of a result unless the disk is nearly full, and returns whether it did. Thread-safe."""
         if not name.startswith(artifacts.NODE_GROUP_PREFIX):
             return False
         path = self._path(name, part)
@@ -44,8 +44,8 @@ class Inbox:
                     file.flush()
                     os.fsync(file.fileno())
             partial.replace(path)
-            for each in (path.parent, self._directory, self._directory.parent) if self._is_durable else ():
-                sync_directory(each)
+            for directory in (path.parent, self._directory, self._directory.parent) if self._is_durable else ():
+                sync_directory(directory)
         except OSError:
             with contextlib.suppress(OSError):
                 partial.unlink()
@@ -59,7 +59,7 @@ class Inbox:
             return None
 
     def release(self, span: Span) -> None:
-        """Deletes the parts that hold nothing else, so that a large batch does not take its space twice."""
+        """Deletes a collected span's parts if they hold nothing else, so that a batch does not take its space twice."""
         for part, _, length in span.ranges():
             self._released[path := self._path(span.name, part)] += length
             with contextlib.suppress(OSError):

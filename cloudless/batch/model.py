@@ -1,4 +1,4 @@
-"""What a caller of a batch asks for, and what it is told."""
+"""Defines the options of a batch, and the results and progress that its caller gets."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ COLLECTING: Final = "collecting earlier results"  # the activity of a repeated c
 
 @dataclass(frozen=True, kw_only=True)
 class MapOptions:
-    """The flags of `cloudlessctl map`. `existing` concerns results of another command, script or input."""
+    """Holds the flags of `cloudlessctl map`. `existing` concerns results of another command, script or input."""
 
     image: str = ""
     include: Sequence[str | Path] = ()
@@ -49,7 +49,7 @@ class MapOptions:
 
 @dataclass(frozen=True, slots=True)
 class MapResult:
-    """An item that has ended. `error` is empty if it succeeded. `stdout` is set only without a results directory."""
+    """Describes an ended item. `error` is empty on success. `stdout` is set only without a results directory."""
 
     input: str
     node: str = ""
@@ -64,7 +64,7 @@ class MapResult:
 
 @dataclass(frozen=True, slots=True)
 class RunningItem:
-    """An item that a node works on, and for how long it has had it."""
+    """Describes an item that a node works on, and for how long it has had it."""
 
     input: str
     node: str
@@ -73,7 +73,7 @@ class RunningItem:
 
 @dataclass(slots=True)
 class Traffic:
-    """The bytes of files that a client has exchanged with nodes directly, and through the coordinators."""
+    """Counts the bytes of files that a client has exchanged with nodes directly, and through the coordinators."""
 
     sent_directly: int = 0
     received_directly: int = 0
@@ -83,7 +83,8 @@ class Traffic:
 
 @dataclass(slots=True)
 class MapSummary:
-    """`earlier` items had a result before this call, and are not among `succeeded`. `pending` is 0 unless detached."""
+    """Sums up a batch. `earlier` items had a result before this call, and are not among `succeeded`. `pending` is 0
+    unless detached."""
 
     batch: str
     total: int
@@ -104,22 +105,22 @@ class MapSummary:
 
     @property
     def outlook(self) -> str:
-        """Says what the batch does once its client has left."""
+        """Returns a sentence that says what the batch does once its client has left."""
         extent = "only as far as nodes have its files" if self.needs_client else "in the fabric"
         return f"{self.batch} goes on {extent}"
 
 
 class Observer:
-    """Its methods are called in the thread that runs the batch."""
+    """Receives a batch's progress. Its methods are called in the thread that runs the batch."""
 
     def note(self, text: str) -> None:
-        """Something that the user should know."""
+        """Receives a message for the user."""
 
     def activity(self, summary: MapSummary | None, text: str) -> None:
-        """What the client does or waits for now; empty while items run."""
+        """Receives what the client does or waits for now; `text` is empty while items run."""
 
     def planned(self, items: Sequence[Input], numbers: Sequence[int]) -> None:
-        """The items with these numbers will end, in any order. The others have a result already."""
+        """Receives all items, and the numbers of those that will end, in any order. The others have a result."""
 
     def result(self, result: MapResult) -> None:
-        """An item has ended."""
+        """Receives the result of an item that has ended."""

@@ -23,7 +23,7 @@ _NO_SHELL: Final = "the image needs a shell: `sh` on its PATH"
 
 
 def idleness(node: str, why: str) -> str:
-    """Without a node, the cause concerns the whole fabric."""
+    """Returns the sentence that says why a node takes no items, or only `why` if it concerns the whole fabric."""
     return f"{node} takes no items: {why}" if node else why
 
 
@@ -36,20 +36,21 @@ class NodeWatch:
         self.is_stuck = False  # no node has items, or will take any
 
     def check(self, *, has_worked: bool) -> None:
-        """Raises FailedPrecondition (BatchCannotStart), unless an item has ever run."""
+        """Surveys the nodes when due, and updates what the batch waits for. Raises FailedPrecondition
+        (BatchCannotStart) if the container starts on no node, unless an item has ever run."""
         if (now_s := time.monotonic()) < self._due_s:
             return
         survey = self._remote.survey(running_max=_SLOWEST_MAX)
         self._due_s, nodes = now_s + PERIOD_S, survey.nodes
-        self._summary.slowest = [RunningItem(each.input, each.node, each.running_ms / 1000) for each in survey.running]
-        for each in nodes:  # it has not yet noticed that the client is back
-            if batches.CLIENT_AWAY in each.message or each.message == batches.FETCHING:
-                each.reason = "Starting"
+        self._summary.slowest = [RunningItem(item.input, item.node, item.running_ms / 1000) for item in survey.running]
+        for node in nodes:  # it has not yet noticed that the client is back
+            if batches.CLIENT_AWAY in node.message or node.message == batches.FETCHING:
+                node.reason = "Starting"
         self._tell(nodes)
-        reasons = {each.reason for each in nodes}
-        held = [each.node for each in nodes if each.items and each.reason]
+        reasons = {node.reason for node in nodes}
+        held = [node.node for node in nodes if node.items and node.reason]
         self.is_stuck = bool(nodes) and not (held or reasons & {"", "Starting"})
-        if any(not each.reason and each.items for each in nodes):
+        if any(not node.reason and node.items for node in nodes):
             self.waits_for = ""
         elif held:
             self.waits_for = f"waiting for {', '.join(held[:3])}"
@@ -58,7 +59,7 @@ class NodeWatch:
         else:
             self.waits_for = "waiting for a node that takes items"
             self._once(("", ""), "warning: no node takes items now, so the batch waits; Ctrl-C detaches")
-        failing = [each for each in nodes if each.reason not in _PASSING]
+        failing = [node for node in nodes if node.reason not in _PASSING]
         if has_worked or not failing or reasons & {"", "Starting"}:
             self._failing_since_s = 0.0
         elif now_s - (since_s := self._failing_since_s or now_s) >= PATIENCE_S:
@@ -72,13 +73,14 @@ class NodeWatch:
             self._failing_since_s = since_s
 
     def _tell(self, nodes: Sequence[batch_pb2.BatchNode]) -> None:
-        """A node that the user's selector leaves out is no news, unless all are."""
-        selected = [each for each in nodes if not each.message.startswith("node selector")] or nodes
-        for each in (one for one in selected if one.reason not in ("", "Starting", "Stopping")):
-            why = (each.message or each.reason).replace("set securityContext.allowUnsandboxed to true", _UNSANDBOXED)
-            self._once((each.node, each.reason), f"note: {idleness(each.node, why)}")
+        """Tells the user why nodes take no items. Skips those that the selector excludes, unless it excludes all."""
+        selected = [node for node in nodes if not node.message.startswith("node selector")] or nodes
+        for node in (candidate for candidate in selected if candidate.reason not in ("", "Starting", "Stopping")):
+            why = (node.message or node.reason).replace("set securityContext.allowUnsandboxed to true", _UNSANDBOXED)
+            self._once((node.node, node.reason), f"note: {idleness(node.node, why)}")
 
     def _once(self, key: tuple[str, str], text: str) -> None:
+        """Shows a note once per key, up to a limit on notes about nodes."""
         if key not in self._noted and (len(self._noted) < _NOTES_MAX or not key[1]):
             self._noted.add(key)
             self._note(text)

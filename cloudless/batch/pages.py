@@ -28,8 +28,8 @@ _SPAN_BYTES: Final = 145  # in a page's text, with its key and the item's size
 
 
 class Planned(NamedTuple):
-    """An item that has to run. `key` identifies its command and its content. `given` has the digest of each of its own
-    files, by their absolute paths, and `source` stands for the rest of its input."""
+    """Describes an item that has to run. `key` identifies its command and its content. `given` has the digest of each
+    of its own files, by their absolute paths, and `source` stands for the rest of its input."""
 
     key: str
     item: Input
@@ -40,7 +40,7 @@ class Planned(NamedTuple):
 
     @property
     def shown(self) -> str:
-        """The input as the user wrote it."""
+        """Returns the input as the user wrote it."""
         return self.item.text.replace(batch_files.VIEW_ROOT, "/")
 
     @property
@@ -59,19 +59,22 @@ class Planned(NamedTuple):
                 found[path] = Content((Extent(path, 0, os.path.getsize(path)),), digest)
         if (block := self.item.block) is not None:
             found[block] = Content(pieces_of(block), self.block_digest)
-        return {key: each for key, each in found.items() if each.size > above_bytes}
+        return {key: content for key, content in found.items() if content.size > above_bytes}
 
 
 def submit(remote: Remote, supply: Supply, page: Sequence[Planned], activity: Callable[[str], None]) -> runs.Page:
-    """Items with the same files, as in a sweep, share one copy. Raises ResourceExhausted if the files do not fit."""
+    """Uploads a page's files and starts its run. Items with the same files, as in a sweep, share one copy. Raises
+    ResourceExhausted if the files do not fit."""
     group, packed, supplied = f"in-{secrets.token_hex(12)}", dict[Hashable, Iterator[bytes]](), dict[Any, Span]()
-    for each in page:
-        contents = each.contents(above_bytes=PACKED_BYTES_MAX if supply.on_demand else _DETACHED_PACKED_BYTES_MAX)
+    for planned in page:
+        contents = planned.contents(above_bytes=PACKED_BYTES_MAX if supply.on_demand else _DETACHED_PACKED_BYTES_MAX)
         supplied |= {key: supply.add(group, content) for key, content in contents.items()}
-        if each.own.tree:
-            packed.setdefault(_identity(each.own.tree), compressed(each.own.tree.archive(each.given, supplied)))
-        if each.item.block and each.item.block not in supplied:
-            packed[each.item.block] = Content(pieces_of(each.item.block), "").parts()
+        if planned.own.tree:
+            packed.setdefault(
+                _identity(planned.own.tree), compressed(planned.own.tree.archive(planned.given, supplied))
+            )
+        if planned.item.block and planned.item.block not in supplied:
+            packed[planned.item.block] = Content(pieces_of(planned.item.block), "").parts()
     told = lambda size: activity(f"sending inputs: {size / 1e6:.0f} MB")  # noqa: E731
     try:
         spans = supplied | dict(zip(packed, remote.write(f"{group}/files", packed.values(), told=told), strict=True))
@@ -82,17 +85,17 @@ def submit(remote: Remote, supply: Supply, page: Sequence[Planned], activity: Ca
         raise
     items = [
         batches.Item(
-            each.item.text,
-            each.item.number,
-            each.key,
-            object=each.item.stored.key if each.item.stored else "",
-            etag=each.item.stored.version if each.item.stored else "",
-            rows=each.item.rows,
-            stdin=str(spans[each.item.block]) if each.item.block else "",
-            tree=str(spans[_identity(each.own.tree)]) if each.own.tree else "",
-            size=each.size_bytes,
+            planned.item.text,
+            planned.item.number,
+            planned.key,
+            object=planned.item.stored.key if planned.item.stored else "",
+            etag=planned.item.stored.version if planned.item.stored else "",
+            rows=planned.item.rows,
+            stdin=str(spans[planned.item.block]) if planned.item.block else "",
+            tree=str(spans[_identity(planned.own.tree)]) if planned.own.tree else "",
+            size=planned.size_bytes,
         )
-        for each in page
+        for planned in page
     ]
     return runs.start(remote, items, group, on_demand=supply.on_demand)
 
@@ -106,15 +109,15 @@ def pieces_of(block: Block) -> tuple[bytes, Extent]:
 
 
 def page_length(planned: Iterator[Planned], *, on_demand: bool) -> int:
-    """How many of them make one run."""
+    """Returns how many of the planned items fit into one run."""
     text_bytes = file_bytes = count = 0
     file_bytes_max = runs.PAGE_SUPPLIED_BYTES_MAX if on_demand else runs.PAGE_FILE_BYTES_MAX
-    for each in planned:
-        item, tree = each.item, each.own.tree
+    for plan in planned:
+        item, tree = plan.item, plan.own.tree
         text_bytes += len(msgspec.json.encode((item.text, item.rows))) * (2 if item.stored else 1) + 45
         text_bytes += len(msgspec.json.encode({"e": item.stored.version})) if item.stored else 0
-        text_bytes += _SPAN_BYTES * (bool(tree) + bool(item.block))
-        file_bytes += each.size_bytes
+        text_bytes += sum(_SPAN_BYTES for span in (tree, item.block) if span)
+        file_bytes += plan.size_bytes
         is_full = text_bytes > runs.PAGE_TEXT_BYTES_MAX or file_bytes > file_bytes_max
         if count and (is_full or count >= runs.PAGE_ITEMS_MAX):
             break

@@ -29,7 +29,7 @@ def digest(*parts: object) -> str:
 
 @dataclass(frozen=True, kw_only=True)
 class Planner:
-    """`work` stands for all that decides the results and that all items share."""
+    """Decides which items have to run. `work` stands for all that decides the results and that all items share."""
 
     work: str
     finder: Finder
@@ -50,7 +50,8 @@ class Planner:
                 self.observer.activity(None, f"reading input {item.number} of {len(items)}")
                 shown_s = time.monotonic()
             state = self._state(planned := self._planned(item))
-            outdated += [item.name] * (state == "outdated")
+            if state == "outdated":
+                outdated.append(item.name)
             if state == "outdated" and item.block and options.existing != "overwrite":
                 self._check_records(planned)
             known.add(planned.key)
@@ -84,7 +85,8 @@ class Planner:
         return todo, known
 
     def _check_records(self, planned: pages.Planned) -> None:
-        """A block is named by its position, so its old result may lack records that no other block has."""
+        """Raises FailedPrecondition if a block has other records than when it got its result. A block is named by its
+        position, so its old result may lack records that no other block has."""
         journal = self.merged or self.results
         if journal is not None and journal.source_of(planned.item.name) not in ("", planned.source):
             raise FailedPrecondition(
@@ -94,6 +96,7 @@ class Planner:
             )
 
     def _planned(self, item: Input) -> pages.Planned:
+        """Finds an item's own files, and computes its key from their content."""
         own = self.finder.own(item)
         given = {path: self.digest_of(path) for path in own.tree.files.values()}
         source = item.stored.version if item.stored else ""
@@ -104,12 +107,13 @@ class Planner:
             source = whole.hexdigest()
         # For a single file, or none, this is the key that the journals of every release have.
         content = "".join((source, *(given[path] for path in sorted(own.inputs if self.as_0_3 else given))))
-        number = item.number * self.is_numbered
+        number = item.number if self.is_numbered else 0
         key = digest(self.work, item.name, content, number, *([item.rows] if item.rows else ()))[:16]
         rest = digest(source, number, item.rows)[:16] if self.merged or item.block else ""
         return pages.Planned(key, item, own, given, rest, source[:32] if item.block else "")
 
     def _state(self, planned: pages.Planned) -> str:
+        """Returns whether an item's result is missing, done, incomplete or outdated. Refuses a foreign directory."""
         results, name = self.results, planned.item.name
         state = "missing" if results is None else results.state(name, planned.key)
         if results is not None and state == "foreign":

@@ -1,4 +1,4 @@
-"""The calls of one batch. Each is repeatable, and waits out an outage of the coordinators. All block."""
+"""Makes the API calls of one batch. Each is repeatable, blocks, and waits out an outage of the coordinators."""
 
 from __future__ import annotations
 
@@ -26,8 +26,8 @@ _NAMES_MAX: Final = 100
 
 
 class Remote:
-    """`on_wait` gets the cause of each wait. Until one call has succeeded, an outage is an error. `inbox` has the
-    results that have come directly."""
+    """Calls the coordinators for one batch. `on_wait` gets the cause of each wait. Until one call has succeeded, an
+    outage is an error. `inbox` has the results that have come directly."""
 
     def __init__(
         self,
@@ -50,6 +50,7 @@ class Remote:
         self._is_closed = True
 
     def call(self, method: Unary[Request, Response], request: Request) -> Response:
+        """Makes one RPC. Once any call was answered, it retries with backoff through outages and throttling."""
         backoff = Backoff(first_s=0.2, max_s=5.0)
         while True:
             try:
@@ -67,7 +68,7 @@ class Remote:
                 return response
 
     def settings(self) -> str | None:
-        """The batch label of the workflow, which is empty for another kind. None: there is no workflow."""
+        """Returns the workflow's batch label: empty if the workflow is no batch, and None if it does not exist."""
         request = workflow_pb2.GetWorkflowRequest(namespace=self.namespace, name=self.workflow)
         try:
             return self.call(rpc.GetWorkflow, request).workflow.metadata.labels.get(BATCH_LABEL, "")
@@ -78,7 +79,7 @@ class Remote:
         return self.survey(running_max=0).nodes
 
     def survey(self, *, running_max: int) -> batch_pb2.ListBatchNodesResponse:
-        """The nodes, and the items that have run for longest."""
+        """Lists the batch's nodes, and up to `running_max` of the items that have run for longest."""
         request = batch_pb2.ListBatchNodesRequest(
             namespace=self.namespace, workflow=self.workflow, running_max=running_max
         )
@@ -103,8 +104,8 @@ class Remote:
                     send(packer.add(piece))
                 spans.append(packer.end_content())
             send(packer.rest())
-            for each in sending:
-                each.result()
+            for future in sending:
+                future.result()
         finally:
             pool.shutdown(wait=False, cancel_futures=True)
         return spans
@@ -118,7 +119,7 @@ class Remote:
             self.traffic.sent_relayed += len(data)
 
     def read(self, span: Span) -> Iterator[bytes]:
-        """Raises NotFound, after it may have yielded damaged data."""
+        """Yields the bytes of a span. Raises NotFound, after it may have yielded damaged data."""
         digest = Digest()
         for part, offset, length in span.ranges():
             if self._last_part[:2] != (span.name, part):
@@ -128,6 +129,7 @@ class Remote:
         span.check(digest)
 
     def _get(self, name: str, part: int) -> bytes:
+        """Returns one part of an artifact, from the inbox or else from a coordinator."""
         if self.inbox is not None and (data := self.inbox.get(name, part)) is not None:
             return data
         request = artifact_pb2.GetArtifactRequest(

@@ -1,4 +1,4 @@
-"""The runs of a batch. Each has one page of items, and its history has their outcomes."""
+"""Starts, reads and deletes the runs of a batch. Each has one page of items, and its history their outcomes."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ class _Detail(msgspec.Struct):
 
 
 class Outcome(NamedTuple):
-    """`code` is empty for a success."""
+    """Describes how an item has ended. `code` is empty for a success."""
 
     key: str
     output: Output
@@ -56,7 +56,7 @@ class Outcome(NamedTuple):
 
 @dataclass(slots=True)
 class Page:
-    """`open` has the positions of the items without an outcome. `failure`: why the run ended without them."""
+    """Tracks one run. `open` has the positions of items without an outcome, and `failure` why the run ended early."""
 
     id: int
     groups: tuple[str, ...]  # of its artifacts
@@ -72,7 +72,7 @@ class Page:
 
 def _page(run: run_pb2.WorkflowRun, given: _Input) -> Page:
     groups = tuple(filter(None, (given.group, artifacts.group_of(run.uid))))
-    return Page(run.id, groups, [each.key for each in given.items], set(range(len(given.items))), given.on_demand)
+    return Page(run.id, groups, [item.key for item in given.items], set(range(len(given.items))), given.on_demand)
 
 
 def start(remote: Remote, items: list[Item], group: str, *, on_demand: bool = False) -> Page:
@@ -101,16 +101,17 @@ def _get(remote: Remote, run_id: int) -> run_pb2.WorkflowRun:
 
 
 def existing(remote: Remote) -> Iterator[Page]:
-    for each in _listed(remote):
+    """Yields a page for each existing run of the batch's workflow, oldest first."""
+    for listed in _listed(remote):
         with contextlib.suppress(NotFound, msgspec.DecodeError):  # deleted meanwhile, or not started by a batch
-            run = _get(remote, each.id)
+            run = _get(remote, listed.id)
             page = _page(run, msgspec.json.decode(run.input_json, type=_Input))
             page.is_live = run.phase in _LIVE
             yield page
 
 
 def outcomes(remote: Remote, page: Page) -> list[Outcome]:
-    """Those since the last call."""
+    """Returns a run's outcomes since the last call, and updates whether its page is live or has failed."""
     request = run_pb2.ListWorkflowRunHistoryRequest(
         namespace=remote.namespace, id=page.id, types=(_SUCCEEDED, _FAILED, _ATTEMPT_FAILED), page_size=1000
     )
@@ -134,6 +135,7 @@ def outcomes(remote: Remote, page: Page) -> list[Outcome]:
 
 
 def _outcome(page: Page, record: run_pb2.WorkflowRunRecord) -> Outcome | None:
+    """Updates the page from one history record, and returns the outcome if that record ends an item."""
     page.sequence = record.sequence
     detail = msgspec.json.decode(record.detail_json or "{}", type=_Role)
     if detail.role != "item" or record.index >= len(page.keys):
@@ -151,14 +153,14 @@ def _outcome(page: Page, record: run_pb2.WorkflowRunRecord) -> Outcome | None:
 
 
 def delete(remote: Remote, page: Page) -> None:
-    """The run first: one that named deleted results would look damaged."""
+    """Deletes a run and then its artifacts, because a run that named deleted results would look damaged."""
     with contextlib.suppress(NotFound, FailedPrecondition):
         remote.call(rpc.DeleteWorkflowRun, run_pb2.DeleteWorkflowRunRequest(namespace=remote.namespace, id=page.id))
         remote.delete(page.groups)
 
 
 def delete_workflow(remote: Remote, groups: Sequence[str] = ()) -> None:
-    """Unless it still has runs, as with results for another command line. Coordinators sweep what it leaves."""
+    """Deletes the workflow and these artifact groups, unless it still has runs. Coordinators sweep what is left."""
     if not _listed(remote):
         remote.delete(groups)
         request = workflow_pb2.DeleteWorkflowRequest(namespace=remote.namespace, name=remote.workflow)
@@ -167,7 +169,8 @@ def delete_workflow(remote: Remote, groups: Sequence[str] = ()) -> None:
 
 
 def live(remote: Remote) -> list[int]:
-    return [each.id for each in _listed(remote) if each.phase in _LIVE]
+    """Returns the ids of the batch's queued and running runs."""
+    return [run.id for run in _listed(remote) if run.phase in _LIVE]
 
 
 def cancel(remote: Remote) -> int:

@@ -21,8 +21,8 @@ def local(options: MapOptions) -> int:
 
 
 def of_pool(call: Callable[[Any, Any], Any], options: MapOptions) -> int:
-    """Counts the ready nodes that the selector admits; without any, it returns `local`. `call` takes an RPC and its
-    request."""
+    """Returns the total slots of the ready nodes that the selector admits, or `local` if there are none. `call` takes
+    an RPC and its request."""
     each = BatchCommand(cpu_millis=options.cpu_millis, memory_bytes=options.memory_bytes, slots=options.jobs)
     request, count = control_pb2.ListNodesRequest(), 0
     request.options.page_size = 1000

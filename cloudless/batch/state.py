@@ -1,4 +1,4 @@
-"""The directories in which `map` keeps, on the user's machine, what has no place among the results."""
+"""Manages the directories in which `map` keeps, on the user's machine, what has no place among the results."""
 
 from __future__ import annotations
 
@@ -54,11 +54,12 @@ def remove_old_failures() -> None:
 
 
 def _remove_old(paths: Iterable[Path]) -> None:
-    for each in paths:
+    """Deletes those of the paths that were last modified over 30 days ago."""
+    for path in paths:
         with contextlib.suppress(FileNotFoundError):  # another batch may remove it too
-            if time.time() - each.stat().st_mtime <= _KEPT_S:
+            if time.time() - path.stat().st_mtime <= _KEPT_S:
                 continue
-            if each.is_dir():
-                shutil.rmtree(each, ignore_errors=True)
+            if path.is_dir():
+                shutil.rmtree(path, ignore_errors=True)
             else:
-                each.unlink()
+                path.unlink()

@@ -46,7 +46,8 @@ def shared_archive(tree: trees.Tree, digests: Mapping[str, str], supply: Supply)
 
 
 class Submitter:
-    """`files` makes the archive of the files that all items see. `activity` and `note` are as in `Observer`."""
+    """Defines a batch's workflow, and uploads what all items get. `files` makes the archive of the files that all items
+    see. `activity` and `note` are as in `Observer`."""
 
     def __init__(
         self,
@@ -76,7 +77,8 @@ class Submitter:
         return self._prepared
 
     def define(self) -> None:
-        """Artifacts belong to a workflow, and its spec names them, so it is stored before and after them."""
+        """Stores the workflow, uploads the shared files, and stores it again: artifacts belong to a workflow, and its
+        spec names them."""
         remote, is_bare = self._remote, not (self._files or self._requirements)
         if is_bare or remote.settings() is None:
             self._put(self._each)
@@ -109,6 +111,7 @@ class Submitter:
         )
 
     def _put(self, each: BatchCommand) -> None:
+        """Stores the batch's workflow with this command. Raises FailedPrecondition if the fabric is too old for it."""
         remote = self._remote
         request = definition.request_of(remote.namespace, remote.workflow, each, self._options, bucket=self._bucket)
         try:
@@ -129,7 +132,7 @@ class Submitter:
             )
 
     def _selected_nodes(self) -> list[dict[str, str]]:
-        """Returns the details of their features. If no node has the selector's labels yet, any may get them."""
+        """Returns the feature details of each node that the selector admits, or of all nodes if it admits none yet."""
         request, nodes = control_pb2.ListNodesRequest(), []
         request.options.page_size = 1000
         while True:
@@ -140,4 +143,4 @@ class Submitter:
             request.options.page_token = response.next_page_token
         selector = self._options.node_selector.items()
         selected = [node for node in nodes if all(node.labels.get(key) == value for key, value in selector)]
-        return [{each.name: each.detail for each in node.device.features} for node in selected or nodes]
+        return [{feature.name: feature.detail for feature in node.device.features} for node in selected or nodes]

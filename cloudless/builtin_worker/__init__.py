@@ -1,5 +1,5 @@
-"""The built-in worker: the program of the workload that does the `http` and `ai` steps, the notifications and the
-lineage events of a namespace. Coordinators start it, and never call an address from a manifest themselves.
+"""Implements the built-in worker: the workload that does the `http` and `ai` steps, the notifications and the lineage
+events of a namespace. Coordinators start it, and never call an address from a manifest themselves.
 
 worker        leases tasks, renews the leases and reports the results
 task          what each executor gets, returns and raises

@@ -1,4 +1,4 @@
-"""The `ai` step: a chat completion of an OpenAI-compatible server, or of the mock provider."""
+"""Runs the `ai` step: a chat completion of an OpenAI-compatible server, or of the mock provider."""
 
 from __future__ import annotations
 
@@ -55,7 +55,8 @@ async def execute(task: Task, outside: OutboundClient) -> Any:
 
 
 def _require_whole(task: Task, ending: str) -> None:
-    """A truncated answer can look complete, and even match the schema."""
+    """Raises Failed if the answer was refused or cut off. A truncated one can look complete, and even match the
+    schema."""
     if ending == "refusal":
         raise Failed("ProviderRefused", "the model refused to answer", permanent=True)
     if ending == "content_filter":
@@ -67,7 +68,7 @@ def _require_whole(task: Task, ending: str) -> None:
 
 
 def _request(given: Mapping[str, object], talk: inference.Conversation) -> dict[str, Any]:
-    """All tries share the request, so that none repeats what the server has refused."""
+    """Builds the chat completion request. All tries share it, so that none repeats what the server has refused."""
     request = {"model": talk.info.get("model", ""), "messages": talk.messages}
     for ours, theirs in (("temperature", "temperature"), ("maxTokens", "max_tokens")):
         if given.get(ours) is not None:
@@ -81,7 +82,7 @@ def _request(given: Mapping[str, object], talk: inference.Conversation) -> dict[
 async def _ask(
     task: Task, outside: OutboundClient, provider: Mapping[str, Any], request: dict[str, Any]
 ) -> tuple[str, Mapping[str, Any], str]:
-    """The text of the answer, its token counts, and its `finish_reason` or "refusal"."""
+    """Requests a completion, and returns its text, its token counts, and its `finish_reason` or "refusal"."""
     headers = headers_of(task, {}) | {"content-type": JSON, "accept": JSON}
     del headers["idempotency-key"]  # a server that honours it would repeat the rejected answer
     base, mark, query = provider["url"].partition("?")
@@ -111,8 +112,8 @@ def _refuses_schema(request: dict[str, object], answer: Response) -> bool:
 
 
 def _adapt(request: dict[str, Any], answer: Response) -> bool:
-    """Changes a field that the server refuses by name, or leaves out the patterns of a schema that it refuses. The
-    system message has the whole schema too."""
+    """Changes a field that the server refuses by name, or leaves out the patterns of a schema that it refuses, and
+    returns whether the request changed. The system message has the whole schema too."""
     if answer.status in (400, 422):
         if "max_tokens" in request and b"max_completion_tokens" in answer.body:
             request["max_completion_tokens"] = request.pop("max_tokens")
@@ -142,14 +143,16 @@ def _completion(task: Task, answer: Response, who: str) -> tuple[str, Mapping[st
 
 
 def _text_of(content: object) -> object:
-    """Some servers send a list of parts, among which may be the model's reasoning."""
+    """Returns the text of a message's content. Some servers send a list of parts, among which may be the model's
+    reasoning."""
     if not isinstance(content, list):
         return content
     return "".join(part["text"] for part in content if part.get("type", "text") in ("text", "output_text"))
 
 
 def _error_of(answer: Response) -> str:
-    """Gemini puts OpenAI's error object into a list. vLLM has `message` at the top, and its framework `detail`."""
+    """Extracts the error message of a response, or "". Gemini puts OpenAI's error object into a list. vLLM has
+    `message` at the top, and its framework `detail`."""
     with contextlib.suppress(ValueError, LookupError, TypeError, AttributeError, RecursionError):
         document = json.loads(answer.body)
         document = document[0] if isinstance(document, list) else document
@@ -159,4 +162,5 @@ def _error_of(answer: Response) -> str:
 
 
 def _count(value: object) -> int:
+    """Returns a valid token count unchanged, and 0 for anything else."""
     return value if isinstance(value, int) and 0 <= value < 2**31 else 0

@@ -1,4 +1,4 @@
-"""The worker's connection to the API, through the relay of its agent."""
+"""Connects the worker to the API, through the relay of its agent."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ _CLOSE_GRACE_S: Final = 60.0
 
 
 class Coordinator:
-    """`environment` has the variables of a replica with a service account."""
+    """Calls the coordinators. `environment` has the variables of a replica with a service account."""
 
     def __init__(self, environment: Mapping[str, str]) -> None:
         self._environment = environment
@@ -37,7 +37,7 @@ class Coordinator:
             await channel.close()
 
     async def call(self, method: str, request: Message, *, wait_s: float = 0) -> Any:
-        """One attempt. Raises CloudlessError."""
+        """Makes one attempt at a call of BuiltinWorkerService. Raises CloudlessError."""
         channel = self._channel = self._channel or self._open()
         metadata = ((AUTHORIZATION_METADATA, f"Bearer {self._read('CLOUDLESS_TOKEN_FILE').decode().strip()}"),)
         invoke = getattr(builtin_pb2_grpc.BuiltinWorkerServiceStub(channel), method)  # type: ignore[no-untyped-call]

@@ -51,7 +51,7 @@ class Response:
 
     @property
     def transient(self) -> bool:
-        """Whether the same request may succeed later (RFC 9110, section 15)."""
+        """Returns whether the same request may succeed later (RFC 9110, section 15)."""
         return self.status in (408, 425, 429) or (self.status >= 500 and self.status not in (501, 505))
 
     @property
@@ -72,7 +72,7 @@ class Response:
 
 
 def retry_after_ms(value: str, *, now_s: float) -> int:
-    """From seconds or a date; 0 for anything else."""
+    """Converts a Retry-After header in seconds or as a date to ms; 0 for anything else."""
     seconds = 0.0
     with contextlib.suppress(ValueError, OverflowError):
         if value.isdigit():
@@ -83,7 +83,7 @@ def retry_after_ms(value: str, *, now_s: float) -> int:
 
 
 def headers_of(task: Task, settings: Mapping[str, Any]) -> dict[str, str]:
-    """The author's `headers`, those from secrets, and the step key; by their names in lower case."""
+    """Returns the author's `headers`, those from secrets, and the step key, by their names in lower case."""
     given = {name: as_text(value) for name, value in (settings.get("headers") or {}).items()}
     for purpose, value in task.secrets.items():
         if (name := purpose.removeprefix("header:")) != purpose:
@@ -94,7 +94,7 @@ def headers_of(task: Task, settings: Mapping[str, Any]) -> dict[str, str]:
 
 
 class OutboundClient:
-    """The connections to servers. It trusts the CAs of certifi, and those of `SSL_CERT_FILE` or the system."""
+    """Holds the connections to servers. It trusts the CAs of certifi, and those of `SSL_CERT_FILE` or the system."""
 
     def __init__(self, tls: ssl.SSLContext | None = None) -> None:
         if tls is None:
@@ -112,7 +112,8 @@ class OutboundClient:
     async def send(
         self, method: str, url: Any, headers: Mapping[str, str], body: bytes | None, *, limit_bytes: int, who: str = ""
     ) -> Response:
-        """`who` names the server in errors, instead of its host. The caller bounds the time. Raises Failed."""
+        """Sends a request and follows its redirects. `who` names the server in errors, instead of its host. The caller
+        bounds the time. Raises Failed."""
         target = parse_url(url)
         headers = {"user-agent": f"cloudless/{__version__}", "accept-encoding": "gzip"} | _checked(headers)
         if target.userinfo:
@@ -161,7 +162,7 @@ Outside = OutboundClient  # kept for compatibility
 
 
 def parse_url(text: Any, *, base: httpx.URL | None = None) -> httpx.URL:
-    """The error does not quote it: it may be a secret."""
+    """Parses an http or https URL. Raises Failed, which does not quote the URL: it may be a secret."""
     with contextlib.suppress(httpx.InvalidURL, ValueError, TypeError):
         url = httpx.URL(text) if base is None else base.join(text)
         if url.scheme in ("http", "https") and url.host and 0 < (url.port or 80) < 65536:
@@ -171,7 +172,7 @@ def parse_url(text: Any, *, base: httpx.URL | None = None) -> httpx.URL:
 
 
 def cause_of(error: BaseException) -> str:
-    """Omits the peer's data, which the libraries' messages quote."""
+    """Describes why a connection failed, without the peer's data, which the libraries' messages quote."""
     deepest = error
     while (below := deepest.__cause__ or deepest.__context__) is not None and not isinstance(deepest, ssl.SSLError):
         deepest = below.exceptions[0] if isinstance(below, ExceptionGroup) else below
@@ -189,6 +190,7 @@ def cause_of(error: BaseException) -> str:
 
 
 def _checked(headers: Mapping[str, str]) -> dict[str, str]:
+    """Returns the headers with their values stripped. Raises Failed for a forbidden name or a control character."""
     for name, value in headers.items():
         if not _NAME.fullmatch(name) or name in _FRAMING:
             raise Failed(INVALID_REQUEST, f"a step cannot set the header {name[:60]!r}", permanent=True)
@@ -198,7 +200,8 @@ def _checked(headers: Mapping[str, str]) -> dict[str, str]:
 
 
 async def _read(response: httpx.Response, limit_bytes: int) -> tuple[bytes, bool]:
-    """Inflates no more than the limit, which httpx's own decoder cannot."""
+    """Returns the body up to the limit, and whether it is complete. It inflates no more than that, unlike httpx's
+    decoder."""
     inflater = zlib.decompressobj(31) if response.headers.get("content-encoding", "").lower() == "gzip" else None
     data, received = bytearray(), 0
     async for chunk in response.aiter_raw():

@@ -1,4 +1,4 @@
-"""The `http` step. Its output has `status`, `headers` and `body`."""
+"""Runs the `http` step, whose output has `status`, `headers` and `body`."""
 
 from __future__ import annotations
 
@@ -32,7 +32,8 @@ async def execute(task: Task, outside: OutboundClient) -> Any:
 
 
 def _encoded(body: object, headers: dict[str, str]) -> bytes:
-    """Text is sent as it is, unless the author declares JSON: then it is a JSON string, and can add no structure."""
+    """Encodes a body and sets its default content type. Text is sent as it is, unless the author declares JSON: then it
+    is a JSON string, and can add no structure."""
     if isinstance(body, str) and not _is_json(headers.get("content-type", "")):
         headers.setdefault("content-type", "text/plain; charset=utf-8")
         return body.encode()

@@ -38,7 +38,7 @@ async def execute(task: Task, outside: OutboundClient) -> None:
 
 
 def run_event(run: Mapping[str, Any], event: Mapping[str, Any], *, namespace: str) -> dict[str, Any]:
-    """Built from the facts `run` and `event`, and identical for each delivery attempt."""
+    """Builds an OpenLineage run event from the facts `run` and `event`. It is identical for each delivery attempt."""
     workflow = {"namespace": namespace, "name": run["workflow"]}
     run_id, job = run["uid"], workflow
     facets = {"nominalTime": _facet("NominalTimeRunFacet", nominalStartTime=run["time"])}
@@ -51,7 +51,7 @@ def run_event(run: Mapping[str, Any], event: Mapping[str, Any], *, namespace: st
         facets["errorMessage"] = _facet("ErrorMessageRunFacet", message=message, programmingLanguage="none")
     kind = "TASK" if event["step"] else "DAG"
     job_type = _facet("JobTypeJobFacet", processingType="BATCH", integration="CLOUDLESS", jobType=kind)
-    inputs, outputs = ([_dataset(each, namespace) for each in event[side]] for side in ("reads", "writes"))
+    inputs, outputs = ([_dataset(text, namespace) for text in event[side]] for side in ("reads", "writes"))
     if checks := event.get("checks"):
         results = [
             {"assertion": name, "success": not severity} | ({"severity": severity} if severity else {})
@@ -75,7 +75,7 @@ def run_event(run: Mapping[str, Any], event: Mapping[str, Any], *, namespace: st
 
 
 def _dataset(text: str, namespace: str) -> dict[str, Any]:
-    """By OpenLineage's naming conventions, `s3://lake/orders` is the dataset `orders` in `s3://lake`."""
+    """Converts a name to an OpenLineage dataset. By its conventions, `s3://lake/orders` is `orders` in `s3://lake`."""
     scheme, separator, rest = text.partition("://")
     if not separator:
         return {"namespace": namespace, "name": text}

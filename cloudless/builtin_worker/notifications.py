@@ -67,8 +67,8 @@ def _payload(url: str, message: TaskMessage) -> dict[str, Any]:
 
 async def _mail(task: Task, subject: str, text: str, tls: ssl.SSLContext) -> None:
     settings, password = task.input["mail"], task.secrets.get("password", "")
-    recipients = [each for entry in settings["to"] for each in (entry if isinstance(entry, list) else [entry])]
-    valid = all(isinstance(each, str) and _ADDRESS.fullmatch(each) for each in (settings["from"], *recipients))
+    recipients = [address for entry in settings["to"] for address in (entry if isinstance(entry, list) else [entry])]
+    valid = all(isinstance(address, str) and _ADDRESS.fullmatch(address) for address in (settings["from"], *recipients))
     if not valid or not 0 < len(recipients) <= RECIPIENTS_MAX:
         message = f"a mail needs a sender and 1 to {RECIPIENTS_MAX} recipients, each a plain address"
         raise Failed(INVALID_REQUEST, message, permanent=True)
@@ -103,7 +103,7 @@ class _Delivery:
         self._aborted = False
 
     def send(self, mail: EmailMessage, recipients: list[str]) -> list[int]:
-        """Blocks. Returns the status of each recipient that was refused, unless all were."""
+        """Sends the mail, which blocks. Returns the status of each recipient that was refused, unless all were."""
         settings = self._settings
         # Without a local host name, smtplib would query the resolver for one.
         where = {"host": settings["host"], "port": settings["port"], "local_hostname": "localhost"}
@@ -137,7 +137,7 @@ class _Delivery:
 
 
 def _failure(error: OSError, who: str) -> Failed:
-    """It leaves out the server's text, which may quote addresses and credentials."""
+    """Converts an SMTP error to a failure, without the server's text, which may quote addresses and credentials."""
     if isinstance(error, smtplib.SMTPNotSupportedError):
         return Failed("MailRefused", f"{who} does not offer STARTTLS, or no login", permanent=True)
     if isinstance(error, smtplib.SMTPRecipientsRefused):

@@ -1,4 +1,4 @@
-"""Camunda's REST connector. Its output is the variables for the process.
+"""Implements Camunda's REST connector, whose output is the variables for the process.
 
 The input has the connector's `request`, its expressions, and `secretKeys`: those that each of its fields may use.
 """
@@ -80,9 +80,9 @@ def _result(task: Task, response: dict[str, object], failure: Failed | None) -> 
 
 
 def _timeout_s(request: Mapping[str, object]) -> int | None:
-    """A timeout of 0 means none."""
+    """Returns the sum of the connection and read timeouts, or None if either is 0, which means none."""
     given = (str(request.get(f"{phase}TimeoutInSeconds")) for phase in ("connection", "read"))
-    seconds = [int(each[:6]) if each.isdecimal() else _TIMEOUT_S for each in given]
+    seconds = [int(text[:6]) if text.isdecimal() else _TIMEOUT_S for text in given]
     return sum(seconds) if all(seconds) else None
 
 
@@ -136,9 +136,10 @@ def _basic(user: str, password: str) -> str:
 
 
 def _context(request: Mapping[str, object], field: str) -> dict[str, object]:
+    """Returns a field of the request that must be a FEEL context, without its null entries."""
     if not isinstance(value := request.get(field) or {}, dict):
         raise _invalid(f"its {field} must be a context")
-    return {name: each for name, each in value.items() if each is not None}
+    return {name: item for name, item in value.items() if item is not None}
 
 
 def _form(fields: Mapping[str, object]) -> bytes:
@@ -147,7 +148,8 @@ def _form(fields: Mapping[str, object]) -> bytes:
 
 
 def _encoded(body: object, headers: dict[str, str]) -> bytes:
-    """Text is sent as it is, also as JSON: models write whole documents that way."""
+    """Encodes a body as a form or as JSON. Text is sent as it is, also as JSON: models write whole documents that
+    way."""
     media_type = headers.setdefault("content-type", JSON).lower()
     if isinstance(body, dict) and media_type.startswith("multipart/"):
         raise _invalid("a multipart body is not supported")

@@ -1,4 +1,4 @@
-"""One attempt as an executor sees it. An executor returns the output, or raises `Failed`."""
+"""Describes one attempt as an executor sees it. An executor returns the output, or raises `Failed`."""
 
 from __future__ import annotations
 
@@ -16,7 +16,8 @@ _SECRET_CHARS_MIN: Final = 4  # shorter values occur in any text, and the gaps w
 
 
 class Failed(Exception):
-    """`permanent`: a retry would fail too. `incident`: an operator must act. `delay_ms` replaces the backoff."""
+    """Signals a failed attempt. `permanent`: a retry would fail too. `incident`: an operator must act. `delay_ms`
+    replaces the backoff."""
 
     def __init__(
         self,
@@ -36,7 +37,8 @@ class Failed(Exception):
 
 @dataclass
 class Task:
-    """`secrets` are by purpose. The executor writes into `info` what the history records, also of a failure."""
+    """Holds one attempt, with its `secrets` by purpose. The executor writes into `info` what the history records, also
+    of a failure."""
 
     input: Mapping[str, Any]
     key: str
@@ -54,13 +56,13 @@ class Task:
         return sorted(forms, key=lambda form: (-len(form), form))
 
     def redacted(self, value: Any) -> Any:
-        """A JSON value without the secrets, which a server may have echoed. Apply it before cutting text."""
+        """Returns a JSON value without the secrets, which a server may have echoed. Apply it before cutting text."""
         if not self._forms or value is None or isinstance(value, bool):
             return value
         if isinstance(value, dict):
-            return {self.redacted(name): self.redacted(each) for name, each in value.items()}
+            return {self.redacted(name): self.redacted(item) for name, item in value.items()}
         if isinstance(value, list):
-            return [self.redacted(each) for each in value]
+            return [self.redacted(item) for item in value]
         text = original = str(value)
         for form in self._forms:
             text = text.replace(form, REDACTED)

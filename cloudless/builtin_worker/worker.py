@@ -61,7 +61,8 @@ class Worker:
         self._running = TaskSet()
 
     async def run(self, stop: asyncio.Event) -> None:
-        """After `stop`, it lets running tasks finish for a while, and gives the others back."""
+        """Polls for tasks and runs them until `stop`. Then it lets running tasks finish for a while, and gives the
+        others back."""
         polling, stopped = asyncio.create_task(self._poll()), asyncio.create_task(stop.wait())
         try:
             await asyncio.wait((polling, stopped), return_when=asyncio.FIRST_COMPLETED)
@@ -86,7 +87,8 @@ class Worker:
                 self._running.spawn(self._serve(leased))
 
     async def _call(self, method: str, request: Message, *, wait_s: float = 0) -> Any:
-        """Retries until a coordinator decides. A refused token is retried too, because the agent renews it."""
+        """Calls a method, and retries until a coordinator decides. A refused token is retried too, because the agent
+        renews it."""
         backoff = Backoff(first_s=0.2, max_s=3.0)
         while True:
             try:
@@ -172,6 +174,7 @@ async def outcome(task_type: str, task: Task, outside: OutboundClient, timeout_s
 
 
 def _report(leased: pb.BuiltinTask, task: Task, result: str | Failed) -> pb.SettleBuiltinTaskRequest:
+    """Builds the request that settles a task with its result, and logs the outcome."""
     info = json_values.encode(task.info) if task.info else ""
     request = pb.SettleBuiltinTaskRequest(task=leased.task, info_json=info if len(info) <= INFO_BYTES_MAX else "")
     if isinstance(result, str):

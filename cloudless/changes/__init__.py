@@ -1,4 +1,4 @@
-"""The planner: what a change of resources puts at risk. It is pure.
+"""Implements the planner, which finds what a change of resources puts at risk. It is pure.
 
 The coordinator runs it on every write (`coordinator.rpc.review`). A client runs it on listed records to preview a
 change that takes several writes (`cloudless.deploy`).

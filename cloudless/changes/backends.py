@@ -1,4 +1,4 @@
-"""The properties that every route leads to a service with replicas, and that a service reaches what it selects."""
+"""Checks that every route leads to a service with replicas, and that a service reaches what it selects."""
 
 from __future__ import annotations
 
@@ -15,7 +15,8 @@ from cloudless.core.syntax.labels import APP, DOMAIN
 
 
 def findings(change: Change) -> Iterator[Finding]:
-    """The routes of an app that is taken down, or not restored yet, are meant not to answer."""
+    """Yields a finding for each route or service that the change breaks. The routes of an app that is taken down, or
+    not restored yet, are meant not to answer."""
     written = [key for key in change.written if key[0] != "Workload" or not _stays_reachable(change, key)]
     if not written:  # a client would list every service for a lone workload
         return
@@ -47,7 +48,9 @@ def behind(state: Stored, service: Resource) -> Iterator[Resource]:
         if part.workload:
             yield from filter(None, [state.get(("Workload", namespace, part.workload))])
         for link in (selected_by(part.selector), UNOWNED) if part.selector else ():
-            yield from (found for found in state.linked("Workload", namespace, link) if _selects(part.selector, found))
+            yield from (
+                workload for workload in state.linked("Workload", namespace, link) if _selects(part.selector, workload)
+            )
 
 
 def services_of(state: Stored, workload: Resource) -> Iterator[Resource]:
@@ -64,6 +67,7 @@ def _selects(selector: Mapping[str, str], workload: Resource) -> bool:
 
 
 def services_around(state: Stored, around: Collection[Key]) -> list[Key]:
+    """Returns the keys of the services among `around`, and of those that select a workload among them."""
     workloads = filter(None, (state.get(key) for key in around if key[0] == "Workload"))
     selecting = (service.key for workload in workloads for service in services_of(state, workload))
     return sorted({*(key for key in around if key[0] == "Service"), *selecting})
@@ -99,6 +103,7 @@ def domain_remedy(ingress: Metadata, *, has_port: bool) -> str:
 
 
 def _dead_end(state: Stored, key: Key, port: str) -> str:
+    """Returns why a route to this service and port would get no answer, or an empty string."""
     from cloudless.resources.ingress.matching import port_index
 
     if (service := state.get(key)) is None:
@@ -114,7 +119,8 @@ def _dead_end(state: Stored, key: Key, port: str) -> str:
 
 
 def services_reach(state: Stored, around: Collection[Key]) -> Iterator[Breach]:
-    """A process or a module has no network of its own, so a service reaches only some of its ports."""
+    """Yields a breach for each service that cannot reach a workload which it selects. A process or a module has no
+    network of its own, so a service reaches only some of its ports."""
     from cloudless.core.containers import relayed
 
     for service in filter(None, map(state.get, services_around(state, around))):

@@ -1,4 +1,4 @@
-"""The property that every way into a restricted service, or to the data that it served, is at least as restricted.
+"""Checks that every way into a restricted service, or to the data that it served, is at least as restricted.
 
 A way that is not is a bypass. The user may agree to one, and files that state both the guard and the bypass have.
 """
@@ -34,6 +34,7 @@ class Search:
         self._outside = cache(lambda audience: [way for way in ways() if not way.audience.is_within(audience)])
 
     def _wider_than(self, guard: HostGuard) -> list[tuple[Way, KnownBypass]]:
+        """Returns the ways that admit more clients than the guard to something that it serves."""
         found = []
         for way in self._outside(guard.audience):
             shared = self.place.reached(way.backend).intersection(guard.serves)
@@ -48,7 +49,7 @@ class Search:
         return found
 
     def around(self, guard: HostGuard) -> Iterator[Bypass]:
-        """A route is no bypass if another one of its host takes the requests for the guard's path."""
+        """Yields the bypasses of a guard. A route is none if another of its host takes the guard's requests."""
         alike = HostGuard(path=guard.path, audience=guard.audience, app=guard.app, serves=guard.serves)
         for way, known in self._wider(alike) if guard.restricts else ():
             others = self.place.above(way.host, guard.path) if way.type == ROUTE and not known.volumes else ()
@@ -61,7 +62,7 @@ class Search:
 
     def describe(self, bypass: Bypass) -> str:
         guard, way, known = bypass
-        names = [one.metadata.labels.get(COMPOSE_SERVICE) for one in self.place.workloads(way.backend)]
+        names = [workload.metadata.labels.get(COMPOSE_SERVICE) for workload in self.place.workloads(way.backend)]
         what = f"service {names[0]}" if names and names[0] else way.backend
         what = f"the data of volume {listed(known.volumes)}" if known.volumes else what
         admits = "admits" if guard.path in self.place.routes(guard.host) else "admitted"
@@ -77,12 +78,12 @@ class Search:
 
 
 class Difference:
-    """The surroundings of a change in one namespace, before and after it."""
+    """Compares the surroundings of a change in one namespace, before and after it."""
 
     def __init__(self, change: Change, namespace: str, apps: Collection[str] = ()) -> None:
         keys = [key for key in change.written if key[1] == namespace]
-        found = (one for key in keys for one in (change.before.get(key), change.after(key)) if one)
-        apps = {*apps, *(one.metadata.name if one.kind == "App" else one.app for one in found)}
+        found = (resource for key in keys for resource in (change.before.get(key), change.after(key)) if resource)
+        apps = {*apps, *(resource.metadata.name if resource.kind == "App" else resource.app for resource in found)}
         self._is_edit = change.intent.is_edit
         self.before = Surroundings(change.before, namespace, apps)
         self.after = Surroundings(change.result, namespace, before=change.before)
@@ -108,6 +109,8 @@ class Difference:
             seen.add(alike)
             found = list(self.search.around(guard))
             known: dict[str, list[KnownBypass]] = {}
-            for other in (*guard.bypasses, *(one.known for one in self.earlier.around(guard))) if found else ():
+            for other in (*guard.bypasses, *(bypass.known for bypass in self.earlier.around(guard))) if found else ():
                 known.setdefault(other.name, []).append(other)
-            yield from (new for new in found if not any(o.covers(new.known) for o in known.get(new.known.name, ())))
+            yield from (
+                new for new in found if not any(prior.covers(new.known) for prior in known.get(new.known.name, ()))
+            )

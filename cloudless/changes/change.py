@@ -1,4 +1,4 @@
-"""The planner's input."""
+"""Defines the planner's input."""
 
 from __future__ import annotations
 
@@ -50,17 +50,18 @@ class Resource(NamedTuple):
 
 
 def secret_resource(secret: Secret) -> Resource:
-    keys = tuple(each.key for each in secret.entries)
+    keys = tuple(entry.key for entry in secret.entries)
     return Resource("Secret", secret.metadata, secret.audiences, entries=keys, expires_at_ms=secret.expires_at_ms)
 
 
 class Stored(Protocol):
-    """A state, without the resources that are being deleted."""
+    """Gives read access to a state, without the resources that are being deleted."""
 
     def get(self, key: Key) -> Resource | None: ...
 
     def all(self, kind: str, namespace: str) -> Iterable[Resource]:
-        """Expensive, so a rule calls it only once it has a suspicion."""
+        """Returns all resources of a kind in a namespace. Expensive, so a rule calls it only once it has a
+        suspicion."""
         ...
 
     def linked(self, kind: str, namespace: str, link: Link) -> Iterable[Resource]:
@@ -70,7 +71,7 @@ class Stored(Protocol):
 
 
 class Indexed:
-    """A `Stored` that holds these resources in memory."""
+    """Implements `Stored` for resources in memory."""
 
     def __init__(self, resources: Iterable[Resource]) -> None:
         self._by_key = {resource.key: resource for resource in sorted(resources, key=lambda resource: resource.key)}
@@ -90,7 +91,7 @@ class Indexed:
 
 
 class _Result:
-    """The state after a change, as a `Stored`."""
+    """Implements `Stored` for the state after a change."""
 
     def __init__(self, before: Stored, written: Mapping[Key, Resource | None]) -> None:
         self._before, self._written, self._put = before, written, Indexed(filter(None, written.values()))
@@ -112,7 +113,7 @@ class _Result:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Intent:
-    """What the user asked for."""
+    """Describes what the user asked for."""
 
     app: Metadata | None = None  # the change deploys this app
     removes_app: bool = False  # or it takes that app down
@@ -151,10 +152,11 @@ class Change:
         return self.result.get(key)
 
     def puts(self, *kinds: str) -> Iterator[Resource]:
+        """Yields the resources of these kinds that the change creates or updates."""
         return (new for new in self.written.values() if new is not None and new.kind in kinds)
 
     def replaced(self, *kinds: str) -> Iterator[tuple[Resource, Resource | None]]:
-        """Each stored resource of these kinds that is written, with its successor."""
+        """Yields each stored resource of these kinds that is written, with its successor or None if it is deleted."""
         for key, new in self.written.items():
             if key[0] in kinds and (old := self.before.get(key)) is not None:
                 yield old, new

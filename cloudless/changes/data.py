@@ -40,8 +40,9 @@ class _Mount(NamedTuple):
 
 
 def with_location(stored: VolumeSpec, wanted: VolumeSpec, *, is_claim: bool = False) -> VolumeSpec:
-    """The spec of a volume that exists. A manifest that names no directory, share or disk gets the stored one.
-    `is_claim`: it has that of a PersistentVolume. Release 0.2 ignored those, so its data may be in the volume."""
+    """Returns the spec to write for an existing volume, which keeps its stored directory, share or disk if the manifest
+    names none. `is_claim`: the location is that of a PersistentVolume. Release 0.2 ignored those, so its data may be in
+    the volume."""
     if not (stored.directory or stored.share or stored.disk):
         if is_claim:
             return replace(wanted, directory=None, share=None, node=stored.node, size_bytes=stored.size_bytes)
@@ -62,7 +63,7 @@ def findings(change: Change) -> Iterator[Finding]:
     for left in filter(None, map(change.before.get, sorted(change.intent.left_behind))):
         name = left.metadata.name
         if left.kind == "Workload":
-            yield from _succeeded(change, left)
+            yield from _check_renamed_service(change, left)
         elif left.kind == "Bucket" or (
             left.kind == "Volume" and name not in named and not _users(change.result, left.key)
         ):
@@ -76,10 +77,10 @@ def findings(change: Change) -> Iterator[Finding]:
 
 
 def _mounts(workload: Resource | None) -> dict[tuple[str, str], _Mount]:
-    """By container and path. The first replica's volume stands for a `perReplica` template."""
+    """Returns a workload's mounts by container and path. The first replica's volume stands for `perReplica`."""
     if workload is None or not workload.spec.volumes:
         return {}
-    volumes, found = {each.name: each for each in workload.spec.volumes}, {}
+    volumes, found = {volume.name: volume for volume in workload.spec.volumes}, {}
     for container in all_containers(workload.spec):
         for mount in container.volume_mounts:
             volume, below, data = volumes[mount.name], mount.sub_path or mount.sub_path_expr, None
@@ -93,17 +94,19 @@ def _mounts(workload: Resource | None) -> dict[tuple[str, str], _Mount]:
 
 
 def _volumes(workload: Resource) -> set[str]:
-    return {each.data.volume for each in _mounts(workload).values() if each.data} - {""}
+    return {mount.data.volume for mount in _mounts(workload).values() if mount.data} - {""}
 
 
 def _users(state: Stored, volume: Key) -> list[Resource]:
+    """Returns the workloads that mount the volume."""
     _, namespace, name = volume
     links = ("Volume", name), (PER_REPLICA, name.removesuffix("-0"))
     return [user for link in links for user in state.linked("Workload", namespace, link) if name in _volumes(user)]
 
 
 def _detached(change: Change, old: Resource, new: Resource | None) -> Iterator[tuple[_Data, Finding]]:
-    """A volume may move to another path or service, as long as no other data takes its place."""
+    """Yields the data that a workload no longer mounts, with a finding for each. A volume may move to another path or
+    service, as long as no other data takes its place."""
     now, intent = _mounts(new), change.intent
     for place, (name, data) in _mounts(old).items():
         after = now.get(place, _Mount("", None))
@@ -128,7 +131,7 @@ def _detached(change: Change, old: Resource, new: Resource | None) -> Iterator[t
 
 
 def _shifted(old: Resource, place: tuple[str, str], data: _Data, now: dict[tuple[str, str], _Mount]) -> Finding | None:
-    """A volume that is mounted at or around the same path as before, but shows other files there."""
+    """Returns a finding if the volume is mounted at or around the same path as before, but shows other files."""
     if not data.volume:
         return None
     if place in now:
@@ -136,8 +139,8 @@ def _shifted(old: Resource, place: tuple[str, str], data: _Data, now: dict[tuple
             return None
         what = f"{other} at {place[1]} instead of {data}"
     else:
-        paths = (path for (name, path), each in now.items() if name == place[0] and each.data == data)
-        if (path := next((each for each in paths if _are_nested(each, place[1])), None)) is None:
+        paths = (path for (name, path), mount in now.items() if name == place[0] and mount.data == data)
+        if (path := next((candidate for candidate in paths if _are_nested(candidate, place[1])), None)) is None:
             return None
         what = f"{data} at {path} instead of {place[1]}"
     message = f"{old} mounts {what}, so its files are no longer where they were"
@@ -145,20 +148,20 @@ def _shifted(old: Resource, place: tuple[str, str], data: _Data, now: dict[tuple
 
 
 def _are_nested(*paths: str) -> bool:
-    outer, inner = sorted(each.rstrip("/") + "/" for each in paths)
+    outer, inner = sorted(path.rstrip("/") + "/" for path in paths)
     return inner != outer and inner.startswith(outer)
 
 
 def _has_moved(change: Change, old: Resource, data: _Data) -> bool:
-    """Whether the data is still in use. A backup service that has always mounted it does not count, unless the workload
-    itself is removed."""
+    """Returns whether the data is still in use. A backup service that has always mounted it does not count, unless the
+    workload itself is removed."""
     new = change.written[old.key]
-    if any(each.data == data for each in _mounts(new).values()):
+    if any(mount.data == data for mount in _mounts(new).values()):
         return True
     for other in _users(change.result, ("Volume", old.metadata.namespace, data.volume)):
-        if any(each.data == data for each in _mounts(other).values()):
+        if any(mount.data == data for mount in _mounts(other).values()):
             before = _mounts(change.before.get(other.key)).values()
-            if (new is None and other.app == old.app) or all(each.data != data for each in before):
+            if (new is None and other.app == old.app) or all(mount.data != data for mount in before):
                 return True
     return False
 
@@ -172,8 +175,8 @@ def _remedy(workload: Resource, data: _Data) -> str:
     return f"to keep using that data, mount a volume with {{external: true, name: {data.volume}}}{below}"
 
 
-def _succeeded(change: Change, orphan: Resource) -> Iterator[Finding]:
-    """A new service may be an orphan under another name, and is then meant to have its data for itself."""
+def _check_renamed_service(change: Change, orphan: Resource) -> Iterator[Finding]:
+    """Yields a finding if a new workload may be the orphan under another name, and shares or lacks its volume."""
     _, namespace, name = orphan.key
     volumes, programs = _volumes(orphan), set(map(program_of, orphan.spec.containers))
     for new in change.puts("Workload") if volumes and orphan.spec.replicas else ():
@@ -192,7 +195,8 @@ def _succeeded(change: Change, orphan: Resource) -> Iterator[Finding]:
 
 
 def _shared(change: Change) -> Iterator[Finding]:
-    """As in Compose, a volume with `name:` belongs to no project, so two projects may use the same name."""
+    """Yields a finding for each volume that also holds another project's data. As in Compose, a volume with `name:`
+    belongs to no project, so two projects may use the same name."""
     projects = {workload.project for workload in change.puts("Workload")} - {""}
     volumes = (*change.puts("Volume"), *filter(None, map(change.before.get, change.intent.shared)))
     for volume in (volume for volume in volumes if projects and volume.project not in projects):

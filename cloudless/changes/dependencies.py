@@ -24,7 +24,7 @@ _REMEDIES: Final = {
 
 
 class Lack(NamedTuple):
-    """Why a new replica would wait."""
+    """Describes why a new replica would wait."""
 
     key: Key
     cause: str  # after the kind, this is the reason of the waiting replica, as in SecretKeyMissing
@@ -35,11 +35,12 @@ class Lack(NamedTuple):
 
 
 def lacks(get: Callable[[Key], Resource | None], workload: Resource, *, now_ms: int) -> Iterator[Lack]:
-    """Running replicas keep their copies, so a lack shows only at the next start."""
+    """Yields each secret, config map or volume that a new replica of the workload would miss. Running replicas keep
+    their copies, so a lack shows only at the next start."""
     spec, (_, namespace, name) = workload.spec, workload.key
     uses: list[tuple[str, Any]] = [
-        *(("Secret", each) for each in references.secret_uses(spec)),
-        *(("ConfigMap", each) for each in references.config_map_uses(spec)),
+        *(("Secret", use) for use in references.secret_uses(spec)),
+        *(("ConfigMap", use) for use in references.config_map_uses(spec)),
     ]
     for kind, use in uses:
         if (found := get(key := (kind, namespace, use.name))) is None:
@@ -50,14 +51,14 @@ def lacks(get: Callable[[Key], Resource | None], workload: Resource, *, now_ms: 
             yield Lack(key, "Expired", "has expired")
         elif not use.optional and (absent := _keys_used(use) - _keys_of(found)):
             yield Lack(key, "KeyMissing", f"has no key {min(absent)}")
-    for volume in (each.persistent.name for each in spec.volumes if each.persistent and each.persistent.name):
+    for volume in (source.persistent.name for source in spec.volumes if source.persistent and source.persistent.name):
         if get(key := ("Volume", namespace, volume)) is None:
             yield Lack(key, _MISSING, "does not exist")
 
 
 def _keys_used(use: object) -> set[str]:
     if isinstance(use, SecretVolume | ConfigMapVolume):
-        return {each.key for each in use.items}
+        return {item.key for item in use.items}
     return {use.key} if isinstance(use, SecretKeyReference | ConfigMapKeyReference) else set()
 
 
@@ -68,7 +69,9 @@ def _keys_of(resource: Resource) -> set[str]:
 def findings(change: Change) -> Iterator[Finding]:
     # A commit needs no approval for these, because it is tried again until it can start.
     around = [*(new.key for new in change.puts("Workload")), *_reduced(change)]
-    yield from (replace(found, breaks_property=False) for found in broken(change, partial(_can_start, change), around))
+    yield from (
+        replace(finding, breaks_property=False) for finding in broken(change, partial(_can_start, change), around)
+    )
     for old, new in change.replaced("Secret"):
         yield from _of_backups(change, old) if new is None else ()
     for workload in filter(None, map(change.after, change.intent.restarted)):
@@ -80,7 +83,8 @@ def findings(change: Change) -> Iterator[Finding]:
 
 
 def _ahead_of_images(change: Change) -> Iterator[Finding]:
-    """Only an app's resources are written together, so only they can wait for a pull."""
+    """Yields a note for each service or ingress that drops a target before a workload's new image is pulled. Only an
+    app's resources are written together, so only they can wait for a pull."""
     waiting = {
         old.metadata.namespace: old
         for old, new in change.replaced("Workload")
@@ -95,8 +99,8 @@ def _ahead_of_images(change: Change) -> Iterator[Finding]:
 
 def _targets(resource: Resource) -> set[tuple[object, ...]]:
     if resource.kind == "Ingress":
-        return {(each.service, each.port) for each in resource.spec.rules}
-    return {(resource.spec.workload, each.target_port) for each in resource.spec.ports}
+        return {(rule.service, rule.port) for rule in resource.spec.rules}
+    return {(resource.spec.workload, port.target_port) for port in resource.spec.ports}
 
 
 def _reduced(change: Change) -> Iterator[Key]:
@@ -107,7 +111,7 @@ def _reduced(change: Change) -> Iterator[Key]:
 
 
 def _can_start(change: Change, state: Stored, around: Collection[Key]) -> Iterator[Breach]:
-    """The property that a workload has what it needs. A new workload may be written before what it needs."""
+    """Yields a breach for each dependency that an existing workload lacks. A new one may precede what it needs."""
     keys = {key for key in around if key[0] == "Workload"}
     for kind, namespace, name in (key for key in around if key[0] in ("Secret", "ConfigMap")):
         keys.update(user.key for user in state.linked("Workload", namespace, (kind, name)))
@@ -120,6 +124,7 @@ def _can_start(change: Change, state: Stored, around: Collection[Key]) -> Iterat
 
 
 def _of_backups(change: Change, secret: Resource) -> Iterator[Finding]:
+    """Yields a finding for each resource whose off-site snapshots need the deleted secret."""
     for kind in ("Volume", "Bucket", "SnapshotSchedule"):
         for source in change.result.linked(kind, secret.metadata.namespace, ("Secret", secret.metadata.name)):
             message = f"the off-site snapshots of {source} need {secret}, which has their keys and password"

@@ -23,15 +23,15 @@ def new_entrances(change: Change) -> Iterator[Entrance]:
     for service in change.puts("Service"):
         had = _published(change.before.get(service.key))
         if new := _published(service) - had:
-            is_first = not {each[0] for each in new} <= {each[0] for each in had}
-            yield from (Entrance(found.key, service, is_first) for found in behind(change.result, service))
+            is_first = not {port[0] for port in new} <= {port[0] for port in had}
+            yield from (Entrance(workload.key, service, is_first) for workload in behind(change.result, service))
 
     for ingress in change.puts("Ingress"):
         namespace, stored = ingress.metadata.namespace, change.before.get(ingress.key)
         names = sorted({service for _, _, service in _routes(ingress) - _routes(stored)})
         for service in filter(None, (change.after(("Service", namespace, name)) for name in names)):
             is_first = not any(change.before.linked("Ingress", namespace, ("Service", service.metadata.name)))
-            yield from (Entrance(found.key, ingress, is_first) for found in behind(change.result, service))
+            yield from (Entrance(workload.key, ingress, is_first) for workload in behind(change.result, service))
 
 
 def _routes(ingress: Resource | None) -> set[tuple[str, str, str]]:
@@ -48,7 +48,8 @@ def deselected(change: Change) -> Iterator[tuple[Resource, Resource]]:
 
 
 def findings(change: Change) -> Iterator[Finding]:
-    """As when one edit gives a database its password and its port."""
+    """Yields findings for services and routes that change ahead of a rollout, as when one edit gives a database both
+    its password and its port."""
     for service, workload in deselected(change) if change.intent.app is None else ():
         message = f"{service} stops reaching the running version of {workload}, even if the new one cannot start"
         yield service.finding(Reason.AHEAD_OF_IMAGE, message, "`app apply` checks that first")
@@ -57,19 +58,23 @@ def findings(change: Change) -> Iterator[Finding]:
         for old, new in change.replaced("Workload")
         if new is not None and old.spec.replicas and _program(old) != _program(new)
     }
-    for each in new_entrances(change) if changed and not change.intent.is_rollback else ():
-        if each.is_first and (old := changed.get(each.workload)) is not None:
+    for entrance in new_entrances(change) if changed and not change.intent.is_rollback else ():
+        if entrance.is_first and (old := changed.get(entrance.workload)) is not None:
             message = f"a new port or route also opens the previous version of {old}, until that is replaced"
             remedy = "if only the new one is safe to open, deploy it first, and then its port or route"
-            yield each.by.finding(Reason.REACH_WIDENED, message, remedy)
+            yield entrance.by.finding(Reason.REACH_WIDENED, message, remedy)
 
 
 def _published(service: Resource | None) -> set[tuple[object, ...]]:
-    """Each begins with its target."""
-    ports = (each for each in service.spec.ports if each.is_published) if service else ()
-    return {((each.target_port, each.protocol), each.node_port, each.node_address) for each in ports}
+    """Returns a service's published ports, as ((target port, protocol), node port, node address)."""
+    ports = (port for port in service.spec.ports if port.is_published) if service else ()
+    return {((port.target_port, port.protocol), port.node_port, port.node_address) for port in ports}
 
 
 def _program(workload: Resource) -> object:
+    """Returns the parts of a workload that decide what runs: volumes, images, commands and environment."""
     containers = all_containers(workload.spec)
-    return workload.spec.volumes, [(e.image, e.command, e.args, e.env, e.env_from) for e in containers]
+    return workload.spec.volumes, [
+        (container.image, container.command, container.args, container.env, container.env_from)
+        for container in containers
+    ]

@@ -1,4 +1,4 @@
-"""What the planner reports. `Finding` has the fields of its message in change.proto."""
+"""Defines what the planner reports. `Finding` has the fields of its message in change.proto."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ _NAMED_MAX: Final = 10
 
 
 class Reason(StrEnum):
-    """docs/guarantees.md describes each."""
+    """Names the kinds of findings, which docs/guarantees.md describes."""
 
     OWNED_BY_ANOTHER = "OwnedByAnother"
     TAKEN_OVER = "TakenOver"
@@ -53,7 +53,8 @@ NEEDS_APPROVAL: Final = frozenset({Reason.DATA_AT_STAKE, Reason.DATA_DETACHED})
 
 @dataclass(frozen=True, slots=True)
 class Finding:
-    """`reason` is a `Reason` and `level` a `Level`; a newer coordinator may send others. `kind` is as in a manifest."""
+    """Describes one risk of a change. `reason` is a `Reason` and `level` a `Level`; a newer coordinator may send
+    others. `kind` is as in a manifest."""
 
     reason: str
     level: str
@@ -66,7 +67,7 @@ class Finding:
 
     @classmethod
     def of(cls, message: Any) -> Finding:
-        """From the API's message."""
+        """Builds a Finding from the API's message."""
         return cls(*(getattr(message, name) for name in cls.__dataclass_fields__))
 
     @property
@@ -77,19 +78,19 @@ class Finding:
         return f"{self.message}; {self.remedy}" if self.remedy else self.message
 
     def line(self) -> str:
-        """For a terminal. A refusal is shown like this only in a preview."""
+        """Returns the finding as a line for a terminal. A refusal is shown like this only in a preview."""
         if self.level == Level.REFUSAL:
             return f"warning: {self.message}, so `apply` will refuse; {self.remedy}"
         return f"{self.level}: {self}"
 
 
 def refusal(findings: Iterable[Finding], consequence: str = "") -> CloudlessError | None:
-    """The error for the first refusal, which names the other resources that have its reason."""
-    refused = [each for each in findings if each.level == Level.REFUSAL]
+    """Returns the error for the first refusal, which names the other resources with its reason, or None."""
+    refused = [finding for finding in findings if finding.level == Level.REFUSAL]
     if not refused:
         return None
     first = refused[0]
-    others = list(dict.fromkeys(each.resource for each in refused if each.reason == first.reason))[1:]
+    others = list(dict.fromkeys(finding.resource for finding in refused if finding.reason == first.reason))[1:]
     more = ", ".join(others[:_NAMED_MAX]) + (" and more" if others[_NAMED_MAX:] else "")
     message = first.message + (f" (also in conflict: {more})" if more else "") + consequence
     error = FailedPrecondition if first.reason in (Reason.DATA_AT_STAKE, Reason.REACH_WIDENED) else Conflict
@@ -97,6 +98,6 @@ def refusal(findings: Iterable[Finding], consequence: str = "") -> CloudlessErro
 
 
 def other_warnings(response: app_pb2.ApplyAppResponse | app_pb2.RollbackAppResponse) -> list[str]:
-    """Of an ApplyApp or a RollbackApp, whose `warnings` repeat the findings for clients that know none."""
-    repeated = {str(Finding.of(each)) for each in response.plan.findings}
-    return [each for each in response.warnings if each not in repeated]
+    """Returns the warnings of an ApplyApp or RollbackApp response that do not just repeat its findings."""
+    repeated = {str(Finding.of(finding)) for finding in response.plan.findings}
+    return [warning for warning in response.warnings if warning not in repeated]

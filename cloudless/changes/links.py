@@ -1,4 +1,4 @@
-"""The names by which resources refer to each other. An index of them finds a resource's neighbours without a scan."""
+"""Lists the names by which resources refer to each other, so that an index finds neighbours without a scan."""
 
 from __future__ import annotations
 

@@ -25,6 +25,7 @@ _UNDONE: Final = {EDIT: "that undoes an edit", CONSOLE: "that undoes a change th
 
 
 def marked(before: Stored, stored: Resource | None, new: Resource, intent: Intent, *, is_source: bool) -> Resource:
+    """Returns `new` with the annotation that says where it was restricted set, kept or removed."""
     mark = stored.metadata.annotations.get(RESTRICTED_BY, "") if stored else ""
     if intent.from_console:
         mark = CONSOLE if mark or _narrows(before, stored, new) else ""
@@ -39,44 +40,50 @@ def marked(before: Stored, stored: Resource | None, new: Resource, intent: Inten
 
 
 def _narrows(before: Stored, stored: Resource | None, new: Resource) -> bool:
+    """Returns whether the write admits fewer clients than before, or creates a restricted ingress."""
     configs = partial(before.all, "ProxyConfig", new.metadata.namespace)
     has = ways_of(new, before.get, configs)
     if stored is None:
-        return new.kind == "Ingress" and any(each.audience.kind != ANYONE for each in has)
+        return new.kind == "Ingress" and any(way.audience.kind != ANYONE for way in has)
     places, had = {way.place: way.audience for way in has}, ways_of(stored, before.get, configs)
     return not all(old.audience.is_within(places.get(old.place, CLOSED)) for old in had)
 
 
 def _only_adds(stored: Resource, new: Resource) -> bool:
-    """Such a setting survives a deployment anyway."""
+    """Returns whether an ingress only gains protective settings, which survive a deployment anyway."""
     had, has = protection.settings(stored), protection.settings(new)
     return new.kind == "Ingress" and had.items() <= has.items() and protection.lasts(stored, new)
 
 
 def undone(change: Change, way: Way, earlier: Way | None, behind: list[Resource]) -> str:
-    """How a deployment that widens this way undoes what somebody did elsewhere; empty if it does not."""
+    """Returns a clause that says which edit a deployment undoes by widening this way, or an empty string."""
     intent = change.intent
     if intent.is_edit or not (intent.app is not None or intent.from_files):
         return ""
     stored = change.before.get(way.resource.key)
-    marks = [each.metadata.annotations.get(RESTRICTED_BY) for each in (stored, earlier and earlier.resource) if each]
+    marks = [
+        resource.metadata.annotations.get(RESTRICTED_BY)
+        for resource in (stored, earlier and earlier.resource)
+        if resource
+    ]
     marks += [_deleted_by(change, way, behind)] if stored is None else []
     # The console edits the files of the current revision. A deployment of some services may have replaced those.
     app = change.before.get(("App", way.resource.metadata.namespace, way.resource.app)) if intent.from_console else None
     is_continued = app is not None and app.spec.current.cause == CONSOLE
-    return next((_UNDONE[each] for each in _UNDONE if each in marks and (each == EDIT or not is_continued)), "")
+    return next((_UNDONE[mark] for mark in _UNDONE if mark in marks and (mark == EDIT or not is_continued)), "")
 
 
 def _deleted_by(change: Change, way: Way, behind: list[Resource]) -> str:
-    """What `compose down` or `rm` deleted went together with its workload, and is meant to return."""
+    """Returns where the way's resource was deleted (EDIT or CONSOLE), or an empty string. What `compose down` or `rm`
+    deleted went together with its workload, and is meant to return."""
     namespace, member = way.resource.metadata.namespace, (way.resource.kind, way.resource.metadata.name)
     app = change.before.get(("App", namespace, way.resource.app)) if way.resource.app else None
-    if app is not None and (mark := _at_down(app.metadata).get(str(way.resource))):
+    if app is not None and (mark := _remembered_marks(app.metadata).get(str(way.resource))):
         return mark
     if app is None or not any(change.before.get(workload.key) for workload in behind):
         return ""
     for age, revision in enumerate(reversed(app.spec.history)):
-        if any((each.kind, each.name) == member for each in revision.members):
+        if any((entry.kind, entry.name) == member for entry in revision.members):
             return CONSOLE if age else EDIT
         if revision.cause != CONSOLE:
             break
@@ -84,25 +91,29 @@ def _deleted_by(change: Change, way: Way, behind: list[Resource]) -> str:
 
 
 def to_remember(before: Stored, app: Resource) -> str:
-    """The annotation of an app that is taken down, or deployed in part: its resources with a mark, and those that
-    were deleted by hand."""
-    found, namespace = _at_down(app.metadata), app.metadata.namespace
-    members = [(each.kind, namespace, each.name) for each in app.spec.current.members]
+    """Returns the annotation for an app that is taken down, or deployed in part: its resources with a mark, and those
+    that were deleted by hand."""
+    found, namespace = _remembered_marks(app.metadata), app.metadata.namespace
+    members = [(member.kind, namespace, member.name) for member in app.spec.current.members]
     is_whole = all(before.get(key) for key in members if key[0] == "Workload")
     for key in (key for key in members if key[0] in ("Ingress", "Service")):
         stored = before.get(key)
-        if mark := stored.metadata.annotations.get(RESTRICTED_BY) if stored else EDIT * is_whole:
+        if mark := stored.metadata.annotations.get(RESTRICTED_BY) if stored else (EDIT if is_whole else ""):
             found[f"{key[0].lower()}/{key[2]}"] = mark
     for revision in reversed(app.spec.history[:-1] if app.spec.current.cause == CONSOLE else ()):
-        dropped = (e for e in revision.members if e.kind == "Ingress" and (e.kind, namespace, e.name) not in members)
-        found = {f"ingress/{each.name}": CONSOLE for each in dropped} | found
+        dropped = (
+            member
+            for member in revision.members
+            if member.kind == "Ingress" and (member.kind, namespace, member.name) not in members
+        )
+        found = {f"ingress/{member.name}": CONSOLE for member in dropped} | found
         if revision.cause != CONSOLE:
             break
     return ",".join(f"{name}={mark}" for name, mark in sorted(found.items())[:_REMEMBERED_MAX])
 
 
-def _at_down(app: Metadata) -> dict[str, str]:
-    pairs = (each.partition("=") for each in app.annotations.get(RESTRICTED_BY, "").split(","))
+def _remembered_marks(app: Metadata) -> dict[str, str]:
+    pairs = (pair.partition("=") for pair in app.annotations.get(RESTRICTED_BY, "").split(","))
     return {name: mark for name, _, mark in pairs if mark}
 
 

@@ -28,7 +28,7 @@ _RENAME: Final = "give yours another name or namespace"
 
 
 def belongs(resource: Metadata, app: Metadata) -> bool:
-    """An app also owns what `apply -f` created for its Compose project."""
+    """Returns whether the app owns the resource. An app also owns what `apply -f` created for its Compose project."""
     if APP in resource.labels:
         return resource.labels[APP] == app.name
     return COMPOSE_PROJECT in app.labels and resource.labels.get(COMPOSE_PROJECT) == app.labels[COMPOSE_PROJECT]
@@ -39,13 +39,14 @@ def is_owned(resource: Metadata) -> bool:
 
 
 def has_app(before: Stored, resource: Resource) -> bool:
-    """A volume keeps the label of a deleted app."""
+    """Returns whether the app in the resource's label exists. A volume keeps the label of a deleted app."""
     return bool(resource.app) and before.get(("App", resource.metadata.namespace, resource.app)) is not None
 
 
 def merged(before: Stored, stored: Resource, wanted: Resource, intent: Intent) -> Resource:
-    """A write that names no owner keeps the stored one, as when a program changes a project's password. But a manifest
-    or a workload with the name of a project's resource is probably unrelated to it, and `findings` refuses it."""
+    """Returns `wanted` with the stored owner labels if it names no owner, as when a program changes a project's
+    password. But a manifest or a workload with the name of a project's resource is probably unrelated to it, and
+    `findings` refuses it."""
     if intent.app is not None or intent.take_over or intent.is_edit:
         return wanted
     names = [APP] if has_app(before, stored) else []
@@ -66,10 +67,10 @@ def findings(change: Change) -> Iterator[Finding]:
 
 
 def conflicts(change: Change, *, deleting: bool = False) -> Iterator[Finding]:
-    """Reads only the metadata of the written resources, unless `are_two_directories` is given. `deleting`: they are
-    the manifests of a deletion."""
+    """Yields a finding for each written resource that has another owner. Reads only metadata, unless
+    `are_two_directories` is given. `deleting`: they are the manifests of a deletion."""
     intent, check = change.intent, _Ownership(change)
-    for new in sorted(change.puts(*KINDS), key=lambda each: KINDS.index(each.kind)):
+    for new in sorted(change.puts(*KINDS), key=lambda resource: KINDS.index(resource.kind)):
         if (old := change.before.get(new.key)) is None or (conflict := check.conflict(old, new)) is None:
             continue
         if old.kind == "Volume" and old.spec.source is not None and not (deleting or is_owned(old.metadata)):
@@ -91,12 +92,14 @@ def conflicts(change: Change, *, deleting: bool = False) -> Iterator[Finding]:
 class _Ownership:
     def __init__(self, change: Change) -> None:
         self._change, self._intent = change, change.intent
-        self._directories = {each.project: _directory(each) for each in change.puts(*KINDS) if _directory(each)}
-        self.projects = {each.project for each in change.puts(*KINDS)} - {""}
+        self._directories = {
+            resource.project: _directory(resource) for resource in change.puts(*KINDS) if _directory(resource)
+        }
+        self.projects = {resource.project for resource in change.puts(*KINDS)} - {""}
         self.moved: dict[str, Finding] = {}  # by project
 
     def conflict(self, old: Resource, new: Resource) -> tuple[str, str] | None:
-        """The stored resource's owner, as the end of a sentence, and a remedy."""
+        """Returns a clause that names the stored resource's other owner, and a remedy, or None without a conflict."""
         app, mine, theirs = self._intent.app, new.project, old.project
         if app is not None:
             if belongs(old.metadata, app):
@@ -119,7 +122,8 @@ class _Ownership:
         return f"does not belong to the Compose project {mine!r}", apart
 
     def _predates_labels(self, old: Resource) -> bool:
-        """The first release labelled no Services, and no workloads of a project without `name:`."""
+        """Returns whether the resource may lack owner labels because it was recovered, or because the first release
+        labelled no Services, and no workloads of a project without `name:`."""
         from cloudless.core.translated.compose_upgrade import is_first_translation
 
         if old.kind not in ("Workload", "Service"):
@@ -130,7 +134,7 @@ class _Ownership:
         return old.kind == "Workload" or is_first_translation(workload.spec)
 
     def _namesake(self, old: Resource, new: Resource) -> tuple[str, str] | None:
-        """The conflict with another project of the same name."""
+        """Returns the conflict with another project of the same name, as `conflict` does, or None."""
         project, are_two = new.project, self._intent.are_two_directories
         if are_two is None or not project or project not in self._directories:
             return None
@@ -153,7 +157,7 @@ class _Ownership:
         return None
 
     def _origin(self, old: Resource, project: str) -> str:
-        """The directory that a stored resource came from; empty if that is not known."""
+        """Returns the directory that a stored resource came from, or an empty string if that is not known."""
         if old.kind in ("Workload", "Volume"):
             return _directory(old)
         workloads = self._change.before.linked("Workload", old.metadata.namespace, (COMPOSE_PROJECT, project))
@@ -162,14 +166,16 @@ class _Ownership:
 
 
 def other_kinds(change: Change) -> Iterator[Finding]:
+    """Yields a finding for each workload that is replaced by one of another Kubernetes kind."""
     for old, new in change.replaced("Workload"):
         if new is not None:
             yield from _other_kind(old, new, change.intent)
 
 
 def _other_kind(old: Resource, new: Resource, intent: Intent) -> Iterator[Finding]:
-    """A Pod and a Deployment of one name would be one workload here. In an app, the old one has left the source."""
-    theirs, mine = (each.spec.replica_annotations.get(KUBERNETES_KIND) for each in (old, new))
+    """Yields a finding if the Kubernetes kinds differ, since a Pod and a Deployment of one name would be one workload
+    here. It is only a warning in an app, whose source the old one has left, an edit or a rollback."""
+    theirs, mine = (workload.spec.replica_annotations.get(KUBERNETES_KIND) for workload in (old, new))
     if not theirs or not mine or theirs == mine:
         return
     if intent.app is not None or intent.is_edit or intent.is_rollback:
@@ -181,8 +187,11 @@ def _other_kind(old: Resource, new: Resource, intent: Intent) -> Iterator[Findin
 
 
 def _outside_app(change: Change, old: Resource, new: Resource | None) -> Iterator[Finding]:
+    """Yields a warning if the app's next deployment will undo this change to one of its resources."""
     app = change.before.get(("App", old.metadata.namespace, old.app))
-    if app is None or all((each.kind, each.name) != (old.kind, old.metadata.name) for each in app.spec.current.members):
+    if app is None or all(
+        (member.kind, member.name) != (old.kind, old.metadata.name) for member in app.spec.current.members
+    ):
         return  # an orphan, or the job of a `compose run`
     if new is None:
         message = f"{old} belongs to app {old.app}, whose next deployment creates it again"
@@ -197,4 +206,4 @@ def _directory(resource: Resource) -> str:
 
 
 def _repositories(workload: Resource) -> set[str]:
-    return {repository(each.image) for each in workload.spec.containers}
+    return {repository(container.image) for container in workload.spec.containers}

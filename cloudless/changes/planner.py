@@ -1,4 +1,4 @@
-"""The two steps of every write: merge it with what is stored, and plan the result."""
+"""Implements the two steps of every write: merging it with what is stored, and planning the result."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ KINDS: Final = owners.KINDS  # the written kinds that a rule reads
 
 
 def merged(before: Stored, wanted: Resource, intent: Intent) -> Resource:
-    """The resource to store: `wanted`, with the owner and the protection that its writer did not ask to remove."""
+    """Returns the resource to store: `wanted`, with the owner and protection that its writer did not ask to remove."""
     if wanted.kind not in KINDS:
         return wanted
     stored = before.get(wanted.key)
@@ -40,7 +40,7 @@ def merged(before: Stored, wanted: Resource, intent: Intent) -> Resource:
 
 
 def plan(change: Change) -> list[Finding]:
-    """The findings on a change whose resources are `merged`. It must not be made if one of them is a refusal."""
+    """Returns the findings on a change whose resources are `merged`. A refusal among them forbids the change."""
     rules: list[Callable[[Change], Iterable[Finding]]]
     rules = [owners.findings, data.findings, writers.findings, protection.findings]
     if any(key[0] != "Workload" or (new and _may_open(new.spec)) for key, new in change.written.items()):
@@ -60,7 +60,7 @@ def plan(change: Change) -> list[Finding]:
 
 
 def is_trivial(metadata: Metadata, spec: WorkloadSpec, new_metadata: Metadata, new_spec: WorkloadSpec) -> bool:
-    """A fast test that this update of one workload has no finding."""
+    """Returns True if this update of one workload certainly has no finding. It is a fast, conservative test."""
     if owners.is_owned(metadata) or owners.is_owned(new_metadata):
         return False
     if spec.volumes and metadata.labels != new_metadata.labels:  # another service may then select it
@@ -70,19 +70,23 @@ def is_trivial(metadata: Metadata, spec: WorkloadSpec, new_metadata: Metadata, n
         and (new_spec.replicas > 0 or not spec.replicas)
         and _has_images(new_spec)
         and spec.replica_annotations == new_spec.replica_annotations
-        and not any(each.env_from or any(one.value_from for one in each.env) for each in all_containers(new_spec))
+        and not any(
+            container.env_from or any(variable.value_from for variable in container.env)
+            for container in all_containers(new_spec)
+        )
         and not _uses_host_ports(new_spec)
     )
 
 
 def _may_open(spec: WorkloadSpec) -> bool:
+    """Returns whether the workload uses host ports or persistent volumes, and so could widen access."""
     return _uses_host_ports(spec) or any(volume.persistent for volume in spec.volumes)
 
 
 def _uses_host_ports(spec: WorkloadSpec) -> bool:
     is_on_host = spec.security_context is not None and spec.security_context.host_network
-    return bool(is_on_host) or any(port.host_port for each in all_containers(spec) for port in each.ports)
+    return bool(is_on_host) or any(port.host_port for container in all_containers(spec) for port in container.ports)
 
 
 def _has_images(spec: WorkloadSpec) -> bool:
-    return all(each.image for each in spec.containers)
+    return all(container.image for container in spec.containers)

@@ -11,7 +11,7 @@ from cloudless.changes.finding import Finding
 
 
 class Breach(NamedTuple):
-    """A place where a property does not hold. `identity` is the same in every state that has this breach."""
+    """Describes a place where a property does not hold. `identity` is the same in every state with this breach."""
 
     identity: Hashable
     finding: Finding

@@ -51,7 +51,7 @@ _EFFECTS: Final = {
 
 
 def settings(resource: Resource | None) -> dict[str, Any]:
-    """Those that are set."""
+    """Returns the protective settings that the resource has set, by their paths in a manifest."""
     if resource is None:
         return {}
     values = (
@@ -62,7 +62,7 @@ def settings(resource: Resource | None) -> dict[str, Any]:
 
 
 def is_restricted(ingress_spec: object) -> bool:
-    """Much faster than `settings`, for a search through all routes."""
+    """Returns whether an ingress has any access restriction. It is much faster than `settings`."""
     return any(_RESTRICTIONS(ingress_spec))
 
 
@@ -71,7 +71,7 @@ def _declared(resource: Resource | None) -> set[str]:
 
 
 def undeclared(resource: Resource) -> list[str]:
-    """The settings that its source is not known to state."""
+    """Returns the names of the resource's settings that its source is not known to state."""
     return [name for name in settings(resource) if name not in _declared(resource)]
 
 
@@ -86,12 +86,13 @@ def by_hand(ingress: Resource) -> IngressSpec | None:
 
 
 def _declaring(resource: Resource, names: Collection[str]) -> Resource:
+    """Returns the resource with its annotation of declared settings set to `names`."""
     annotations = {key: value for key, value in resource.metadata.annotations.items() if key != DECLARED}
     annotations |= {DECLARED: ",".join(sorted(names))} if settings(resource) else {}
     return resource._replace(metadata=replace(resource.metadata, annotations=annotations))
 
 
-def _copied(name: str, *, source: Resource, target: Resource) -> Resource:
+def _copy_setting(name: str, *, source: Resource, target: Resource) -> Resource:
     field, _, inner = _SETTINGS[source.kind][name].partition(".")
     value = getattr(source.spec, field)
     if inner:
@@ -100,10 +101,12 @@ def _copied(name: str, *, source: Resource, target: Resource) -> Resource:
 
 
 def copied(names: Collection[str], *, source: Resource, target: Resource) -> Resource:
-    return reduce(lambda result, name: _copied(name, source=source, target=result), names, target)
+    """Returns `target` with the named settings taken from `source`."""
+    return reduce(lambda result, name: _copy_setting(name, source=source, target=result), names, target)
 
 
 def _as_stored(resource: Resource) -> Any:
+    """Returns the resource as a document with its defaults filled in."""
     cls: Any = document_class(registered(resource.kind))
     return cls("", 0, resource.metadata, resource.spec).with_defaults()
 
@@ -114,25 +117,28 @@ def _is_valid(resource: Resource) -> bool:
 
 
 def keeping(stored: Resource, wanted: Resource, names: Collection[str]) -> Resource:
-    """Leaves out a setting that cannot stand beside the wanted ones, such as a retention without a schedule."""
+    """Returns `wanted` with the named settings of `stored`, except those that cannot stand beside the wanted ones, such
+    as a retention without a schedule."""
     # `allowFrom` and `private` admit the clients of both, so to keep one would widen the other where it is new.
     if (settings(wanted).keys() - settings(stored).keys()) & _ORIGINS:
-        names = [each for each in names if each not in _ORIGINS]
+        names = [name for name in names if name not in _ORIGINS]
     whole = copied(names, source=stored, target=wanted)
     if not names or _is_valid(whole):
         return whole
     for name in names:
-        wanted = tried if _is_valid(tried := _copied(name, source=stored, target=wanted)) else wanted
+        wanted = tried if _is_valid(tried := _copy_setting(name, source=stored, target=wanted)) else wanted
     return wanted
 
 
 def created(new: Resource, *, stated: Resource | None) -> Resource:
-    """`stated`: the resource as its own files have it; None if the write does not come from them."""
+    """Returns a new resource annotated with the settings that its files state. `stated` is the resource as they have
+    it, or None if the write does not come from them."""
     return _declaring(new, settings(stated)) if new.kind in _SETTINGS else new
 
 
 def merged(stored: Resource, wanted: Resource, intent: Intent, *, is_source: bool) -> Resource:
-    """`is_source`: the write comes from the resource's own files, and not from an edit beside them."""
+    """Returns `wanted` with the stored settings that the write may not remove. `is_source`: the write comes from the
+    resource's own files, and not from an edit beside them."""
     if wanted.kind not in _SETTINGS:
         return wanted
     if wanted.kind == "Ingress" and not intent.is_rollback:
@@ -151,7 +157,7 @@ def merged(stored: Resource, wanted: Resource, intent: Intent, *, is_source: boo
 
 
 def _with_proxy(stored: Resource, wanted: Resource) -> Resource:
-    """A client of an earlier release does not know the field, and must not take a route away from its proxy."""
+    """Returns `wanted` with the stored route's proxy, which a client of an earlier release would drop."""
     if stored.spec.proxy is None or wanted.spec.proxy is not None or COMPOSE_SERVICE not in wanted.metadata.labels:
         return wanted
     kept = wanted._replace(spec=replace(wanted.spec, proxy=stored.spec.proxy))
@@ -159,7 +165,7 @@ def _with_proxy(stored: Resource, wanted: Resource) -> Resource:
 
 
 def _has_moved(name: str, stored: Resource, wanted: Resource) -> bool:
-    """An earlier release wrote into a route what now has another place. Kept, it would count twice."""
+    """Returns whether a route's setting from an earlier release has another place now, and would count twice."""
     if wanted.kind != "Ingress":
         return False
     if name == "allowFrom":
@@ -169,7 +175,7 @@ def _has_moved(name: str, stored: Resource, wanted: Resource) -> bool:
 
 
 def lasts(old: Resource, new: Resource) -> bool:
-    """Whether applying the unchanged source again leaves this edit in place."""
+    """Returns whether applying the unchanged source again leaves this edit in place."""
     had, has = settings(old), settings(new)
     if any(had.get(name) != has.get(name) for name in _declared(old)):
         return False
@@ -210,12 +216,14 @@ def findings(change: Change) -> Iterator[Finding]:
 
 
 def _of_app(old: Resource, new: Resource) -> Iterator[Finding]:
+    """Yields warnings if an app's update policy protects less, or it no longer follows its repository."""
     from cloudless.resources.app.updates import KEEP, AppUpdatePolicy
 
     remedy = "if you did not mean that, restore the setting"
-    had, has = (each.spec.spec.updates or AppUpdatePolicy() for each in (old, new))
-    effects = ["a failed update no longer restores its data"] * (had.restore_data and not has.restore_data)
-    effects += ["fewer snapshots are kept"] * ((has.keep or KEEP) < (had.keep or KEEP))
+    had, has = (app.spec.spec.updates or AppUpdatePolicy() for app in (old, new))
+    effects = ["a failed update no longer restores its data"] if had.restore_data and not has.restore_data else []
+    if (has.keep or KEEP) < (had.keep or KEEP):
+        effects.append("fewer snapshots are kept")
     excluded = (name for name in has.exclude_volumes if name not in had.exclude_volumes)
     effects += (f"volume {name} gets no snapshot before a new image" for name in excluded)
     if effects:
@@ -225,6 +233,7 @@ def _of_app(old: Resource, new: Resource) -> Iterator[Finding]:
 
 
 def _reductions(old: Resource, new: Resource) -> Iterator[str]:
+    """Yields a phrase for each way in which a volume or bucket is less protected than before."""
     from cloudless.resources.volume.policy import KEEP
 
     had, has = settings(old), settings(new)

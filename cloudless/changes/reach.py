@@ -41,7 +41,7 @@ def findings(change: Change) -> Iterator[Finding]:
 
 
 def side_effect(change: Change, resource: Resource, message: str, cause: str, remedy: str = "") -> Finding:
-    """A refusal, or with consent a warning."""
+    """Returns the finding for access that widens as a side effect: a refusal, or with consent a warning."""
     if cause == ROLLBACK:
         message = f"after the rollback, {message}"
         remedy = "to roll back without that, add --keep-closed" if change.intent.app else ""
@@ -54,7 +54,7 @@ def side_effect(change: Change, resource: Resource, message: str, cause: str, re
 
 
 class _Comparison:
-    """Of the ways into one namespace."""
+    """Compares the ways into one namespace before and after a change."""
 
     def __init__(self, change: Change, namespace: str) -> None:
         self._change, self._difference = change, Difference(change, namespace)
@@ -70,20 +70,21 @@ class _Comparison:
     def findings(self) -> Iterator[Finding]:
         # Of the guards that one way bypasses, one that needs consent comes last, and so counts.
         opened = sorted(self._difference.opened(), key=lambda bypass: not self._is_stated(bypass))
-        bypasses = {(one.way.resource.key, one.way.place): one for one in opened}
+        bypasses = {(bypass.way.resource.key, bypass.way.place): bypass for bypass in opened}
         for way in self._new:
             yield from self._of_way(way, bypasses.pop((way.resource.key, way.place), None))
-        yield from map(self._of_bypass, bypasses.values())
+        yield from map(self._finding_for_bypass, bypasses.values())
 
     def _of_way(self, way: Way, bypass: Bypass | None) -> Iterator[Finding]:
-        """Compares it with the way that had its clients: the same one, a shorter path, or a port that has moved."""
+        """Yields the finding for a way, compared with the one that had its clients: the same one, a shorter path, or a
+        port that has moved."""
         above = self._before.above(way.host, way.path) if way.type == ROUTE else []
         same = self._old.get(way.place) or next((other for other in above if other.place == way.place), None)
         earlier = same or next(iter(above), None) or self._by_target.get(way.target)
         is_within = earlier is not None and way.audience.is_within(earlier.audience)
         is_closed = way.audience.kind == NOBODY or (way.type == ways.BUCKET and way.audience.credential == ACCESS_KEY)
         if is_closed or (same and is_within):
-            yield from [self._of_bypass(bypass)] if bypass else ()
+            yield from [self._finding_for_bypass(bypass)] if bypass else ()
             return
         is_unnamed = way.type == ROUTE and (way.resource.project or DOMAIN in way.resource.metadata.annotations)
         message = f"{'this change' if is_unnamed else way.resource} opens {way.address} to {way.audience}"
@@ -93,7 +94,7 @@ class _Comparison:
         if is_wider and (finding := self._unasked(way, None if is_within else earlier, message)):
             yield finding
         elif bypass is not None:
-            yield self._of_bypass(bypass)
+            yield self._finding_for_bypass(bypass)
         elif earlier is not None and way.audience.drops_a_restriction(earlier.audience):
             remedy = "if you did not mean that, restrict it again"
             yield replace(way.resource.finding(Reason.REACH_WIDENED, message, remedy), breaks_property=True)
@@ -104,21 +105,25 @@ class _Comparison:
             yield way.resource.finding(Reason.REACH_OPENED, message, level=Level.NOTE)
 
     def _is_taken_over(self, host: str) -> bool:
-        """The other audience is not compared, because the outcome would reveal it."""
+        """Returns whether the host is new here and had a restriction in another namespace. The other audience is not
+        compared, because the outcome would reveal it."""
         holders = self._change.before.get((AUDIENCE, "", host)) if host else None
         return bool(holders and self._before.namespace not in holders.metadata.labels and not self._before.routes(host))
 
     def _unasked(self, way: Way, earlier: Way | None, message: str) -> Finding | None:
+        """Returns a finding if the way widens through a rollback, an undone edit or an unselected service."""
         change, behind = self._change, self._after.workloads(way.backend)
         if change.intent.is_rollback:
             return side_effect(change, way.resource, message, ROLLBACK)
         if undone := narrowing.undone(change, way, earlier, behind):
             return side_effect(change, way.resource, message, undone, "to keep it closed, change your files too")
-        if earlier is not None and (idle := [str(one) for one in behind if one.key in change.intent.unselected]):
+        if earlier is not None and (
+            idle := [str(workload) for workload in behind if workload.key in change.intent.unselected]
+        ):
             return side_effect(change, way.resource, message, f"you did not select {idle[0]}", "select all services")
         return None
 
-    def _of_bypass(self, bypass: Bypass) -> Finding:
+    def _finding_for_bypass(self, bypass: Bypass) -> Finding:
         change, message, cause = self._change, self._difference.search.describe(bypass), self._cause(bypass)
         if change.intent.is_rollback:
             finding = side_effect(change, cause, message, ROLLBACK)
@@ -164,22 +169,26 @@ class _Comparison:
 
 def password_users(state: Stored, namespace: str, secret: str) -> list[str]:
     ingresses = state.linked("Ingress", namespace, ("Secret", secret))
-    return [str(each) for each in ingresses if each.spec.basic_auth and each.spec.basic_auth.secret == secret]
+    return [
+        str(ingress) for ingress in ingresses if ingress.spec.basic_auth and ingress.spec.basic_auth.secret == secret
+    ]
 
 
 def _earlier_passwords(change: Change) -> Iterator[Finding]:
+    """Yields a finding for each secret whose rollback lets earlier passwords open a route."""
     for secret in filter(None, map(change.after, change.intent.rewritten)):
         if users := password_users(change.result, secret.metadata.namespace, secret.metadata.name):
             yield side_effect(change, secret, f"the earlier passwords of {secret} open {listed(users)}", ROLLBACK)
 
 
 def _inside_the_fabric(change: Change) -> Iterator[Finding]:
+    """Yields findings for a rollback that lets more namespaces reach a service, or deletes a network policy."""
     for new in change.puts("Service"):
         old = change.before.get(new.key)
         had = old.spec.allow_from if old else ()
-        if "*" not in had and (gained := [each for each in new.spec.allow_from if each not in had]):
+        if "*" not in had and (gained := [namespace for namespace in new.spec.allow_from if namespace not in had]):
             yield side_effect(change, new, f"{new} admits namespace {listed(gained)}", ROLLBACK)
     for old, successor in change.replaced("NetworkPolicy"):
         others = change.result.all("NetworkPolicy", old.metadata.namespace) if successor is None else ()
-        if successor is None and all(each.spec.selector != old.spec.selector for each in others):
+        if successor is None and all(policy.spec.selector != old.spec.selector for policy in others):
             yield side_effect(change, old, f"{old} no longer restricts connections", ROLLBACK)

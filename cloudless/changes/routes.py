@@ -10,7 +10,8 @@ from cloudless.core.syntax.labels import DECLARED, DOMAIN
 
 
 def inheriting(before: Stored, wanted: Resource) -> Resource:
-    """A route of an app's files that has a new host continues the present one to its service."""
+    """Returns the ingress with the restrictions that were set by hand on its new routes' hosts. A route of an app's
+    files that has a new host continues the present one to its service."""
     namespace, spec = wanted.metadata.namespace, wanted.spec
     if spec.console or spec.git_webhook or not (wanted.app or has_stored_guards(before, namespace)):
         return wanted
@@ -23,7 +24,9 @@ def inheriting(before: Stored, wanted: Resource) -> Resource:
             routes = (route for route in place.above(host, way.path) if route.backend == way.backend)
             if (route := next(routes, None)) and DOMAIN not in route.resource.metadata.annotations:
                 guards += [guard for guard in [place.guards(host)[route.path]] if guard.by_hand and guard.app == owner]
-        nearest = max((g for g in guards if way.path.startswith(g.path)), key=lambda g: len(g.path), default=None)
+        nearest = max(
+            (guard for guard in guards if way.path.startswith(guard.path)), key=lambda g: len(g.path), default=None
+        )
         if nearest is not None and nearest.by_hand is not None:
             earlier = wanted._replace(spec=nearest.by_hand)
             missing = [name for name in protection.settings(earlier) if name not in protection.settings(wanted)]

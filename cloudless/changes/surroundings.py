@@ -22,7 +22,7 @@ from cloudless.exposure.hosts import HostGuard
 
 
 class Surroundings:
-    """One namespace of one state. `apps` may have deleted routes that an earlier release remembered in them."""
+    """Answers queries about one namespace of one state. `apps` may hold deleted routes from an earlier release."""
 
     def __init__(self, state: Stored, namespace: str, apps: Iterable[str] = (), before: Stored | None = None) -> None:
         self.state, self.namespace, self._before = state, namespace, before or state
@@ -42,7 +42,9 @@ class Surroundings:
         return self.state.get((kind.title(), self.namespace, name))
 
     def _linked(self, kind: str, links: Iterable[tuple[str, str]]) -> list[Resource]:
-        found = {one.key: one for link in set(links) for one in self.state.linked(kind, self.namespace, link)}
+        found = {
+            resource.key: resource for link in set(links) for resource in self.state.linked(kind, self.namespace, link)
+        }
         return [found[key] for key in sorted(found)]
 
     def _ways(self, key: Key) -> dict[str, list[Way]]:
@@ -68,11 +70,14 @@ class Surroundings:
         return [found] if found.kind == "Workload" else list(behind(self.state, found))
 
     def _with_siblings(self, workloads: list[Resource]) -> list[Resource]:
-        owners = [(APP, one.app) if one.app else (COMPOSE_PROJECT, one.project) for one in workloads]
+        """Returns the workloads together with all others of their apps or Compose projects."""
+        owners = [
+            (APP, workload.app) if workload.app else (COMPOSE_PROJECT, workload.project) for workload in workloads
+        ]
         return [*workloads, *self._linked("Workload", (owner for owner in owners if owner[1]))]
 
     def _volumes(self, workloads: Iterable[Resource]) -> set[str]:
-        """Returns those that they mount, and the originals of those that are restored or cloned."""
+        """Returns the volumes that the workloads mount, and as `snapshot/NAME` the originals of restored ones."""
         names, found = set[str](), set[str]()
         for workload in workloads:
             for volume in (volume for volume in workload.spec.volumes if volume.persistent):
@@ -86,6 +91,7 @@ class Surroundings:
         return found
 
     def _origin(self, name: str) -> str:
+        """Returns the volume that this one was cloned or restored from, or an empty string."""
         stored, volume = self._before.get(("Volume", self.namespace, name)), self.get(f"volume/{name}")
         if origin := (volume and volume.origin) or (stored and stored.origin):
             return origin
@@ -94,11 +100,13 @@ class Surroundings:
         return snapshot.spec.volume if snapshot else ""
 
     def _reached(self, backend: str) -> frozenset[str]:
+        """Returns the names of all that a backend leads to: itself, its workloads, their volumes and the app's data."""
         workloads = self.workloads(backend)
         data = (f"data/{name.partition('/')[2]}" for name in self._volumes(self._with_siblings(workloads)))
         return frozenset((backend, *map(str, workloads), *self._volumes(workloads), *data))
 
     def owner(self, way: Way) -> str:
+        """Returns the app or Compose project of the workload behind a way, or else of the way's resource."""
         first = next(iter(self.workloads(way.backend)), way.resource)
         return first.app or first.project
 
@@ -111,7 +119,7 @@ class Surroundings:
         return HostGuard(*fields, tuple(sorted(serves)))
 
     def _guards(self, host: str) -> dict[str, HostGuard]:
-        """Returns one for each path that the host has or had. Of routes with one path, a restricted one counts."""
+        """Returns a guard for each path that the host has or had. Of routes with one path, a restricted one counts."""
         record = self.state.get((AUDIENCE, self.namespace, host))
         found = self.former.get(host, {}) | {guard.path: guard for guard in (record.spec.guards if record else ())}
         for path, ways in self.routes(host).items():

@@ -1,4 +1,4 @@
-"""The ways into the fabric that a resource opens, each with its audience."""
+"""Lists the ways into the fabric that a resource opens, each with its audience."""
 
 from __future__ import annotations
 
@@ -34,13 +34,15 @@ class Way(NamedTuple):
 
     @property
     def backend(self) -> str:
-        """The service, workload or bucket of `target`, as in service/web; empty if the fabric itself answers."""
+        """Returns the service, workload or bucket of `target`, as in service/web; empty if the fabric itself
+        answers."""
         name = self.target.partition(":")[0].partition(" ")[0]
         return name if "/" in name else ""
 
 
 def ways_of(resource: Resource | None, find: Find, configs: Callable[[], Iterable[object]] = tuple) -> Iterator[Way]:
-    """`find` gives the other resources that an audience depends on, and `configs` its namespace's proxy configs."""
+    """Yields the routes, ports and bucket accesses that a resource opens. `find` gives the other resources that an
+    audience depends on, and `configs` its namespace's proxy configs."""
     if resource is None:
         return
     match resource.kind:
@@ -51,7 +53,7 @@ def ways_of(resource: Resource | None, find: Find, configs: Callable[[], Iterabl
         case "Workload":
             yield from _host_ports(resource)
         case "Bucket":
-            yield from _bucket(resource)
+            yield from _ways_of_bucket(resource)
 
 
 def _routes(ingress: Resource, find: Find, configs: Callable[[], Iterable[Any]]) -> Iterator[Way]:
@@ -78,14 +80,15 @@ def _routes(ingress: Resource, find: Find, configs: Callable[[], Iterable[Any]])
 
 
 def _through_route(audience: Audience, bucket: Resource | None, *, is_site: bool) -> Audience:
-    """Each public bucket behind a route for all buckets has a way of its own."""
+    """Returns the audience that reaches a bucket through a route, given the bucket's public access. Each public bucket
+    behind a route for all buckets has a way of its own."""
     access = bucket.spec.public_access if bucket else ""
     if of_bucket(access) == Audience() or (is_site and access == "site"):
         return audience
     return CLOSED if is_site else replace(audience, credential=ACCESS_KEY)
 
 
-def _port(resource: Resource, number: int, protocol: object, node_address: str, target: str) -> Way:
+def _way_of_port(resource: Resource, number: int, protocol: object, node_address: str, target: str) -> Way:
     suffix = "/udp" if str(protocol).upper().endswith("UDP") else ""
     bound = f" of {node_address}" if node_address not in ("", "0.0.0.0", "::") else ""  # noqa: S104 - only compared
     address = f"port {number}{suffix}{bound}" if number else f"a port that the fabric chooses{bound}"
@@ -94,20 +97,20 @@ def _port(resource: Resource, number: int, protocol: object, node_address: str, 
 
 
 def _node_ports(service: Resource) -> Iterator[Way]:
-    for port in (each for each in service.spec.ports if each.is_published):
+    for port in (port for port in service.spec.ports if port.is_published):
         target = f"{service}:{port.target_port or port.port}"
-        yield _port(service, port.node_port, port.protocol, port.node_address, target)
+        yield _way_of_port(service, port.node_port, port.protocol, port.node_address, target)
 
 
 def _host_ports(workload: Resource) -> Iterator[Way]:
     if (context := workload.spec.security_context) is not None and context.host_network:
         yield Way(PORT, workload, "each port that it listens on", str(workload), Audience(), str(workload))
         return
-    for port in (port for each in all_containers(workload.spec) for port in each.ports if port.host_port):
-        yield _port(workload, port.host_port, port.protocol, "", f"{workload}:{port.container_port}")
+    for port in (port for container in all_containers(workload.spec) for port in container.ports if port.host_port):
+        yield _way_of_port(workload, port.host_port, port.protocol, "", f"{workload}:{port.container_port}")
 
 
-def _bucket(bucket: Resource) -> Iterator[Way]:
+def _ways_of_bucket(bucket: Resource) -> Iterator[Way]:
     access = bucket.spec.public_access
     yield Way(BUCKET, bucket, "every object", str(bucket), of_bucket("" if access == "policy" else access), str(bucket))
     if access in ("policy", "read"):

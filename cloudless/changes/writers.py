@@ -1,4 +1,4 @@
-"""The property that a volume has no second writer of the same program, unless the volume allows several.
+"""Checks that a volume has no second writer of the same program, unless the volume allows several.
 
 The lock file of a database does not stop a second server in another container, and the two lose committed rows.
 """
@@ -39,8 +39,8 @@ def findings(change: Change) -> Iterator[Finding]:
 
 
 def _is_refused(change: Change, key: Key) -> bool:
-    """A volume whose last writer was alone is probably not made for more. That does not hold for a local directory
-    with the user's own files, such as the pages of a web server."""
+    """Returns whether a second writer is refused: the volume had only single writers, and nobody has consented. That
+    does not hold for a local directory with the user's own files, such as the pages of a web server."""
     intent, volume = change.intent, change.after(key)
     app = change.before.get(("App", intent.app.namespace, intent.app.name)) if intent.app else None
     is_return = intent.is_rollback and app is not None and app.spec.current.unattended  # nobody is there to consent
@@ -52,7 +52,7 @@ def _is_refused(change: Change, key: Key) -> bool:
 
 
 def has_one_writer(state: Stored, around: Collection[Key]) -> Iterator[Breach]:
-    """A volume that has several writers is one breach, so their number and names may change."""
+    """Yields one breach for each volume path with several writers of a program, whatever their number and names."""
     scaled = (found for key in around if key[0] == "Autoscaler" and (found := state.get(key)))
     keys = {*around, *(("Workload", scaler.metadata.namespace, scaler.spec.workload) for scaler in scaled)}
     for workload in filter(None, (state.get(key) for key in keys.copy() if key[0] == "Workload")):
@@ -65,7 +65,7 @@ def has_one_writer(state: Stored, around: Collection[Key]) -> Iterator[Breach]:
 
 
 def _writers(state: Stored, key: Key, around: Collection[Key]) -> dict[tuple[Hashable, str], list[Resource]]:
-    """Returns the workloads by program and path in the volume. One with several replicas is listed twice."""
+    """Returns a volume's writers by program and path in it. A workload with several replicas is listed twice."""
     found = defaultdict[tuple[Hashable, str], list[Resource]](list)
     volume = state.get(key)
     if volume is not None and _allows_several(volume):
@@ -73,7 +73,9 @@ def _writers(state: Stored, key: Key, around: Collection[Key]) -> dict[tuple[Has
     for workload in state.linked("Workload", key[1], ("Volume", key[2])):
         if workload.spec.type is WorkloadType.JOB and workload.key not in around:
             continue  # it has probably ended
-        names = {own.name for own in workload.spec.volumes if own.persistent and own.persistent.name == key[2]}
+        names = {
+            source.name for source in workload.spec.volumes if source.persistent and source.persistent.name == key[2]
+        }
         copies = min(_replicas_max(state, workload, volume), 2)
         for container in workload.spec.containers:
             mounts = (mount for mount in container.volume_mounts if mount.name in names and not mount.read_only)
@@ -83,7 +85,7 @@ def _writers(state: Stored, key: Key, around: Collection[Key]) -> dict[tuple[Has
 
 
 def _allows_several(volume: Resource) -> bool:
-    """A local directory of settings or code holds no program's data."""
+    """Returns whether a volume may have several writers: it is read-only, marked so, or holds settings or code."""
     annotations = volume.metadata.annotations
     is_read_only = volume.spec.directory is not None and volume.spec.directory.read_only
     return is_read_only or annotations.get(WRITERS) == "many" or annotations.get(COMPOSE_CONTENT) == "settings"
@@ -113,7 +115,7 @@ def _finding(key: Key, writers: list[Resource]) -> Finding:
     who = f"{first} and {others[0]}" if others else f"several replicas of {first}"
     message = f"{who} run the same program on volume/{key[2]}, which damages the files of a database"
     spec, prefixes = writers[0].spec, (BIND_DIRECTORY, BIND_FILE)
-    names = {own.name for own in spec.volumes if own.persistent and own.persistent.name == key[2]}
+    names = {source.name for source in spec.volumes if source.persistent and source.persistent.name == key[2]}
     mounts = (mount for container in spec.containers for mount in container.volume_mounts if mount.name in names)
     paths = [mount.mount_path for mount in mounts if mount.name.startswith(prefixes)]
     allow = (

@@ -1,4 +1,4 @@
-"""The Python client of a Cloudless fabric. docs/python-client.md is its manual.
+"""Provides the Python client of a Cloudless fabric. docs/python-client.md is its manual.
 
     with Client.from_context() as client:
         for workload in client.workloads.list():
@@ -88,7 +88,8 @@ _MODULES = {
 if not TYPE_CHECKING:  # a type checker would accept any name
 
     def __getattr__(name: str) -> object:
-        """Imports on first use: `cloudlessctl` needs only the transport, and the domain model is slow to load."""
+        """Imports a public name on first use: `cloudlessctl` needs only the transport, and the model is slow to
+        load."""
         for module, names in _MODULES.items():
             if name in names:
                 return getattr(importlib.import_module(f"{__name__}.{module}"), name)

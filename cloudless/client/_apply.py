@@ -1,4 +1,4 @@
-"""The Python client's part in a deployment. `cloudless.deploy.sequence` has the order."""
+"""Implements the Python client's part in a deployment. `cloudless.deploy.sequence` has the order."""
 
 from __future__ import annotations
 
@@ -27,12 +27,13 @@ class _Library(sequence.FrontEnd):
     fabric: Fabric
 
     def build(self, read: Parsed) -> Parsed:
+        """Builds nothing: it keeps deployed images or lets nodes pull them, and otherwise raises FailedPrecondition."""
         read, kept = with_deployed_images(read, deployed_specs(self.fabric, read))
-        for each in read.builds:
-            what = f"{each.at}: the client library does not build the image of {each.service}"
-            if each.image not in kept and not each.may_pull:
+        for wanted in read.builds:
+            what = f"{wanted.at}: the client library does not build the image of {wanted.service}"
+            if wanted.image not in kept and not wanted.may_pull:
                 raise FailedPrecondition(what + NOTHING, reason="BuildNeeded", remedy=_USE_COMPOSE)
-            self.fabric.note(f"warning: {what}, so {'it keeps its image' if each.image in kept else 'nodes pull it'}")
+            self.fabric.note(f"warning: {what}, so {'it keeps its image' if wanted.image in kept else 'nodes pull it'}")
         return read
 
     def show(self, finding: Finding) -> None:
@@ -40,18 +41,19 @@ class _Library(sequence.FrontEnd):
 
 
 def _refuse_uploads(fabric: Fabric, read: Parsed) -> None:
-    """Only the CLI copies into a volume what the manifests cannot carry."""
+    """Raises FailedPrecondition for an upload that the manifests cannot carry, which only the CLI can copy."""
     recorded = fabric.volume_content()
-    for each in read.uploads:
-        if not each.is_small and recorded(each.volume) != Holds.DATA:
-            what = f"{each.at}: the client library cannot copy {each.directory} into a volume: it is data, or large"
+    for upload in read.uploads:
+        if not upload.is_small and recorded(upload.volume) != Holds.DATA:
+            what = f"{upload.at}: the client library cannot copy {upload.directory} into a volume: it is data, or large"
             raise FailedPrecondition(what + NOTHING, reason="UploadNeeded", remedy=_USE_COMPOSE)
 
 
 def apply(
     fabric: Fabric, manifests: Sequence[Manifests], *, app: str, profiles: Sequence[str], **flags: Any
 ) -> list[Applied]:
-    """`flags` are fields of `sequence.Options`."""
+    """Reads and deploys the manifests, and returns each resource's outcome. `flags` are fields of
+    `sequence.Options`."""
     sources = list(_manifests.sources_of(manifests))
     settings = ComposeSettings((profiles,) if isinstance(profiles, str) else tuple(profiles), (), app, app=bool(app))
     read = _manifests.read(fabric, sources, settings)
@@ -67,7 +69,7 @@ def deploy(fabric: Fabric, read: Parsed, options: sequence.Options) -> list[Appl
     outcomes = deployment.run().checked().outcomes
     if (error := sequence.refusal_of(outcomes)) is not None:
         raise error
-    deleted = {each.name for each in outcomes if (each.kind, each.changed) == ("Workload", "deleted")}
-    for orphan in (each for each in deployment.orphans if each.metadata.name not in deleted):
+    deleted = {outcome.name for outcome in outcomes if (outcome.kind, outcome.changed) == ("Workload", "deleted")}
+    for orphan in (workload for workload in deployment.orphans if workload.metadata.name not in deleted):
         fabric.note(compose_apps.orphan_warning(orphan))
-    return [Applied(each.kind, each.namespace, each.name, cast(Any, each.changed)) for each in outcomes]
+    return [Applied(outcome.kind, outcome.namespace, outcome.name, cast(Any, outcome.changed)) for outcome in outcomes]

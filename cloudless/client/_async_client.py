@@ -1,4 +1,4 @@
-"""The asyncio client. `make docs` generates the blocking one from this file."""
+"""Implements the asyncio client. `make docs` generates the blocking one from this file."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ M = TypeVar("M", bound=Message)
 
 
 class AsyncClient(Connection):
-    """A client of one fabric. The tasks of one event loop may share it. Methods raise CloudlessError."""
+    """Is a client of one fabric. The tasks of one event loop may share it. Methods raise CloudlessError."""
 
     def __init__(self, context: Context, *, namespace: str = "", timeout_s: float = TIMEOUT_S) -> None:
         super().__init__(context, namespace=namespace, timeout_s=timeout_s)
@@ -52,12 +52,12 @@ class AsyncClient(Connection):
         await self.close()
 
     async def close(self) -> None:
-        """Calls and streams that are in progress, and later ones, raise FailedPrecondition (ClientClosed)."""
+        """Closes the client. Calls and streams in progress, and later ones, raise FailedPrecondition (ClientClosed)."""
         self._transport.closed = True
         await self._transport.close()
 
     def resources(self, cls: type[T]) -> AsyncResources[T]:
-        """The resources of any registered kind, by its domain class."""
+        """Returns the accessor for the resources of any registered kind, by its domain class."""
         return AsyncResources(self._transport, Collection(kind_of(cls), cls, self.namespace))
 
     async def apply(
@@ -115,20 +115,20 @@ class AsyncClient(Connection):
 
 
 class AsyncResources(Generic[T]):
-    """The resources of one kind. Without `namespace`, a method uses the client's."""
+    """Reads and writes the resources of one kind. Without `namespace`, a method uses the client's."""
 
     def __init__(self, transport: AsyncTransport, collection: Collection[T]) -> None:
         self._transport = transport
         self._collection = collection
 
     async def get(self, name: str, *, namespace: str | None = None) -> T:
-        """Raises NotFound."""
+        """Returns the resource of this name. Raises NotFound."""
         return await run(self._transport, self._collection.get(name, namespace))
 
     async def list(
         self, *, namespace: str | None = None, all_namespaces: bool = False, selector: str = ""
     ) -> builtins.list[T]:
-        """All pages. `selector` is a label selector, such as `app=web,tier!=db`."""
+        """Returns the resources of all pages. `selector` is a label selector, such as `app=web,tier!=db`."""
         return await run(self._transport, self._collection.items(namespace, all_namespaces, selector))
 
     def watch(
@@ -139,8 +139,8 @@ class AsyncResources(Generic[T]):
         selector: str = "",
         timeout_s: float | None = None,
     ) -> AsyncStream[Change[T]]:
-        """Each existing resource as `added`, then every change. It resumes after a break, and raises DeadlineExceeded
-        after `timeout_s`."""
+        """Streams each existing resource as `added`, then every change. It resumes after a break, and raises
+        DeadlineExceeded after `timeout_s`."""
         return AsyncStream(self._transport, self._collection.watch(namespace, all_namespaces, selector, timeout_s))
 
     async def put(self, resource: T, *, allow_wider: bool = False) -> T:
@@ -149,7 +149,7 @@ class AsyncResources(Generic[T]):
         return await run(self._transport, _writes.put(self._collection, resource, allow_wider=allow_wider))
 
     async def delete(self, name: str, *, namespace: str | None = None) -> None:
-        """Raises NotFound."""
+        """Deletes the resource of this name. Raises NotFound."""
         await run(self._transport, self._collection.delete(name, namespace))
 
 
@@ -177,7 +177,8 @@ class AsyncWorkloads(AsyncResources[Workload]):
         namespace: str | None = None,
         timeout_s: float = 300,
     ) -> Workload:
-        """Raises FailedPrecondition as soon as its rollout or run fails, NotFound, and DeadlineExceeded."""
+        """Waits until the workload is available or complete, and returns it. Raises FailedPrecondition as soon as its
+        rollout or run fails, NotFound, and DeadlineExceeded."""
         return await run(self._transport, _workloads.wait(self._collection, name, namespace, until, timeout_s))
 
     async def wait_deleted(self, name: str, *, namespace: str | None = None, timeout_s: float = 300) -> None:
@@ -187,8 +188,8 @@ class AsyncWorkloads(AsyncResources[Workload]):
 
 class AsyncIngresses(AsyncResources[Ingress]):
     async def wait(self, name: str, *, namespace: str | None = None, timeout_s: float = 300) -> Ingress:
-        """Returns when it has no problem and its backends have answered. Raises NotFound, and DeadlineExceeded with
-        the cause."""
+        """Waits until the ingress has no problem and its backends have answered, and returns it. Raises NotFound, and
+        DeadlineExceeded with the cause."""
         return await run(self._transport, _ingresses.wait(self._collection, name, namespace, timeout_s))
 
 
@@ -198,7 +199,7 @@ class AsyncReplicas:
         self._collection = collection
 
     async def get(self, id: str, *, namespace: str | None = None) -> Replica:
-        """By ID or unique prefix. Raises NotFound."""
+        """Returns the replica with this ID or unique prefix. Raises NotFound."""
         return await run(self._transport, self._collection.get(id, namespace))
 
     async def list(
@@ -210,7 +211,7 @@ class AsyncReplicas:
         all_namespaces: bool = False,
         selector: str = "",
     ) -> builtins.list[Replica]:
-        """`selector` matches the labels of the replica's workload."""
+        """Returns the matching replicas. `selector` matches the labels of the replica's workload."""
         steps = self._collection.items(namespace, all_namespaces, selector, workload=workload, node_id=node)
         return await run(self._transport, steps)
 
@@ -224,7 +225,7 @@ class AsyncReplicas:
         selector: str = "",
         timeout_s: float | None = None,
     ) -> AsyncStream[Change[Replica]]:
-        """As `AsyncResources.watch`."""
+        """Streams each existing replica and then every change, like `AsyncResources.watch`."""
         steps = self._collection.watch(namespace, all_namespaces, selector, timeout_s, workload=workload, node_id=node)
         return AsyncStream(self._transport, steps)
 
@@ -242,7 +243,8 @@ class AsyncReplicas:
         tail_lines: int | None = None,
         previous: bool = False,
     ) -> AsyncStream[bytes]:
-        """Chunks of output, which need not end with a line. After a break, it resumes at the same byte."""
+        """Streams chunks of a replica's output, which need not end with a line. After a break, it resumes at the same
+        byte."""
         namespace = self._collection.namespace_of(namespace)
         steps = _replicas.logs(
             id, namespace, container=container, follow=follow, tail_lines=tail_lines, previous=previous
@@ -272,19 +274,19 @@ class AsyncNodes:
         self._collection = collection
 
     async def get(self, id: str) -> Node:
-        """By ID or unique prefix. Raises NotFound."""
+        """Returns the node with this ID or unique prefix. Raises NotFound."""
         return await run(self._transport, self._collection.get(id))
 
     async def list(self, *, selector: str = "") -> builtins.list[Node]:
         return await run(self._transport, self._collection.items(None, False, selector))
 
     def watch(self, *, selector: str = "", timeout_s: float | None = None) -> AsyncStream[Change[Node]]:
-        """As `AsyncResources.watch`."""
+        """Streams each existing node and then every change, like `AsyncResources.watch`."""
         return AsyncStream(self._transport, self._collection.watch(None, False, selector, timeout_s))
 
 
 class AsyncSecrets:
-    """A `Secret` object has the keys, but not the values: only `read` returns those."""
+    """Manages secrets. A `Secret` object has the keys, but not the values: only `read` returns those."""
 
     def __init__(self, client: AsyncClient, collection: Collection[Secret]) -> None:
         self._client = client
@@ -292,7 +294,7 @@ class AsyncSecrets:
         self._collection = collection
 
     async def get(self, name: str, *, namespace: str | None = None) -> Secret:
-        """Raises NotFound."""
+        """Returns a secret, without its values. Raises NotFound."""
         return await run(self._transport, self._collection.get(name, namespace))
 
     async def list(
@@ -307,19 +309,20 @@ class AsyncSecrets:
         return await run(self._transport, _secrets.put(self._collection, name, namespace, data, audiences))
 
     async def delete(self, name: str, *, namespace: str | None = None) -> None:
-        """Raises NotFound."""
+        """Deletes a secret. Raises NotFound."""
         await run(self._transport, self._collection.delete(name, namespace))
 
     async def create_token(
         self, name: str, *, audience: str, ttl_s: float = 3600, max_uses: int = 0, namespace: str | None = None
     ) -> str:
-        """An access token for `read`. `max_uses` 0 means no limit."""
+        """Returns a new access token for `read`. `max_uses` 0 means no limit."""
         namespace = self._collection.namespace_of(namespace)
         return await run(self._transport, _secrets.create_token(name, namespace, audience, ttl_s, max_uses))
 
     async def read(self, name: str, *, token: str | None = None) -> dict[str, bytes]:
-        """The values, by key. `token` is an access token; without it, the client's own credential must be one. Each
-        call counts one use, so a call whose response is lost raises Unavailable (OutcomeUnknown) and is not retried."""
+        """Returns a secret's values, by key. `token` is an access token; without it, the client's own credential must
+        be one. Each call counts one use, so a call whose response is lost raises Unavailable (OutcomeUnknown) and is
+        not retried."""
         if token is None:
             return await run(self._transport, _secrets.read(name))
         async with self._client._with_token(token, self._transport) as reader:
@@ -327,7 +330,8 @@ class AsyncSecrets:
 
 
 class AsyncEvents:
-    """`type_prefix` matches the event's type. `resource` is as in `workload/shop/web`, or ends in `/` as a prefix."""
+    """Reads events. `type_prefix` matches the event's type. `resource` is as in `workload/shop/web`, or ends in `/` as
+    a prefix."""
 
     def __init__(self, transport: AsyncTransport, namespace: str) -> None:
         self._transport = transport
@@ -342,7 +346,7 @@ class AsyncEvents:
         resource: str = "",
         limit: int = 500,
     ) -> builtins.list[Event]:
-        """The newest `limit` events, from 1 to 5000, oldest first."""
+        """Returns the newest `limit` events, from 1 to 5000, oldest first."""
         asked = _events.query(self._namespace, namespace, all_namespaces, type_prefix, resource)
         return await run(self._transport, _events.items(asked, limit))
 
@@ -356,7 +360,7 @@ class AsyncEvents:
         limit: int = 500,
         timeout_s: float | None = None,
     ) -> AsyncStream[Event]:
-        """The newest `limit` events, which may be 0, then each new one once. It resumes after a break, and raises
-        Compacted if events may have been dropped meanwhile."""
+        """Streams the newest `limit` events, which may be 0, then each new one once. It resumes after a break, and
+        raises Compacted if events may have been dropped meanwhile."""
         asked = _events.query(self._namespace, namespace, all_namespaces, type_prefix, resource)
         return AsyncStream(self._transport, _events.watch(asked, limit, timeout_s))

@@ -1,4 +1,4 @@
-"""`Client.map`."""
+"""Implements `Client.map`."""
 
 from __future__ import annotations
 
@@ -83,8 +83,8 @@ def run(
         raise _not_awaited()
     listed, options = list(inputs), options or MapOptions()
     given: list[Given]
-    if any(isinstance(each, tuple | list) for each in listed):
-        rows = (each if isinstance(each, tuple | list) else (each,) for each in listed)
+    if any(isinstance(item, tuple | list) for item in listed):
+        rows = (item if isinstance(item, tuple | list) else (item,) for item in listed)
         given = [Values((tuple(str(_checked(value)) for value in row),)) for row in rows]
         options = dataclasses.replace(options, form=options.form or value_lists.LIST)
     else:

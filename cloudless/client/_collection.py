@@ -1,4 +1,4 @@
-"""Get, list, watch, put and delete for any kind, derived from the names and fields of its standard RPCs."""
+"""Implements get, list, watch and delete for any kind, from the names and fields of its standard RPCs."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ REPLICA = Kind("Replica", "replicas")
 
 
 def kind_of(cls: type) -> Kind:
-    """The kind whose get RPC returns this domain class."""
+    """Returns the kind whose get RPC returns this domain class."""
     for kind in (*KINDS, WORKLOAD):
         record = rpcs()[f"Get{kind.name}"].descriptor.output_type.fields_by_name[kind.singular].message_type
         if record.name == getattr(cls, "__name__", "") and hasattr(cls, "__dataclass_fields__"):
@@ -33,14 +33,14 @@ def kind_of(cls: type) -> Kind:
 
 @dataclass(frozen=True)
 class Collection(Generic[T]):
-    """The resources of one kind. `namespace` is the client's default."""
+    """Provides the operations on the resources of one kind. `namespace` is the client's default."""
 
     kind: Kind
     cls: type[T]
     namespace: str
 
     def namespace_of(self, namespace: str | None) -> str:
-        """Of a single resource. Empty: it is fabric-wide."""
+        """Returns the namespace of a single resource: the given one, else the default, or "" for a fabric-wide one."""
         return namespace or ("" if self.kind.namespace_optional else self.namespace)
 
     def decode(self, record: Any) -> T:
@@ -79,8 +79,8 @@ class Collection(Generic[T]):
     def watch(
         self, namespace: str | None, all_namespaces: bool, selector: str, timeout_s: float | None, **fields: Any
     ) -> Steps[None]:
-        """Emits `Change`s. It remembers what it has reported, so that it can drop repeats, and can report the deletions
-        that happened while it could not resume."""
+        """Emits a `Change` for each change of the resources. It remembers what it has reported, so that it can drop
+        repeats, and can report the deletions that happened while it could not resume."""
         feed = self.feed(namespace, all_namespaces, selector, time_limit(timeout_s), **fields)
         known: dict[Hashable, T] = {}
         unconfirmed: dict[Hashable, None] = {}  # known, and not yet in the list that started over
@@ -109,6 +109,7 @@ class Collection(Generic[T]):
         return self.kind in (NODE, REPLICA)
 
     def _named(self, name: str, namespace: str | None) -> dict[str, str]:
+        """Returns the request fields that identify one resource."""
         scope = {"namespace": self.namespace_of(namespace)} if self.kind.namespaced else {}
         return {"id" if self._has_ids else "name": name, **scope}
 

@@ -40,7 +40,12 @@ def watch(asked: Mapping[str, Any], limit: int, timeout_s: float | None) -> Step
         return control_pb2.WatchEventsRequest(from_index=place[0], from_sequence=within, **asked)
 
     feed = Feed(
-        "Event", "WatchEvents", request, left_ms=left_ms, revision=place[0], revision_of=lambda each: each.event.index
+        "Event",
+        "WatchEvents",
+        request,
+        left_ms=left_ms,
+        revision=place[0],
+        revision_of=lambda message: message.event.index,
     )
     while True:
         if (message := (yield from feed.next())) is not None:

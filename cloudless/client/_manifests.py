@@ -32,17 +32,17 @@ _PROBLEMS_SHOWN: Final = 20
 
 
 def sources_of(manifests: Sequence[Manifests]) -> Iterator[Source]:
-    for number, each in enumerate(manifests, 1):
-        if not isinstance(each, os.PathLike):
-            source = Source(*_content(each, number))
+    for number, given in enumerate(manifests, 1):
+        if not isinstance(given, os.PathLike):
+            source = Source(*_content(given, number))
             if _is_compose(source):  # text may come from a program's own users, and could name any file or variable
                 remedy = "pass the pathlib.Path of its file or directory"
                 raise InvalidArgument(f"{source.name} is a Compose file", reason="BadManifest", remedy=remedy)
             yield source
-        elif files := _project_files(Path(each)):
-            yield from (Source(*_content(file, number), str(each)) for file in files)
+        elif files := _project_files(Path(given)):
+            yield from (Source(*_content(file, number), str(given)) for file in files)
         else:
-            yield Source(*_content(each, number))
+            yield Source(*_content(given, number))
 
 
 def _is_compose(source: Source) -> bool:
@@ -52,6 +52,7 @@ def _is_compose(source: Source) -> bool:
 
 
 def _project_files(directory: Path) -> list[Path]:
+    """Returns the files of the Compose project in a directory, if it has one."""
     dotenv = b""
     with suppress(OSError):
         dotenv = (directory / ".env").read_bytes()
@@ -59,7 +60,7 @@ def _project_files(directory: Path) -> list[Path]:
 
 
 def read(fabric: Fabric, sources: Sequence[Source], settings: ComposeSettings) -> Parsed:
-    """Raises InvalidArgument if any document has a problem."""
+    """Parses the sources, and warns of their warnings. Raises InvalidArgument if any document has a problem."""
     local = None
     if any(map(_is_compose, sources)):
         # This client cannot import data, so the manifests carry a small directory even if it looks like data.
@@ -90,6 +91,7 @@ def read(fabric: Fabric, sources: Sequence[Source], settings: ComposeSettings) -
 
 
 def _content(manifests: Manifests, number: int) -> tuple[str, str | bytes]:
+    """Returns the name and the text of one manifest argument, which is text, a mapping or a path."""
     name = f"<manifest {number}>"
     if isinstance(manifests, str) and manifests.endswith((".yaml", ".yml", ".json")) and ":" not in manifests:
         raise InvalidArgument(f"{name} is a file name, but a string is read as YAML", remedy="pass a pathlib.Path")

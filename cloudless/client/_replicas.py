@@ -19,7 +19,7 @@ _CHUNK_BYTES: Final = 64 * 2**10
 def logs(
     id: str, namespace: str, *, container: str, follow: bool, tail_lines: int | None, previous: bool
 ) -> Steps[None]:
-    """Emits bytes. A broken stream resumes at the position of its last message."""
+    """Emits a replica's output as bytes. A broken stream resumes at the position of its last message."""
     request = control_pb2.LogsRequest(
         namespace=namespace,
         replica_id=id,

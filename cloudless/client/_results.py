@@ -1,4 +1,4 @@
-"""The arguments and results that are not domain objects."""
+"""Defines the arguments and results that are not domain objects."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ Manifests: TypeAlias = "str | bytes | os.PathLike[str] | Mapping[str, Any]"
 
 @dataclass(frozen=True)
 class Change(Generic[T_co]):
-    """One item of a watch. Of a deleted resource, `object` is the last version that the watch reported."""
+    """Is one item of a watch. For a deleted resource, `object` is the last version that the watch reported."""
 
     type: Literal["added", "modified", "deleted"]
     object: T_co
@@ -21,7 +21,7 @@ class Change(Generic[T_co]):
 
 @dataclass(frozen=True, slots=True)
 class Applied:
-    """What `apply` did with one resource."""
+    """Reports what `apply` did with one resource."""
 
     kind: str
     namespace: str

@@ -1,5 +1,4 @@
-"""Runs, their steps and history, and human tasks. The fields are those of the messages in run.proto and task.proto,
-with JSON decoded."""
+"""Defines runs, their steps and history, and human tasks, as in run.proto and task.proto but with JSON decoded."""
 
 from __future__ import annotations
 
@@ -25,7 +24,7 @@ class StepError:
 
 @dataclass(frozen=True, slots=True)
 class WorkflowRunStep:
-    """A step, with the state of its last visit."""
+    """Describes a step, with the state of its last visit."""
 
     id: str
     name: str
@@ -48,7 +47,8 @@ class WorkflowRunStep:
 
 @dataclass(frozen=True, slots=True)
 class WorkflowRun:
-    """Only `get` and `watch` report `steps`. They and `wait` report `input`, `output` and the error's message."""
+    """Describes a run. Only `get` and `watch` report `steps`; they and `wait` report `input`, `output` and the error's
+    message."""
 
     namespace: str
     id: int
@@ -90,7 +90,7 @@ class WorkflowRunRecord:
 
 @dataclass(frozen=True, slots=True)
 class HumanTask:
-    """A form or an approval that waits for a user. Lists leave out `input`, `schema` and `headers`."""
+    """Describes a form or an approval that waits for a user. Lists leave out `input`, `schema` and `headers`."""
 
     namespace: str
     run_id: int
@@ -137,5 +137,5 @@ def _reader(name: str, field: Any) -> Callable[[Any], Any]:
         return lambda message: dict(value(message))
     cls = _NESTED[field.message_type.name]
     if field.is_repeated:
-        return lambda message: tuple(decode(each, cls) for each in value(message))
+        return lambda message: tuple(decode(item, cls) for item in value(message))
     return lambda message: decode(value(message), cls) if message.HasField(name) else None

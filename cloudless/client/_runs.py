@@ -28,6 +28,7 @@ def unary(method: str, namespace: str, id: int, **fields: object) -> Steps[Workf
 
 
 def names(given: Sequence[str], what: str) -> Sequence[str]:
+    """Returns the list of names unchanged. Raises InvalidArgument if it is a single string."""
     if isinstance(given, str):
         raise InvalidArgument(f"{what} is one string", remedy="give a list of names")
     return given
@@ -42,13 +43,13 @@ def items(namespace: str, workflow: str, phases: Sequence[str], limit: int) -> S
     pages = Pages(request, "runs")
     while not pages.complete and len(pages.items) < limit:
         pages.add((yield Call(_SERVICE, "ListWorkflowRuns", request)))
-    return [decode(each, WorkflowRun) for each in pages.items[:limit]]
+    return [decode(run, WorkflowRun) for run in pages.items[:limit]]
 
 
 def history(namespace: str, id: int, step: str) -> Steps[list[WorkflowRunRecord]]:
     request = run_pb2.ListWorkflowRunHistoryRequest(namespace=namespace, id=id, step=step)
     records = yield from all_pages(_SERVICE, "ListWorkflowRunHistory", request, "records")
-    return [decode(each, WorkflowRunRecord) for each in records]
+    return [decode(record, WorkflowRunRecord) for record in records]
 
 
 def watch(namespace: str, id: int, timeout_s: float | None) -> Steps[None]:
@@ -75,12 +76,13 @@ def wait(namespace: str, id: int, timeout_s: float, *, check: bool) -> Steps[Wor
         where = f" at step {error.step}" if error and error.step else ""
         cause = f": {error.message or error.code}" if error else ""
         outcome = "failed" if run.phase == "Failed" else "was cancelled"
-        message = "".join(each if each.isprintable() else " " for each in f"run/{id} {outcome}{where}{cause}")
+        message = "".join(char if char.isprintable() else " " for char in f"run/{id} {outcome}{where}{cause}")
         raise FailedPrecondition(message, reason=f"Run{run.phase}")
     return run
 
 
 def _outcome(namespace: str, id: int, left_ms: Callable[[], int] | None) -> Steps[Any]:
+    """Waits until the run has finished, across broken streams, and returns its message."""
     request = run_pb2.WatchWorkflowRunRequest(namespace=namespace, id=id, outcome_only=True)
     while True:
         try:
@@ -93,7 +95,8 @@ def _outcome(namespace: str, id: int, left_ms: Callable[[], int] | None) -> Step
 
 
 def _feed(request: run_pb2.WatchWorkflowRunRequest, left_ms: Callable[[], int] | None, *, revision: int) -> Feed:
-    """Each stream begins with the whole run, so there is no position to resume from."""
+    """Returns a feed of a run's states. Each stream begins with the whole run, so there is no position to resume
+    from."""
     return Feed(
         _SERVICE, "WatchWorkflowRun", lambda _: request, left_ms=left_ms, revision=revision, revision_of=lambda _: 1
     )
@@ -109,7 +112,7 @@ def logs(namespace: str, id: int, step: str, *, attempt: int, follow: bool) -> S
 
 def tasks(namespace: str, workflow: str, run_id: int, *, mine: bool) -> Steps[list[HumanTask]]:
     request = task_pb2.ListHumanTasksRequest(namespace=namespace, workflow=workflow, run_id=run_id, mine=mine)
-    return [decode(each, HumanTask) for each in (yield from all_pages("HumanTask", "ListHumanTasks", request, "tasks"))]
+    return [decode(task, HumanTask) for task in (yield from all_pages("HumanTask", "ListHumanTasks", request, "tasks"))]
 
 
 def task(method: str, task: HumanTask) -> Steps[HumanTask]:

@@ -10,7 +10,7 @@ from cloudless.errors import CloudlessError, FailedPrecondition
 
 
 def has_runs(workload: types_pb2.Workload) -> bool:
-    """Whether it is of type job or cron."""
+    """Returns whether the workload is of type job or cron."""
     return workload.spec.type in (spec_pb2.WORKLOAD_TYPE_JOB, spec_pb2.WORKLOAD_TYPE_CRON)
 
 
@@ -19,7 +19,7 @@ def can_complete(workload: types_pb2.Workload) -> bool:
 
 
 def newest_run(workload: types_pb2.Workload) -> Any | None:
-    """The newest run that was not skipped."""
+    """Returns the newest run that was not skipped."""
     return next((run for run in reversed(workload.runs) if run.phase != types_pb2.RUN_PHASE_SKIPPED), None)
 
 
@@ -28,13 +28,13 @@ def is_sleeping(workload: types_pb2.Workload) -> bool:
 
 
 def is_stopped(workload: types_pb2.Workload) -> bool:
-    """Whether it is stopped for a reason that no connection lifts."""
+    """Returns whether the workload is stopped for a reason that no connection lifts."""
     return any(reason != "sleep" for reason in workload.stopped_by)
 
 
 def is_available(workload: types_pb2.Workload) -> bool:
-    """Whether exactly the desired replicas exist, all ready and of the current generation. A job is available when its
-    run has succeeded, and a cron or a sleeping workload always.
+    """Returns whether exactly the desired replicas exist, all ready and of the current generation. A job is available
+    when its run has succeeded, and a cron or a sleeping workload always.
 
     This relies on the coordinator's phase: the counts mix generations, so they could take a ready old replica for a
     new one.
@@ -48,7 +48,7 @@ def is_available(workload: types_pb2.Workload) -> bool:
 
 
 def is_complete(workload: types_pb2.Workload) -> bool:
-    """Whether the newest run of a job or cron succeeded, and none is active; or every replica has exited with 0."""
+    """Returns whether a job's or cron's newest run succeeded and none is active, or every replica exited with 0."""
     if not has_runs(workload):
         return 0 < workload.status.desired <= workload.status.completed and is_available(workload)
     run = newest_run(workload)
@@ -56,7 +56,7 @@ def is_complete(workload: types_pb2.Workload) -> bool:
 
 
 def _is_settled(workload: types_pb2.Workload) -> bool:
-    """Whether no run of the latest generation is active or pending."""
+    """Returns whether no run of the latest generation is active or pending."""
     return workload.status.phase not in (
         types_pb2.WORKLOAD_PHASE_PENDING,
         types_pb2.WORKLOAD_PHASE_PROGRESSING,
@@ -65,7 +65,7 @@ def _is_settled(workload: types_pb2.Workload) -> bool:
 
 
 def failure(workload: types_pb2.Workload, *, since_generation: int = 0, of_runs: bool = False) -> CloudlessError | None:
-    """The error that ends a wait for the workload; None if the wait can continue.
+    """Returns the error that ends a wait for the workload, or None if the wait can continue.
 
     `since_generation` is the generation when the wait began, so that a later automatic rollback counts as a failure.
     With `of_runs`, so does a failed run of a cron.

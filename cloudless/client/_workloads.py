@@ -16,6 +16,7 @@ from cloudless.errors import DeadlineExceeded, InvalidArgument, NotFound
 def change(
     workloads: Collection[Workload], method: str, name: str, namespace: str | None, **fields: object
 ) -> Steps[Workload]:
+    """Calls the RPC `method`, which changes one workload, and returns the workload."""
     response = yield call(method, namespace=workloads.namespace_of(namespace), name=name, **fields)
     return workloads.decode(response.workload)
 
@@ -89,7 +90,7 @@ def _until_empty(feed: Feed, field: str) -> Steps[None]:
 
 
 def _required(name: str) -> str:
-    """A watch without a name would match every workload."""
+    """Returns the name, or raises InvalidArgument if it is empty: such a watch would match every workload."""
     if not name:
         raise InvalidArgument("the workload's name is empty")
     return name

@@ -1,4 +1,4 @@
-"""Settings of the ACME client, which gets the certificates of ingresses."""
+"""Defines the settings of the ACME client, which gets the certificates of ingresses."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from cloudless.core.syntax.labels import is_dns_name
 
 
 def dns_address(text: str) -> tuple[str, int]:
-    """The host and port of a DNS server, from `HOST[:PORT]`. Raises ValueError."""
+    """Parses a DNS server's `HOST[:PORT]`; the default port is 53. Raises ValueError."""
     parts = urlsplit(f"//[{text}]" if text.count(":") > 1 and "[" not in text else f"//{text}")
     if not parts.hostname or parts.path:
         raise ValueError("write a DNS server as ADDRESS or ADDRESS:PORT")
@@ -22,11 +22,12 @@ def dns_address(text: str) -> tuple[str, int]:
 
 
 def _resolvers(resolvers: tuple[str, ...]) -> None:
-    for each in resolvers:
-        ipaddress.ip_address(dns_address(each)[0])
+    """Raises ValueError unless each resolver is IP[:PORT]."""
+    for resolver in resolvers:
+        ipaddress.ip_address(dns_address(resolver)[0])
 
 
-def _domains(domains: Mapping[str, str]) -> None:
+def _check_dns_domains(domains: Mapping[str, str]) -> None:
     for domain, secret in domains.items():
         if not is_dns_name(domain) or "." not in domain:
             raise ValueError(f"{domain[:80]!r} is not a domain such as example.org, which includes all names below it")
@@ -54,7 +55,7 @@ class AcmeConfig:
     dns_domains: dict[str, str] = setting(
         {},
         "Domains that use DNS-01, as DOMAIN=SECRET; the secret in cloudless-ingress has the provider's credentials.",
-        kinds.Kind("LIST", _domains),
+        kinds.Kind("LIST", _check_dns_domains),
     )
     dns_resolvers: tuple[str, ...] = setting(
         (),

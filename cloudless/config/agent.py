@@ -1,4 +1,4 @@
-"""Settings of the agent: `AgentConfig` and its sections."""
+"""Defines the settings of the agent: `AgentConfig` and its sections."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Settings of the coordinator: `CoordinatorConfig` and its sections."""
+"""Defines the settings of the coordinator: `CoordinatorConfig` and its sections."""
 
 from __future__ import annotations
 

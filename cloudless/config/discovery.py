@@ -1,4 +1,4 @@
-"""Settings for finding a coordinator whose address has changed."""
+"""Defines the settings for finding a coordinator whose address has changed."""
 
 from __future__ import annotations
 

@@ -47,6 +47,7 @@ class Leaf:
 
 
 def leaves(cls: type, attributes: tuple[str, ...] = (), path: tuple[str, ...] = ()) -> list[Leaf]:
+    """Returns every setting of a configuration class, including those of its sections."""
     hints = typing.get_type_hints(cls)
     found: list[Leaf] = []
     for field in dataclasses.fields(cls):

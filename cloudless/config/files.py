@@ -18,12 +18,12 @@ class Entry:
 
 
 def read_file(path: Path, known: dict[tuple[str, ...], Leaf]) -> dict[tuple[str, ...], object]:
-    """The values of `read_entries`, without their positions. Raises as that does."""
+    """Returns the values of `read_entries`, without their positions. Raises as that does."""
     return {key: entry.value for key, entry in read_entries(path, known).items()}
 
 
 def read_entries(path: Path, known: dict[tuple[str, ...], Leaf]) -> dict[tuple[str, ...], Entry]:
-    """The settings in the file, as typed, by their path. A key without a value is left out where the default is empty.
+    """Returns the file's settings, as typed, by their path. A key without a value is left out if its default is empty.
 
     Raises InvalidArgument (BadSetting) for a file that cannot be read or is not YAML, and for a key that is duplicated,
     is not in `known`, lacks a value or has one of the wrong shape.
@@ -34,7 +34,7 @@ def read_entries(path: Path, known: dict[tuple[str, ...], Leaf]) -> dict[tuple[s
 
 
 def example(cls: type) -> str:
-    """The commented example file: every setting with its documentation and default."""
+    """Returns the commented example file: every setting with its documentation and default."""
     lines = [f"# {(cls.__doc__ or '').strip()} Every line shows the default.", ""]
     open_section: tuple[str, ...] = ()
     for leaf in leaves(cls):

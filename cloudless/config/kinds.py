@@ -1,4 +1,4 @@
-"""The value types of settings: their placeholders in help text and their validation. Pure.
+"""Defines the value types of settings: their placeholders in help text and their validation. Pure.
 
 A check raises ValueError with the problem and the expected form, before the program has created or opened anything.
 """
@@ -70,18 +70,20 @@ def _is_host_port(text: str, *, lowest: int) -> bool:
 
 
 def _subnet(text: str) -> None:
+    """Raises ValueError unless the text is an IPv4 network from /8 to /29."""
     network = ipaddress.IPv4Network(text)
     _require(network.prefixlen in _SUBNET_PREFIXES, text, f"between /{_SUBNET_PREFIXES[0]} and /{_SUBNET_PREFIXES[-1]}")
 
 
 def _labels(labels: Mapping[str, str]) -> None:
+    """Raises ValueError for labels that are invalid, or that only administrators may set."""
     for violation in validate_labels(labels, "labels"):
         raise ValueError(f"{violation.message} ({violation.remedy})" if violation.remedy else violation.message)
     for key in labels:
         _require(not key.startswith(RESTRICTED), key, "a label that a device may set: only administrators can set it")
 
 
-def _mirrors(mirrors: Mapping[str, str]) -> None:
+def _check_mirrors(mirrors: Mapping[str, str]) -> None:
     for registry, hosts in mirrors.items():
         _require(registry == "*" or _is_registry(registry), registry, "a registry, such as docker.io, or *")
         _require(bool(hosts.split()), registry, "followed by its mirrors")
@@ -94,13 +96,13 @@ def _is_registry(text: str) -> bool:
 
 
 def _s3_endpoint(text: str) -> None:
-    """Its error does not repeat the text, which may hold a password."""
+    """Validates an S3 endpoint URL. Its error does not repeat the text, which may hold a password."""
     if text and not re.fullmatch(r"https?://[A-Za-z0-9._:\[\]-]+(/[^?#@\s]*)?", text):
         raise ValueError("use an http or https URL without credentials, for example https://s3.example.com:9000")
 
 
 def _key_source(text: str) -> None:
-    """Its errors do not repeat the text, which may be a key."""
+    """Validates a master key source. Its errors do not repeat the text, which may be a key."""
     kind, _, place = text.partition(":")
     if kind in ("env", "passphrase-env"):
         if not re.fullmatch(r"[A-Za-z_][A-Za-z0-9_]{0,62}", place):
@@ -116,7 +118,7 @@ def _is_origin(text: str) -> bool:
     return scheme in ("http", "https") and _is_host_port(address.removesuffix("/"), lowest=1)
 
 
-def _push_url(text: str) -> None:
+def _check_push_url(text: str) -> None:
     if "@" in text or "?" in text:  # not quoted: it may hold a password
         raise ValueError("the URL must have no user, password or query; put credentials into the headers file")
     scheme, _, rest = text.partition("://")
@@ -130,11 +132,12 @@ def _is_advertised(text: str) -> bool:
     return _is_host_port(text, lowest=0) or _is_host(text.removeprefix("[").removesuffix("]"))
 
 
-def _is_link(text: str) -> bool:
+def _is_link_name(text: str) -> bool:
     return _LINK.fullmatch(text) is not None and text not in (".", "..")
 
 
 def _rule(metavar: str, is_valid: Callable[[Any], object], rule: str) -> Kind:
+    """Returns a kind that accepts the values for which `is_valid` holds. Errors quote `rule`."""
     return Kind(metavar, lambda value: _require(bool(is_valid(value)), value, rule))
 
 
@@ -151,6 +154,7 @@ def _list_of(check: Callable[[str], object]) -> Kind:
 
 
 def _each(is_valid: Callable[[str], object], rule: str) -> Kind:
+    """Returns a list kind whose items must satisfy `is_valid`. Errors quote `rule`."""
     return _list_of(_rule("", is_valid, rule).check)
 
 
@@ -163,7 +167,7 @@ def between(lowest: int, highest: int) -> Kind:
 
 
 def one_of(*words: str) -> Kind:
-    """Accepts one of these words. Help text omits the empty one."""
+    """Returns a kind that accepts one of these words. Help text omits the empty one."""
     shown = [word for word in words if word]
     return Kind("|".join(shown), lambda text: _require(text in words, text, f"one of {', '.join(shown)}"))
 
@@ -192,7 +196,7 @@ OPTIONAL_LISTENER: Final = _optional(LISTENER)
 OPTIONAL_ORIGIN: Final = _optional(
     _rule("URL", _is_origin, "http://HOST:PORT or https://HOST:PORT, for example http://127.0.0.1:4317")
 )
-OPTIONAL_PUSH_URL: Final = _optional(Kind("URL", _push_url))
+OPTIONAL_PUSH_URL: Final = _optional(Kind("URL", _check_push_url))
 OPTIONAL_HTTPS_URL: Final = _optional(
     _rule("URL", _HTTPS_URL.fullmatch, "an https URL, for example https://ca.example.org/directory")
 )
@@ -214,7 +218,7 @@ OPTIONAL_NODE_NAME: Final = _optional(
 )
 DEVICE_CLASS: Final = one_of("", *DeviceClass)
 LABELS: Final = Kind("LIST", _labels)
-MIRRORS: Final = Kind("LIST", _mirrors)
+MIRRORS: Final = Kind("LIST", _check_mirrors)
 INSECURE_HOSTS: Final = _each(
     lambda text: _is_registry(re.sub("^https?://", "", text)), "host:port or http://host:port"
 )
@@ -222,14 +226,14 @@ RUNTIMES: Final = _each(lambda name: name in _RUNTIMES, f"a runtime: {', '.join(
 DISCOVERY_METHODS: Final = _each(lambda name: name in METHODS, f"a method: {', '.join(METHODS)}")
 LINK_NAME: Final = _rule(
     "NAME",
-    lambda text: _is_link(text) and len(text) <= _LINK_NAME_MAX,
+    lambda text: _is_link_name(text) and len(text) <= _LINK_NAME_MAX,
     f"an interface name: at most {_LINK_NAME_MAX} letters, digits, '.', '_', '-'",
 )
 SUBNET: Final = Kind("SUBNET", _subnet)
 SUBNETS: Final = _list_of(_subnet)
 OPTIONAL_SUBNET: Final = _optional(SUBNET)
 CGROUP: Final = _rule(
-    "NAME", lambda text: all(map(_is_link, text.split("/"))), "a cgroup name: letters, digits, '.', '_', '-'"
+    "NAME", lambda text: all(map(_is_link_name, text.split("/"))), "a cgroup name: letters, digits, '.', '_', '-'"
 )
 CONTAINERD_NAMESPACE: Final = _rule(
     "NAME",

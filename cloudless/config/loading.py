@@ -32,8 +32,8 @@ def load(
     about: str = "",
     check: Callable[[C], None] | None = None,
 ) -> C:
-    """The configuration from flags, environment and `--config FILE`; `about` describes the program in the help. Exits
-    with status 2 on a bad flag, as argparse does; raises InvalidArgument (BadSetting) for a bad value, naming its
+    """Loads the configuration from flags, environment and `--config FILE`; `about` describes the program in the help.
+    Exits with status 2 on a bad flag, as argparse does; raises InvalidArgument (BadSetting) for a bad value, naming its
     source.
 
     With `check` the program has the flag `--check-config`, which calls it with the configuration and exits with 0
@@ -90,7 +90,7 @@ def load(
 
 
 def from_environment(cls: type[C], environment: Mapping[str, str]) -> C:
-    """The configuration from variables alone. Raises InvalidArgument (BadSetting) as `load` does."""
+    """Loads the configuration from environment variables alone. Raises InvalidArgument (BadSetting) as `load` does."""
     found = [leaf for leaf in leaves(typing.cast(type, cls)) if leaf.variable in environment]
     return build(cls, {leaf.attributes: parse(leaf, environment[leaf.variable], leaf.variable) for leaf in found})
 
@@ -106,7 +106,7 @@ def overlaid(cls: type[C], path: Path, *, under: Mapping[str, object]) -> C:
 
 
 def build(cls: type[C], values: Mapping[tuple[str, ...], object], prefix: tuple[str, ...] = ()) -> C:
-    """A configuration object from parsed values, keyed by attribute path."""
+    """Builds a configuration object from parsed values, keyed by attribute path."""
     hints = typing.get_type_hints(cls)
     arguments: dict[str, Any] = {}
     for field in dataclasses.fields(cls):  # type: ignore[arg-type]

@@ -1,4 +1,4 @@
-"""The agent's settings for sending replica output to the log archive, to Loki or to an OTLP collector."""
+"""Defines the agent's settings for sending replica output to the log archive, Loki or an OTLP collector."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Logging, metrics and tracing settings, shared by all programs. `cloudlessctl` has no other settings."""
+"""Defines the logging, metrics and tracing settings of all programs. `cloudlessctl` has no other settings."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Settings of the coordinator's login through an OpenID Connect provider."""
+"""Defines the settings of the coordinator's login through an OpenID Connect provider."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ _TOKEN_TTL_MS_MAX: Final = 30 * 24 * 3_600_000
 
 
 def is_protected_url(url: object, *, issuer: str = "http://") -> bool:
-    """Whether it is an HTTPS URL, or an HTTP URL on loopback. An HTTPS `issuer` may name only HTTPS URLs."""
+    """Returns whether `url` is HTTPS, or HTTP on loopback. An HTTPS `issuer` may name only HTTPS URLs."""
     if not isinstance(url, str) or len(url) > _URL_LENGTH_MAX or not url.isprintable() or " " in url:
         return False
     try:
@@ -39,7 +39,7 @@ def is_protected_url(url: object, *, issuer: str = "http://") -> bool:
 
 
 def parse_roles(text: str) -> list[tuple[str, str]]:
-    """Role and namespace of each word of `operator@shop viewer`; `*` is every namespace. Raises ValueError."""
+    """Parses `operator@shop viewer` into roles and namespaces; `*` is every namespace. Raises ValueError."""
     pairs = []
     for word in text.split() or [""]:
         role, at, namespace = word.partition("@")
@@ -64,16 +64,18 @@ def parse_ci_rule(text: str) -> CiRule:
         if not name or not value:
             raise ValueError(f"{word[:80]!r} is not NAME=VALUE")
         claims.setdefault(name, []).append(value)
-    issuers, roles = [CI_ISSUERS.get(each, each) for each in claims.pop("issuer", ())], claims.pop("role", ())
+    issuers, roles = [CI_ISSUERS.get(issuer, issuer) for issuer in claims.pop("issuer", ())], claims.pop("role", ())
     if len(issuers) != 1 or not is_protected_url(issuers[0]) or not roles:
         raise ValueError("it needs one of issuer=github, issuer=gitlab and issuer=HTTPS_URL, and role=ROLE@NAMESPACE")
     # Anyone can get a token from a public CI system, with any audience, branch and project name.
-    if not any(all("*" not in each.partition("/")[0] for each in claims[name]) for name in claims.keys() & _CI_OWNERS):
+    if not any(
+        all("*" not in value.partition("/")[0] for value in claims[name]) for name in claims.keys() & _CI_OWNERS
+    ):
         raise ValueError(f"it matches other owners' jobs; add one of {', '.join(_CI_OWNERS)}, with no * in the owner")
     return CiRule(issuers[0], parse_roles(" ".join(roles)), claims)
 
 
-def _ci_rules(rules: Mapping[str, str]) -> None:
+def _check_ci_rules(rules: Mapping[str, str]) -> None:
     for name, text in rules.items():
         if not is_dns_label(name):
             raise ValueError(f"{name[:80]!r} is not a name of lower-case letters, digits and hyphens")
@@ -84,17 +86,18 @@ def _ci_rules(rules: Mapping[str, str]) -> None:
 
 
 def _urls(urls: tuple[str, ...]) -> None:
+    """Raises ValueError unless each URL is HTTPS, or HTTP on loopback."""
     for url in urls:
         if not is_protected_url(url):
             raise ValueError(f"{url[:200]!r} is not an HTTPS URL, or an HTTP URL on loopback")
 
 
-def _group_roles(roles: Mapping[str, str]) -> None:
+def _check_group_roles(roles: Mapping[str, str]) -> None:
     for text in roles.values():
         parse_roles(text)
 
 
-def _token_ttl(ttl_ms: int) -> None:
+def _check_token_ttl(ttl_ms: int) -> None:
     if not 0 < ttl_ms <= _TOKEN_TTL_MS_MAX:
         raise ValueError("it must be longer than 0, and at most 720h")
 
@@ -117,19 +120,21 @@ class OidcConfig:
     roles: dict[str, str] = setting(
         {},
         "Roles of each group, such as dev=operator@shop viewer; a role without a namespace applies to all.",
-        kinds.Kind("LIST", _group_roles),
+        kinds.Kind("LIST", _check_group_roles),
     )
     redirect_uris: tuple[str, ...] = setting(
         (), "Redirect URIs of web applications that may log users in.", kinds.Kind("LIST", _urls)
     )
     token_ttl_ms: int = setting(
-        12 * 3_600_000, "Lifetime of the API token that a login yields.", kinds.Kind("DURATION", _token_ttl)
+        12 * 3_600_000, "Lifetime of the API token that a login yields.", kinds.Kind("DURATION", _check_token_ttl)
     )
     ci_rules: dict[str, str] = setting(
         {},
         "CI jobs that may log in, such as shop=issuer=github repository=example/shop role=operator@shop.",
-        kinds.Kind("LIST", _ci_rules),
+        kinds.Kind("LIST", _check_ci_rules),
     )
     ci_audience: str = setting("", "Audience of CI jobs' ID tokens: the host name at which they reach this fabric.")
     ci_ca_file: Path = setting(Path(), "CA certificates of self-hosted CI systems (PEM); empty: those of the system.")
-    ci_token_ttl_ms: int = setting(3_600_000, "Lifetime of a CI job's API token.", kinds.Kind("DURATION", _token_ttl))
+    ci_token_ttl_ms: int = setting(
+        3_600_000, "Lifetime of a CI job's API token.", kinds.Kind("DURATION", _check_token_ttl)
+    )

@@ -1,4 +1,4 @@
-"""The coordinator's settings for repair, scrubbing and garbage collection in the object store."""
+"""Defines the coordinator's settings for repair, scrubbing and garbage collection in the object store."""
 
 from __future__ import annotations
 

@@ -59,7 +59,7 @@ def _pairs(text: str) -> dict[str, str]:
 
 
 def in_file(leaf: Leaf, value: Any) -> object:
-    """A setting's value in the form that a settings file takes, made of JSON's types."""
+    """Returns a setting's value in the form that a settings file takes, made of JSON's types."""
     for ending, (_, write) in QUANTITIES.items():
         if leaf.attributes[-1].endswith(ending):
             return write(value)
@@ -67,7 +67,7 @@ def in_file(leaf: Leaf, value: Any) -> object:
 
 
 def show(leaf: Leaf) -> str:
-    """The default of a setting, as a flag takes it."""
+    """Formats the default of a setting as a flag takes it."""
     for ending, (_, write) in QUANTITIES.items():
         if leaf.attributes[-1].endswith(ending):
             return write(leaf.default)

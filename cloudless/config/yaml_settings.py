@@ -19,7 +19,7 @@ _SWITCHES: Final = {"yes": "true", "on": "true", "no": "false", "off": "false"}
 
 
 def read(path: Path, known: dict[tuple[str, ...], Leaf]) -> list[tuple[tuple[str, ...], object, str]]:
-    """The path, value and source of each setting. Raises as `files.read_entries`."""
+    """Returns the path, value and source of each setting in the file. Raises as `files.read_entries`."""
     try:
         with path.open("rb") as file:
             document = load_document(file.read(BYTES_MAX + 1), str(path))
@@ -33,6 +33,7 @@ def read(path: Path, known: dict[tuple[str, ...], Leaf]) -> list[tuple[tuple[str
 def _entries(
     section: Node, prefix: tuple[str, ...], path: Path, known: dict[tuple[str, ...], Leaf]
 ) -> Iterator[tuple[tuple[str, ...], object, str]]:
+    """Yields the path, value and source of each setting in a section. Raises InvalidArgument for a bad one."""
     if _is_null(section):  # all its lines are commented out
         return
     if not isinstance(section, Mapping):
@@ -54,6 +55,7 @@ def _entries(
 
 
 def _value(leaf: Leaf, node: Node) -> object:
+    """Converts a setting's YAML node to text, or a list or dict of texts. Raises ValueError for a wrong shape."""
     shape = typing.get_origin(leaf.hint)
     # An empty data_dir would be the working directory.
     if _is_null(node) or (leaf.path == ("data_dir",) and isinstance(node, Scalar) and not node.text):

@@ -1,5 +1,6 @@
-"""The web console's server, which `cloudlessctl console` and the coordinators both run. It has no privileges: each
-request becomes calls of the public API with the user's credential. Its routes: docs/contributing/console.md.
+"""Implements the web console's server, which `cloudlessctl console` and the coordinators both run. It has no
+privileges: each request becomes calls of the public API with the user's credential. Its routes:
+docs/contributing/console.md.
 
 server       checks and routes requests
 host         the interfaces that the two programs implement

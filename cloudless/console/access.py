@@ -1,4 +1,5 @@
-"""The configuration of a new private device, as `cloudlessctl access add` prints it. Its private key is not kept."""
+"""Adds a private device and returns its configuration, as `cloudlessctl access add` does. Its private key is not
+kept."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Who the user is, what they may do, and which namespaces they can see."""
+"""Reports who the user is, what they may do, and which namespaces they can see."""
 
 from __future__ import annotations
 
@@ -28,12 +28,13 @@ _PAGES_MAX: Final = 40
 
 
 async def ask(api: Api, method: str, /, **fields: Any) -> Any:
+    """Calls the RPC `method` with a request made of `fields`, and returns its response."""
     return await api.call(method, rpcs()[method].request(**fields))
 
 
 async def admit(api: Api, method: str) -> str:
-    """Call it before reading a body that is costly to parse. Returns the user's share of the work pool. Raises
-    PermissionDenied if the user may call the method in no namespace."""
+    """Raises PermissionDenied if the user may call the method in no namespace, and else returns their share of the work
+    pool. Call it before reading a body that is costly to parse."""
     user = await ask(api, "WhoAmI")
     names = sorted({binding.namespace for binding in user.bindings})
     for name in names or [""]:
@@ -50,11 +51,13 @@ async def admit(api: Api, method: str) -> str:
 
 
 async def session(exchange: Exchange) -> web.Response:
+    """Answers with the session's user, the default namespace, the context and the version."""
     user, host = json.loads(to_json(await ask(exchange.api, "WhoAmI"))), exchange.host
     return answer({"user": user, "namespace": host.namespace, "context": host.context, "version": __version__})
 
 
 async def permissions(exchange: Exchange) -> web.Response:
+    """Answers with the RPCs that the user may call in the namespace."""
     groups = api_table().alike
     verdicts = await asyncio.gather(*(_may(exchange, group) for group in groups))
     allowed = (name for group, verdict in zip(groups, verdicts, strict=True) if verdict for name in group)
@@ -62,6 +65,7 @@ async def permissions(exchange: Exchange) -> web.Response:
 
 
 async def _may(exchange: Exchange, group: tuple[str, ...]) -> bool:
+    """Returns whether the user may call the group's RPCs, by asking about the first one that the coordinator knows."""
     for name in group:
         try:
             return bool((await ask(exchange.api, "CanI", method=name, namespace=exchange.namespace)).allowed)
@@ -75,12 +79,13 @@ async def namespaces(exchange: Exchange) -> web.Response:
     user = await ask(exchange.api, "WhoAmI")
     names = {binding.namespace for binding in user.bindings}
     if "*" in names:
-        listed = await asyncio.gather(*(_in_use(exchange.api, *each) for each in _LISTS.items()))
+        listed = await asyncio.gather(*(_in_use(exchange.api, *listing) for listing in _LISTS.items()))
         names = names.union({exchange.host.namespace}, *listed) - {"*", ""}
     return answer({"namespaces": sorted(names)})
 
 
 async def _in_use(api: Api, method: str, field: str) -> set[str]:
+    """Returns the namespaces of the resources that the list RPC `method` returns in `field`."""
     names: set[str] = set()
     options: dict[str, Any] = {"all_namespaces": True}
     for _ in range(_PAGES_MAX):
@@ -88,7 +93,7 @@ async def _in_use(api: Api, method: str, field: str) -> set[str]:
             page = await ask(api, method, options=options)
         except PermissionDenied:
             break
-        names.update(each.metadata.namespace for each in getattr(page, field))
+        names.update(resource.metadata.namespace for resource in getattr(page, field))
         if not page.next_page_token:
             break
         options["page_token"] = page.next_page_token

@@ -1,4 +1,4 @@
-"""`/v1` for a session: the routes and the JSON of the coordinator's gateway."""
+"""Serves `/v1` for a session, with the routes and the JSON of the coordinator's gateway."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ _AGE: Final = re.compile(r"[0-9]{1,12}")
 
 
 def request_of(verb: str, url: URL, body: bytes = b"") -> tuple[Route, Message]:
-    """The route and its request message. Raises NotFound (RouteUnknown), InvalidArgument."""
+    """Returns the route of an HTTP request and its request message. Raises NotFound (RouteUnknown), InvalidArgument."""
     found = find_among(api_table().routes, url.raw_path)
     if verb not in found:
         raise NotFound(f"there is no {verb} {url.raw_path[:200]}", reason="RouteUnknown", remedy="see /docs")
@@ -89,9 +89,9 @@ async def _stream(exchange: Exchange, route: Route, message: Any) -> web.StreamR
     response = web.StreamResponse(headers={**DATA_HEADERS, "Content-Type": route.plain or "application/x-ndjson"})
     try:
         async with aclosing(exchange.api.stream(route.method, message)) as messages:
-            async for each in messages:
+            async for item in messages:
                 await response.prepare(request)
-                await response.write(each.data if route.plain else (await json_of(each)).encode() + b"\n")
+                await response.write(item.data if route.plain else (await json_of(item)).encode() + b"\n")
     except CloudlessError as error:
         if not response.prepared:
             raise

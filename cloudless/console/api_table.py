@@ -1,4 +1,4 @@
-"""The API's HTTP routes and access rules. `cloudlessctl` cannot import the coordinator, which declares them, so
+"""Loads the API's HTTP routes and access rules. `cloudlessctl` cannot import the coordinator, which declares them, so
 `cloudless.dev.console_table` writes them to `api_table.json`."""
 
 from __future__ import annotations

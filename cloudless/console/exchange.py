@@ -1,4 +1,4 @@
-"""One request of a logged-in user, and its JSON."""
+"""Represents one request of a logged-in user, and reads and writes its JSON."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ _BODY_TIMEOUT_S: Final = 60
 
 
 class Form(msgspec.Struct, rename="camel", forbid_unknown_fields=True, frozen=True):
-    """The base of request bodies and WebSocket frames."""
+    """Serves as the base of request bodies and WebSocket frames."""
 
 
 @dataclass(frozen=True, slots=True, repr=False)
@@ -40,14 +40,14 @@ class Exchange:
         return self.request.query.get("namespace") or self.host.namespace
 
     def required(self, name: str) -> str:
-        """A query parameter. Raises InvalidArgument."""
+        """Returns a query parameter. Raises InvalidArgument if it is missing."""
         if not (text := self.request.query.get(name)):
             raise InvalidArgument(f"the parameter {name} is missing", reason="FieldRequired")
         return text
 
 
 async def read_body(request: web.BaseRequest, bytes_max: int) -> bytes:
-    """Raises ResourceExhausted (TooLarge), DeadlineExceeded, InvalidArgument."""
+    """Reads a body of at most `bytes_max`. Raises ResourceExhausted (TooLarge), DeadlineExceeded, InvalidArgument."""
     check_encoding(request)
     body = bytearray()
     check_length(request.content_length or 0, bytes_max)
@@ -78,7 +78,7 @@ async def read_form(request: web.BaseRequest, cls: type[T], bytes_max: int = FOR
 
 
 def decoded(data: bytes | str, cls: type[T]) -> T:
-    """Raises InvalidArgument (BadJson)."""
+    """Decodes JSON as `cls`. Raises InvalidArgument (BadJson)."""
     try:
         return msgspec.json.decode(data, type=cls)
     except (msgspec.DecodeError, UnicodeError, RecursionError) as error:
@@ -86,7 +86,7 @@ def decoded(data: bytes | str, cls: type[T]) -> T:
 
 
 def answer(value: Mapping[str, Any] | str, *, status: int = 200) -> web.Response:
-    """A string is sent as is: it must be JSON."""
+    """Builds a JSON response. A string is sent as is, so it must be JSON."""
     text = value if isinstance(value, str) else json.dumps(value)
     headers = {**DATA_HEADERS, **REFUSAL_HEADERS.get(status, {})}
     return web.Response(text=text, status=status, content_type="application/json", headers=headers)

@@ -32,7 +32,8 @@ _HOST: Final = re.compile(r"(?:([a-z0-9._-]{1,253})|\[([0-9a-f:.]{2,45})\])(?::(
 
 
 def check_host(request: web.BaseRequest, is_named: Callable[[str], bool]) -> None:
-    """Stops DNS rebinding, by which another site's name comes to mean this server. Raises PermissionDenied."""
+    """Raises PermissionDenied for an unknown Host header. That stops DNS rebinding, by which another site's name comes
+    to mean this server."""
     match = _HOST.fullmatch(_authority(request))
     if match is None or not is_named(match[1] or match[2]):
         raise PermissionDenied(
@@ -56,10 +57,11 @@ def origin_of(request: web.BaseRequest) -> str:
 
 
 def port_of(request: web.BaseRequest) -> str:
-    """As the browser sees it; empty for the scheme's default."""
+    """Returns the server's port as the browser sees it; empty for the scheme's default."""
     match = _HOST.fullmatch(_authority(request))
     return (match[3] or "") if match else ""
 
 
 def _authority(request: web.BaseRequest) -> str:
+    """Returns the Host header in lower case."""
     return request.headers.get("Host", "").lower()

@@ -1,4 +1,4 @@
-"""What the console needs from the program that serves it."""
+"""Defines what the console needs from the program that serves it."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 
 
 class Api(Protocol):
-    """The public API, called as one user. `method` is an RPC's name. Failures are raised as CloudlessError."""
+    """Calls the public API as one user. `method` is an RPC's name. Failures are raised as CloudlessError."""
 
     async def call(
         self,
@@ -25,35 +25,37 @@ class Api(Protocol):
         age_ms: int = 0,
         on_finding: Callable[[Finding], None] = ...,
     ) -> Any:
-        """A page that retries a write repeats its `request_id`, with the time since its first attempt."""
+        """Calls a unary RPC. A page that retries a write repeats its `request_id`, with the time since its first
+        attempt."""
         ...
 
     def stream(self, method: str, request: Any | AsyncIterator[Any]) -> AsyncGenerator[Any, None]:
-        """The responses of a streaming RPC. Use `contextlib.aclosing`, which ends the call."""
+        """Yields the responses of a streaming RPC. Use `contextlib.aclosing`, which ends the call."""
         ...
 
 
 class Host(Protocol):
-    """A credential is the text that a session keeps, sealed, in its cookie. Only the host knows what it means."""
+    """Describes the program that serves the console. A credential is the text that a session keeps, sealed, in its
+    cookie. Only the host knows what it means."""
 
     methods: tuple[str, ...]  # of login: "key", "password", "token", "oidc"
     namespace: str  # the default one
     context: str  # its name; empty on a coordinator
 
     def secret(self) -> bytes:
-        """Seals sessions. Hosts with the same secret accept each other's."""
+        """Returns the key that seals sessions. Hosts with the same secret accept each other's."""
         ...
 
     def trust_bundle(self) -> str:
-        """PEM; verifies the S3 gateways."""
+        """Returns the CA certificates, as PEM, that verify the S3 gateways."""
         ...
 
     def is_named(self, name: str) -> bool:
-        """Whether a browser may use this host name or IP address."""
+        """Returns whether a browser may use this host name or IP address."""
         ...
 
     async def log_in(self, request: web.BaseRequest, secret: str) -> str:
-        """The credential for a key or a token. Raises Unauthenticated."""
+        """Returns the credential for a key or a token. Raises Unauthenticated."""
         ...
 
     async def log_out(self, api: Api, credential: str) -> None:
@@ -61,9 +63,9 @@ class Host(Protocol):
         ...
 
     def anonymous(self, request: web.BaseRequest) -> Api:
-        """For the login RPCs."""
+        """Returns the API without a credential, for the login RPCs."""
         ...
 
     async def api(self, request: web.BaseRequest, credential: str) -> Api:
-        """Raises Unauthenticated if the credential is no longer valid."""
+        """Returns the API as the credential's user. Raises Unauthenticated if the credential is no longer valid."""
         ...

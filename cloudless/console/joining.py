@@ -1,4 +1,4 @@
-"""The command that joins a machine to the fabric, as `cloudlessctl join` prints it."""
+"""Builds the command that joins a machine to the fabric, as `cloudlessctl join` prints it."""
 
 from __future__ import annotations
 
@@ -29,6 +29,7 @@ class Join(Form, frozen=True):
 
 
 async def join(exchange: Exchange) -> web.Response:
+    """Creates a single-use join token, and answers with the join command and its QR code."""
     form = await read_form(exchange.request, Join)
     for violation in validate_name(form.node, "node") if form.node else ():
         raise InvalidArgument(violation.message, remedy=violation.remedy)
@@ -57,7 +58,7 @@ async def join(exchange: Exchange) -> web.Response:
 
 
 def qr_code(text: str) -> str:
-    """Empty if the text is too long for one."""
+    """Returns a QR code of the text as an SVG data URI; empty if the text is too long for one."""
     import segno
 
     try:

@@ -1,4 +1,4 @@
-"""The console of `cloudlessctl console`: on loopback, with one context's credential and one-time login keys."""
+"""Hosts the console of `cloudlessctl console`: on loopback, with one context's credential and one-time login keys."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ _STOP_GRACE_S: Final = 0.2
 
 
 class LocalHost:
-    """Also the `Api` of all its sessions. A credential is a session's id."""
+    """Acts as the console's `Host`, and as the `Api` of all its sessions. A credential is a session's id."""
 
     methods: tuple[str, ...] = ("key",)
 
@@ -124,7 +124,7 @@ def _digest(key: str) -> bytes:
 
 @asynccontextmanager
 async def serving(host: LocalHost, *, port: int = 0, pages: Pages | None = None) -> AsyncIterator[str]:
-    """Yields the console's origin, and closes the host's transport at the end. Raises FailedPrecondition."""
+    """Serves the console and yields its origin. Closes the host's transport at the end. Raises FailedPrecondition."""
     console = Console(host, pages)
     quiet = logging.Logger("aiohttp.server", logging.CRITICAL)  # it would print a traceback for each malformed request
     server = web.Server(console.handle, handler_cancellation=True, access_log=None, logger=quiet)

@@ -42,6 +42,7 @@ class Inspection(Form, frozen=True):
 
 
 async def inspect(host: Host, request: web.BaseRequest) -> web.Response:
+    """Answers with the details of an invitation, or of a site's request for a login."""
     _check(host, "password")
     form = await read_form(request, Inspection)
     try:
@@ -85,7 +86,7 @@ async def log_in(host: Host, request: web.BaseRequest) -> web.Response:
 
 
 async def _by_password(api: Api, form: Login) -> Any:
-    """Returns the LoginResult."""
+    """Logs in by password, or accepts an invitation with a new one. Returns the LoginResult."""
     factor = {"code": form.factor_code, "new_key": form.new_key, "new_key_code": form.new_key_code}
     if form.invitation:
         return (await ask(api, "AcceptInvitation", invitation=form.invitation, password=form.password, **factor)).result
@@ -118,6 +119,7 @@ async def start_oidc(host: Host, request: web.BaseRequest) -> web.Response:
 
 
 async def _finish_oidc(host: Host, request: web.BaseRequest, form: Login) -> str:
+    """Completes the browser's OIDC login and returns its bearer token."""
     login = sessions.unseal(host.secret(), sessions.LOGIN, "", sessions.cookie(request, sessions.LOGIN))
     if login is None:
         raise Unauthenticated("this browser did not start a login", reason="RedirectMismatch", remedy="log in again")
@@ -126,7 +128,8 @@ async def _finish_oidc(host: Host, request: web.BaseRequest, form: Login) -> str
 
 
 async def log_out(exchange: Exchange) -> web.Response:
-    """Revokes the token of a login. Any other token may have other uses, and stays valid."""
+    """Ends the session, and revokes its token if a login issued it. Any other token may have other uses, and stays
+    valid."""
     user = await ask(exchange.api, "WhoAmI") if "password" in exchange.host.methods else None
     if user is not None and (user.in_person or user.actor.startswith("oidc/")):
         await ask(exchange.api, "RevokeApiToken", id=user.token_id)
@@ -138,6 +141,7 @@ async def log_out(exchange: Exchange) -> web.Response:
 
 
 def _check(host: Host, method: str) -> None:
+    """Raises FailedPrecondition unless the host offers this login method."""
     if method not in host.methods:
         raise FailedPrecondition(
             f"this console has no login by {method}",

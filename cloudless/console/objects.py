@@ -1,4 +1,4 @@
-"""The routes of the object browser, and downloads from snapshots. Bodies are streamed, and a download is always an
+"""Serves the object browser, and downloads from snapshots. Bodies are streamed, and a download is always an
 attachment."""
 
 from __future__ import annotations
@@ -37,8 +37,8 @@ async def listing(exchange: Exchange) -> web.Response:
         page = await s3.read_xml(response)
     return answer(
         {
-            "prefixes": [unquote_plus(each.text or "") for each in page.iterfind("CommonPrefixes/Prefix")],
-            "objects": [_entry(each) for each in page.iterfind("Contents")],
+            "prefixes": [unquote_plus(prefix.text or "") for prefix in page.iterfind("CommonPrefixes/Prefix")],
+            "objects": [_entry(element) for element in page.iterfind("Contents")],
             "nextPageToken": page.findtext("NextContinuationToken", ""),
         }
     )
@@ -74,12 +74,14 @@ async def delete(exchange: Exchange) -> web.Response:
 
 
 async def link(exchange: Exchange) -> web.Response:
-    """A navigation cannot send the CSRF token. The link stands in for it, for one object and with the same cookie."""
+    """Answers with a short-lived download link for one object, valid only with the same cookie. It stands in for the
+    CSRF token, which a navigation cannot send."""
     return _link(exchange, _object(exchange))
 
 
 async def snapshot_link(exchange: Exchange) -> web.Response:
-    """As `link`, for a file of a volume's snapshot, or with `archive` for a directory."""
+    """Answers with a download link, as `link` does, for a file of a volume's snapshot, or with `archive` for a
+    directory."""
     path, is_archive = exchange.required("path"), bool(exchange.request.query.get("archive"))
     return _link(
         exchange,
@@ -128,15 +130,16 @@ async def _send_snapshot_path(exchange: Exchange, place: dict[str, Any], respons
     request = ReadSnapshotPathRequest(**place, exact=True)
     try:
         async with aclosing(exchange.api.stream("ReadSnapshotPath", request)) as messages:
-            async for each in messages:
+            async for message in messages:
                 await response.prepare(exchange.request)
-                await response.write(each.data)
+                await response.write(message.data)
     except CloudlessError as error:
         if error.reason != "FilesDamaged":  # then the archive is whole, and a browser would discard a failed download
             raise
 
 
 def _object(exchange: Exchange) -> dict[str, Any]:
+    """Returns the namespace, bucket and key that the request's query names. Raises InvalidArgument."""
     key = exchange.required("key")
     if len(key.encode()) > KEY_BYTES_MAX:
         raise InvalidArgument(f"a key may have {KEY_BYTES_MAX} bytes", reason="KeyTooLong")

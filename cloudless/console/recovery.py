@@ -1,4 +1,4 @@
-"""A new recovery key. The page registers it once the user has stored it."""
+"""Generates a new recovery key. The page registers it once the user has stored it."""
 
 from __future__ import annotations
 

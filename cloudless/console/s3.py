@@ -1,4 +1,5 @@
-"""Requests to the fabric's S3 gateways, signed with an access key of the user. The key never reaches the browser."""
+"""Sends requests to the fabric's S3 gateways, signed with an access key of the user. The key never reaches the
+browser."""
 
 from __future__ import annotations
 
@@ -49,7 +50,7 @@ async def request(
     headers: Mapping[str, str] | None = None,
     body: AsyncIterator[bytes] | None = None,
 ) -> AsyncIterator[aiohttp.ClientResponse]:
-    """The successful response of the first gateway that accepts a connection. Raises CloudlessError."""
+    """Yields the successful response of the first gateway that accepts a connection. Raises CloudlessError."""
     endpoints, credentials = await _access(exchange, namespace, bucket)
     target = f"/{quote(bucket, safe='')}/{quote(key)}" + (f"?{urlencode(query, quote_via=quote)}" if query else "")
     connector = aiohttp.TCPConnector(ssl=_tls(exchange.host.trust_bundle()))
@@ -76,7 +77,7 @@ async def request(
 
 
 async def read_xml(response: aiohttp.ClientResponse) -> Any:
-    """A node is not trusted, so the size is bounded. Raises Unavailable."""
+    """Reads and parses a gateway's XML answer. A node is not trusted, so the size is bounded. Raises Unavailable."""
     data = bytearray()
     async for chunk in response.content.iter_any():
         data += chunk
@@ -96,6 +97,7 @@ async def _refusal(response: aiohttp.ClientResponse) -> CloudlessError:
 
 
 async def _access(exchange: Exchange, namespace: str, bucket: str) -> tuple[list[str], Credentials]:
+    """Issues an access key, waits briefly for the gateways to start, and returns their HTTPS endpoints and the key."""
     api = exchange.api
     await ask(api, "GetBucket", namespace=namespace, name=bucket)  # a gateway would only answer AccessDenied
     issued = await ask(api, "IssueBucketKey", namespace=namespace, all_buckets=True, name=KEY_NAME)
@@ -110,7 +112,7 @@ async def _access(exchange: Exchange, namespace: str, bucket: str) -> tuple[list
         if gateways.endpoints and not gateways.starting:
             break
         await asyncio.sleep(_POLL_S)
-    endpoints = [each for each in gateways.endpoints if each.startswith("https://")]
+    endpoints = [url for url in gateways.endpoints if url.startswith("https://")]
     return endpoints, Credentials(issued.key.id, issued.secret_access_key)
 
 

@@ -36,11 +36,13 @@ _Handler = Callable[[Exchange], Awaitable[web.StreamResponse]]
 
 
 async def _module(name: str) -> ModuleType:
-    """botocore and the manifest parser take long to import, and are seldom needed."""
+    """Imports a console module in a thread: botocore and the manifest parser are slow to import, and seldom needed."""
     return await asyncio.to_thread(importlib.import_module, f"{__package__}.{name}")
 
 
 def _lazy(module: str, function: str) -> _Handler:
+    """Returns a handler that imports `module` on use and calls its `function`."""
+
     async def handle(exchange: Exchange) -> web.StreamResponse:
         handler: _Handler = getattr(await _module(module), function)
         return await handler(exchange)
@@ -85,7 +87,7 @@ class Console:
         self._sockets = Sockets(host)
 
     def claims(self, request: web.BaseRequest) -> bool:
-        """Whether a request to a listener that also serves the API is for the console."""
+        """Returns whether a request to a listener that also serves the API is for the console."""
         path = request.path
         if path.startswith(api_calls.PREFIX):
             return sessions.CSRF_HEADER in request.headers
@@ -136,6 +138,7 @@ class Console:
 
 
 def _fail(request: web.BaseRequest, error: CloudlessError) -> web.StreamResponse:
+    """Returns the error's response, and aborts the connection if a response has already begun."""
     if request.writer.output_size and request.transport is not None:
         request.transport.abort()  # a response has begun, and the refusal would be read as the rest of its body
     return refusal(error)

@@ -1,4 +1,5 @@
-"""Sessions, which the server does not store. The cookie holds the credential, encrypted with the page's CSRF token.
+"""Implements sessions that the server does not store. The cookie holds the credential, encrypted with the page's CSRF
+token.
 
 A browser sends a host's cookies to all its ports, so a workload on the same host may receive this one. It cannot read
 the CSRF token, which is in the storage of the console's origin. A script there cannot read the cookie.
@@ -27,7 +28,7 @@ _NONCE_BYTES: Final = 12
 
 
 def seal(secret: bytes, purpose: str, binding: str, text: str) -> str:
-    """Only `unseal` with the same first three arguments recovers the text."""
+    """Encrypts the text, so that only `unseal` with the same first three arguments recovers it."""
     nonce = os.urandom(_NONCE_BYTES)
     sealed = nonce + _cipher(secret, purpose, binding).encrypt(nonce, text.encode(), None)
     return base64.urlsafe_b64encode(sealed).decode().rstrip("=")
@@ -46,13 +47,13 @@ def _cipher(secret: bytes, purpose: str, binding: str) -> AESGCM:
 
 
 def begin(secret: bytes, credential: str) -> tuple[str, str]:
-    """The cookie and the CSRF token of a new session."""
+    """Returns the cookie and the CSRF token of a new session."""
     csrf_token = secrets.token_urlsafe(32)
     return seal(secret, SESSION, csrf_token, credential), csrf_token
 
 
 def credential_of(secret: bytes, request: web.BaseRequest, csrf_token: str) -> str:
-    """Raises Unauthenticated (NotLoggedIn)."""
+    """Returns the credential in the request's session cookie. Raises Unauthenticated (NotLoggedIn)."""
     credential = unseal(secret, SESSION, csrf_token, cookie(request, SESSION))
     if credential is None:
         raise not_logged_in()
@@ -64,7 +65,8 @@ def not_logged_in() -> Unauthenticated:
 
 
 def cookie(request: web.BaseRequest, kind: str) -> str:
-    """Not `request.cookies`: another program's malformed cookie on this host must not hide ours."""
+    """Returns the value of the console's cookie, or an empty string. It avoids `request.cookies`: another program's
+    malformed cookie on this host must not hide ours."""
     wanted = _name(request, kind)
     for pair in ";".join(request.headers.getall("Cookie", ())).split(";"):
         name, _, value = pair.strip().partition("=")
@@ -74,7 +76,7 @@ def cookie(request: web.BaseRequest, kind: str) -> str:
 
 
 def set_cookie(request: web.BaseRequest, response: web.StreamResponse, kind: str, value: str) -> None:
-    """It lasts until the browser closes. An empty value removes it."""
+    """Sets a cookie that lasts until the browser closes. An empty value removes it."""
     response.set_cookie(
         _name(request, kind),
         value,
@@ -86,5 +88,5 @@ def set_cookie(request: web.BaseRequest, response: web.StreamResponse, kind: str
 
 
 def _name(request: web.BaseRequest, kind: str) -> str:
-    """Includes the port, so that consoles on one host keep separate cookies."""
+    """Returns the cookie's name. It includes the port, so that consoles on one host keep separate cookies."""
     return f"{'__Host-' if request.secure else ''}cloudless-{kind}{port_of(request)}"

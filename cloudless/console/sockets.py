@@ -23,7 +23,8 @@ _HEARTBEAT_S: Final = 60
 
 
 class Hello(Form, frozen=True):
-    """A browser cannot set a header on a WebSocket, and a URL may be logged."""
+    """Holds the first frame, with the CSRF token: a browser cannot set a header on a WebSocket, and a URL may be
+    logged."""
 
     csrf_token: str
 
@@ -42,7 +43,7 @@ class Sockets:
         hello: type[H],
         run: Callable[[Exchange, web.WebSocketResponse, H], Awaitable[None]],
     ) -> web.StreamResponse:
-        """An error of `run` is the socket's last frame."""
+        """Opens a WebSocket, authenticates its first frame, and calls `run`, whose error becomes the last frame."""
         socket = web.WebSocketResponse(max_msg_size=FRAME_BYTES_MAX, compress=False, heartbeat=_HEARTBEAT_S, timeout=1)
         if not socket.can_prepare(request):
             raise InvalidArgument(f"{request.path} is a WebSocket", reason="NotWebSocket")
@@ -67,6 +68,7 @@ class Sockets:
         await asyncio.gather(*closing)
 
     async def _admit(self, request: web.BaseRequest, socket: web.WebSocketResponse, first: Hello) -> Exchange:
+        """Authenticates a socket by its first frame and registers it, unless too many are open."""
         credential = sessions.credential_of(self._host.secret(), request, first.csrf_token)
         api = await self._host.api(request, credential)
         if len(self._open) >= SOCKETS_MAX or list(self._open.values()).count(credential) >= SOCKETS_PER_LOGIN_MAX:

@@ -1,4 +1,4 @@
-"""The built pages. They hold no data of the fabric, and the login page is one of them, so they need no session."""
+"""Serves the built pages. They hold no data of the fabric, and include the login page, so they need no session."""
 
 from __future__ import annotations
 
@@ -35,12 +35,13 @@ class Pages:
 
     @cached_property
     def files(self) -> dict[str, Path]:
-        """By URL path. A request's path is only ever looked up here, and never joined to a directory."""
+        """Returns the files by URL path. A request's path is only ever looked up here, and never joined to a
+        directory."""
         found = (path for path in self._directory.rglob("*") if path.is_file())
         return {"/" + path.relative_to(self._directory).as_posix(): path for path in found}
 
     async def serve(self, request: web.BaseRequest) -> web.Response:
-        """A file, or else the index, whose script draws the page. Raises NotFound, FailedPrecondition."""
+        """Answers with a file, or else the index, whose script draws the page. Raises NotFound, FailedPrecondition."""
         name = request.path if request.path in self.files or request.path.startswith(ASSETS) else _INDEX
         if _INDEX not in self.files:
             raise FailedPrecondition(

@@ -1,4 +1,4 @@
-"""`/console/streams`: the watches and logs of one tab, on one WebSocket."""
+"""Serves `/console/streams`: the watches and logs of one tab, on one WebSocket."""
 
 from __future__ import annotations
 
@@ -33,6 +33,7 @@ class Command(Form, frozen=True):
 
 
 async def run(exchange: Exchange, socket: web.WebSocketResponse, _hello: Hello) -> None:
+    """Opens and closes API streams as the socket's commands ask, and relays their messages until it closes."""
     running: dict[int, asyncio.Task[None]] = {}
     await socket.send_json({"ready": True})
     keepalive = asyncio.create_task(_keep_alive(socket))

@@ -1,4 +1,4 @@
-"""`/console/terminal`: a command in a replica, on a pseudo-terminal."""
+"""Serves `/console/terminal`, which runs a command in a replica on a pseudo-terminal."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ class Resize(Form, frozen=True):
 
 
 async def run(exchange: Exchange, socket: web.WebSocketResponse, start: Start) -> None:
-    """Runs until the command exits. Closing the socket terminates the command."""
+    """Connects the socket to a command in a replica until the command exits. Closing the socket terminates it."""
     requests: asyncio.Queue[Any] = asyncio.Queue(_BACKLOG_MAX)
     begin = control_pb2.ExecStart(
         namespace=start.namespace or exchange.host.namespace,
@@ -48,7 +48,10 @@ async def run(exchange: Exchange, socket: web.WebSocketResponse, start: Start) -
         size=_size(start),
     )
     requests.put_nowait(control_pb2.ExecRequest(start=begin))
-    tasks = [asyncio.create_task(_input(socket, requests)), asyncio.create_task(_output(exchange, socket, requests))]
+    tasks = [
+        asyncio.create_task(_forward_input(socket, requests)),
+        asyncio.create_task(_output(exchange, socket, requests)),
+    ]
     try:
         done, _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
         for task in done:
@@ -57,7 +60,7 @@ async def run(exchange: Exchange, socket: web.WebSocketResponse, start: Start) -
         await cancel_all(tasks)
 
 
-async def _input(socket: web.WebSocketResponse, requests: asyncio.Queue[control_pb2.ExecRequest]) -> None:
+async def _forward_input(socket: web.WebSocketResponse, requests: asyncio.Queue[control_pb2.ExecRequest]) -> None:
     async for frame in socket:
         if frame.type is WSMsgType.TEXT:
             await requests.put(control_pb2.ExecRequest(resize=_size(decoded(frame.data, Resize))))
@@ -69,7 +72,10 @@ async def _input(socket: web.WebSocketResponse, requests: asyncio.Queue[control_
 async def _output(
     exchange: Exchange, socket: web.WebSocketResponse, requests: asyncio.Queue[control_pb2.ExecRequest]
 ) -> None:
+    """Starts the Exec call with `requests`, and sends its output and exit code to the socket."""
+
     async def sent() -> AsyncIterator[control_pb2.ExecRequest]:
+        """Yields the queued requests, forever."""
         while True:
             yield await requests.get()
 

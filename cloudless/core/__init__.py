@@ -1,4 +1,4 @@
-"""The pure domain model shared by coordinator, agent and CLI: no clock, no randomness, no I/O.
+"""Defines the pure domain model shared by coordinator, agent and CLI: no clock, no randomness, no I/O.
 
 Start with `spec` (desired state), then `model` (nodes, replicas, tokens and events). `rules` has validation and
 defaults, `syntax` the parsers of small formats such as quantities and selectors, and `translated` the rules for

@@ -16,7 +16,7 @@ UNITS: Final = 3000
 
 
 class Exceeded(BaseException):
-    """Not an Exception, so that handlers between `spend` and `Allowance.call` do not catch it."""
+    """Signals that the allowance is spent. It is no Exception, so handlers below `Allowance.call` do not catch it."""
 
 
 class Allowance:
@@ -26,7 +26,8 @@ class Allowance:
         self.units, self.spent = units, 0
 
     def call(self, function: Callable[[], T]) -> T:
-        """Raises Exceeded once all calls together would spend more than `units`."""
+        """Calls `function` under this allowance. Raises Exceeded once all calls together would spend more than
+        `units`."""
         token = _CURRENT.set(self)
         try:
             return function()
@@ -48,11 +49,13 @@ def in_background(function: Callable[[], T]) -> T:
 
 
 def is_background() -> bool:
-    """Whether to prefer slow Python code to one long C call, which would block the event loop."""
+    """Returns whether this runs within `in_background`. There, prefer slow Python code to one long C call, which would
+    block the event loop."""
     return _IN_BACKGROUND.get()
 
 
 def spend(units: int) -> None:
+    """Charges `units` to the current allowance, if there is one. Raises Exceeded if too few are left."""
     if (allowance := _CURRENT.get()) is not None:
         if allowance.spent + units > allowance.units:
             raise Exceeded

@@ -1,4 +1,4 @@
-"""Batch work: replicas that are frozen, not stopped, while their device is paused, and that go on afterwards."""
+"""Identifies batch work: replicas that are frozen, not stopped, while their node is paused, and then resume."""
 
 from __future__ import annotations
 
@@ -45,12 +45,12 @@ REMEDIES: Final = {  # the command with which the owner lets the device work any
 
 
 def is_batch(spec: WorkloadSpec, labels: Mapping[str, str]) -> bool:
-    """`labels`: those of the workload, or of its assignment."""
+    """Returns whether it is a job or cron, or has the batch label. `labels` are the workload's or its assignment's."""
     return spec.type in ("job", "cron") or BATCH_LABEL in labels
 
 
 def runs_items_once(spec: WorkloadSpec) -> bool:
-    """Whether it is a warm container of `map --at-most-once`, for whose items a drain waits."""
+    """Returns whether it is a warm container of `map --at-most-once`, for whose items a drain waits."""
     return spec.batch is not None and spec.batch.each.at_most_once
 
 
@@ -60,8 +60,8 @@ def explained(reason: str) -> str:
 
 
 def freezes(device: DeviceInfo) -> bool:
-    """Whether the device keeps its batch work frozen now. An older agent stops it instead."""
+    """Returns whether the node keeps its batch work frozen now. An older agent stops it instead."""
     owner = device.owner
     if owner is None or not (owner.evicting or owner.not_accepting_reason in FREEZING):
         return False
-    return any(each.name == FREEZE_FEATURE and each.available for each in device.features)
+    return any(feature.name == FREEZE_FEATURE and feature.available for feature in device.features)

@@ -1,4 +1,4 @@
-"""Maps the fields of a domain dataclass to the manifest: their keys, value formats and declarations."""
+"""Defines the field metadata that maps a domain dataclass to the manifest: each field's key and value format."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ KIND: Final = "kind"
 
 
 def quantity(kind: Kind, *, key: str, default: Any = 0) -> Any:
-    """A field that the manifest calls `key` and writes as a quantity of `kind`.
+    """Declares a dataclass field that the manifest calls `key` and writes as a quantity of `kind`.
 
     The dataclass holds the canonical integer: milli-CPUs, bytes, bits per second or milliseconds.
     """

@@ -1,4 +1,4 @@
-"""The fabric's state as immutable domain objects: nodes, replicas, tokens, users and events.
+"""Defines the fabric's state as immutable domain objects: nodes, replicas, tokens, users and events.
 
 The classes mirror `proto/cloudless/api/v1/types.proto` field for field. Times are milliseconds since the epoch, taken
 from the log entry that caused the change. `revision` is the index of the log entry that last changed the object.
@@ -154,7 +154,7 @@ class NodeGrant:
 
 @quick_frozen
 class UpgradeResult:
-    """`outcome` is Installed, Refused (nothing was changed) or RolledBack."""
+    """Describes the result of an upgrade. `outcome` is Installed, Refused (nothing was changed) or RolledBack."""
 
     request_id: str = ""
     version: str = ""  # of the requested release; empty: its metadata was not authentic
@@ -242,7 +242,7 @@ class NodeUsage:
 
 @quick_frozen
 class NodeHeadroom:
-    """What a node has left, as last recorded."""
+    """Holds a node's spare disk space and its resource pressure, as last recorded."""
 
     disk_bytes: int | None = None  # that it can still spare for volumes, roughly; None: not known
     pressure: tuple[str, ...] = ()  # memory, disk
@@ -265,7 +265,7 @@ class NodeReliability:
 
 @quick_frozen
 class NodePresence:
-    """When a device is usually online: 168 hours of the week in UTC, Monday 0 h first; empty if unknown."""
+    """Records when a node is usually online: 168 hours of the week in UTC, Monday 0 h first; empty if unknown."""
 
     online_permille: tuple[int, ...] = ()
     updated_at_ms: int = 0
@@ -442,7 +442,7 @@ class RolloutProgress:
 
 @quick_frozen
 class Preparation:
-    """What precedes the rollout of a workload's newest generation. Until it has ended, no replica is replaced."""
+    """Tracks the image pulls and snapshots that precede a rollout. Until they have ended, no replica is replaced."""
 
     id: int = 0  # the log index at which it began; the workloads of one revision of an app share it
     step: str = ""  # Pulling, then Snapshotting, or Waiting if only its siblings have new images

@@ -1,4 +1,4 @@
-"""The Namespace manifest, which holds only a name. A namespace exists as soon as it contains a resource."""
+"""Defines the Namespace manifest, which holds only a name. A namespace exists as soon as it contains a resource."""
 
 from __future__ import annotations
 
@@ -16,9 +16,9 @@ class NamespaceSpec:
 
 
 def validate_namespace(metadata: Metadata) -> tuple[Violation, ...]:
-    return (*validate_metadata(metadata), *_of_no_namespace(metadata))
+    return (*validate_metadata(metadata), *_nesting_violations(metadata))
 
 
-def _of_no_namespace(metadata: Metadata) -> Iterator[Violation]:
+def _nesting_violations(metadata: Metadata) -> Iterator[Violation]:
     if metadata.namespace:
         yield Violation("metadata.namespace", "a namespace cannot be in a namespace", "leave it out")

@@ -1,4 +1,4 @@
-"""The node fields that a manifest may set, and their validation. The device reports all other fields."""
+"""Defines and validates the node fields that a manifest may set. The node reports all other fields."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ class NodeSpec:
 
 
 def validate_node(metadata: Metadata, spec: NodeSpec) -> tuple[Violation, ...]:
-    return (*validate_metadata(metadata), *_of_no_node(metadata), *_taints(spec.taints))
+    return (*validate_metadata(metadata), *_unsupported_metadata_violations(metadata), *_taints(spec.taints))
 
 
 def taint_violations(taint: Taint, path: str) -> Iterator[Violation]:
@@ -30,7 +30,7 @@ def taint_violations(taint: Taint, path: str) -> Iterator[Violation]:
         yield Violation(path, what, "give it a key, and the effect NoSchedule, PreferNoSchedule or NoExecute")
 
 
-def _of_no_node(metadata: Metadata) -> Iterator[Violation]:
+def _unsupported_metadata_violations(metadata: Metadata) -> Iterator[Violation]:
     if metadata.namespace:
         yield Violation("metadata.namespace", "nodes are not namespaced", "leave it out")
     if metadata.annotations:
@@ -38,6 +38,7 @@ def _of_no_node(metadata: Metadata) -> Iterator[Violation]:
 
 
 def _taints(taints: tuple[Taint, ...]) -> Iterator[Violation]:
+    """Yields a violation for each taint that is invalid or listed twice."""
     for number, taint in enumerate(taints):
         yield from taint_violations(taint, f"spec.taints[{number}]")
     for (key, effect), times in Counter((taint.key, taint.effect) for taint in taints).items():

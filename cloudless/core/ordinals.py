@@ -1,4 +1,4 @@
-"""The stable names of replicas with ordinals, and of their volumes."""
+"""Derives the stable names of replicas with ordinals, and of their volumes."""
 
 from __future__ import annotations
 
@@ -23,22 +23,23 @@ def is_indexed(spec: WorkloadSpec) -> bool:
 
 
 def has_ordinals(spec: WorkloadSpec) -> bool:
-    """Whether the replicas are numbered: those of a service with ordinals, or of an indexed job."""
+    """Returns whether the replicas are numbered, as in a service with ordinals or an indexed job."""
     return spec.ordinals is not None or is_indexed(spec)
 
 
 def replica_name(replica: Replica) -> str:
-    """WORKLOAD-ORDINAL, which a replacement inherits; the replica's id if it has no ordinal."""
+    """Returns WORKLOAD-ORDINAL, which a replacement inherits, or the replica's id if it has no ordinal."""
     return replica.id if replica.ordinal is None else ordinal_name(replica.workload, replica.ordinal)
 
 
 def replica_volume_name(*, volume: str, workload: str, ordinal: int) -> str:
-    """The name of the Volume that a `perReplica` template creates, as Kubernetes names the claims of a StatefulSet."""
+    """Returns the name of the Volume that a `perReplica` template creates, as Kubernetes names a StatefulSet's
+    claims."""
     return f"{volume}-{ordinal_name(workload, ordinal)}"
 
 
 def ordinal_labels(replica: Replica) -> dict[str, str]:
-    """The labels that Kubernetes gives to the Pods of a StatefulSet or an indexed Job; none without an ordinal."""
+    """Returns the labels that Kubernetes gives the Pods of a StatefulSet or an indexed Job; none without an ordinal."""
     if replica.ordinal is None:
         return {}
     if replica.run:

@@ -1,4 +1,4 @@
-"""Admission policies as immutable domain objects.
+"""Defines admission policies as immutable domain objects.
 
 The classes mirror `proto/cloudless/api/v1/policy.proto` field for field. A policy selects workloads (`PolicyMatch`) and
 holds rules; a rule has an effect and exactly one condition. `cloudless.coordinator.access.core.policy` evaluates the
@@ -23,7 +23,7 @@ from cloudless.core.spec import Metadata, ResourceAmounts
 
 
 class PolicyEffect(StrEnum):
-    """Values are as spelled in the manifest; names match the proto enum."""
+    """Lists the effects of a rule. Values are as spelled in the manifest; names match the proto enum."""
 
     ALLOW = "allow"
     DENY = "deny"
@@ -48,7 +48,8 @@ class PolicyMatch:
 
 @quick_frozen
 class ImageCondition:
-    """Images and modules, by patterns over the whole reference and over its parts. `require_digest`: pinned."""
+    """Selects images and modules by patterns over the reference and its parts. `require_digest`: they must be
+    pinned."""
 
     references: tuple[str, ...] = ()
     registries: tuple[str, ...] = ()
@@ -60,14 +61,14 @@ class ImageCondition:
 
 @quick_frozen
 class RegistryCondition:
-    """Where images come from, by patterns over `host[:port]`."""
+    """Selects the registries that images come from, by patterns over `host[:port]`."""
 
     hosts: tuple[str, ...] = ()
 
 
 @quick_frozen
 class SignatureCondition:
-    """Images and modules that must be signed by one of the keys (PEM). The node verifies this before a start."""
+    """Selects images and modules that one of the keys (PEM) must have signed. The node verifies this before a start."""
 
     references: tuple[str, ...] = ()
     keys: tuple[str, ...] = ()
@@ -75,7 +76,7 @@ class SignatureCondition:
 
 @quick_frozen
 class CapabilityCondition:
-    """Capabilities that are added, by patterns over their names; `require_drop` names those that must be dropped."""
+    """Selects added capabilities by patterns over their names; `require_drop` names those that must be dropped."""
 
     add: tuple[str, ...] = ()
     require_drop: tuple[str, ...] = ()
@@ -83,14 +84,14 @@ class CapabilityCondition:
 
 @quick_frozen
 class PrivilegedCondition:
-    """Privileged containers, by patterns over the container's name."""
+    """Selects privileged containers by patterns over the container's name."""
 
     containers: tuple[str, ...] = ()
 
 
 @quick_frozen
 class HostNamespaceCondition:
-    """The host's namespaces. If none is listed, selects all of them, and also host paths and devices."""
+    """Selects the host's namespaces. If none is listed, selects all of them, and also host paths and devices."""
 
     network: bool = False
     pid: bool = False
@@ -99,7 +100,7 @@ class HostNamespaceCondition:
 
 @quick_frozen
 class HostPortCondition:
-    """Host ports, by ranges (`80`, `1-1023`) and protocols."""
+    """Selects host ports by ranges (`80`, `1-1023`) and protocols."""
 
     ports: tuple[str, ...] = ()
     protocols: tuple[str, ...] = ()
@@ -107,7 +108,7 @@ class HostPortCondition:
 
 @quick_frozen
 class HostAccessCondition:
-    """Host paths and devices, by patterns; without patterns, all of both. `require_read_only` applies to host paths."""
+    """Selects host paths and devices by patterns; without patterns, all of both. `require_read_only` is for paths."""
 
     paths: tuple[str, ...] = ()
     devices: tuple[str, ...] = ()
@@ -116,14 +117,14 @@ class HostAccessCondition:
 
 @quick_frozen
 class IngressHostCondition:
-    """The hosts of ingresses, by domains."""
+    """Selects the hosts of ingresses by domains."""
 
     domains: tuple[str, ...] = ()
 
 
 @quick_frozen
 class VolumeCondition:
-    """Volumes, by kind. `max_size_bytes`: each ephemeral volume must have a size limit of at most this."""
+    """Selects volumes by kind. `max_size_bytes`: each ephemeral volume must have a size limit of at most this."""
 
     kinds: tuple[str, ...] = ()
     max_size_bytes: int = quantity("bytes", key="maxSize")
@@ -131,7 +132,7 @@ class VolumeCondition:
 
 @quick_frozen
 class ResourceCondition:
-    """Each container's resources. A bound of 0 is not checked; an upper bound requires the amount to be set.
+    """Bounds each container's resources. A bound of 0 is not checked; an upper bound requires the amount to be set.
 
     `max_limit_percent_of_request`: 200 lets a limit be twice the request. `max_replicas` applies to the workload.
     """
@@ -149,7 +150,7 @@ class ResourceCondition:
 
 @quick_frozen
 class NodeSelectorCondition:
-    """Labels that the workload's node selector must have (values are patterns), and keys that it must not have."""
+    """Lists the labels that a workload's node selector must have (values are patterns), and keys that it must not."""
 
     required: Mapping[str, str] = dataclasses.field(default_factory=dict)
     forbidden: tuple[str, ...] = ()
@@ -208,7 +209,8 @@ class SourceCondition:
 
 @quick_frozen
 class PolicyRule:
-    """Exactly one condition is set. `message` is shown with the reason. `cel` matches if it evaluates to true."""
+    """A rule has exactly one condition set. `message` is shown with the reason. `cel` matches if it evaluates to
+    true."""
 
     name: str = ""
     effect: PolicyEffect | None = None
@@ -233,7 +235,7 @@ class PolicyRule:
 
 @quick_frozen
 class PolicySpec:
-    """`priority` (0 to 1000) orders the reported findings, highest first. It never affects the decision."""
+    """Describes a policy. `priority` (0 to 1000) orders the findings, highest first, and never affects the decision."""
 
     description: str = ""
     priority: int = 0
@@ -283,5 +285,5 @@ CONDITIONS: tuple[str, ...] = tuple(
 
 
 def conditions_of(rule: PolicyRule) -> tuple[str, ...]:
-    """The names of the rule's conditions. A valid rule has exactly one."""
+    """Returns the names of the rule's conditions. A valid rule has exactly one."""
     return tuple(name for name in CONDITIONS if getattr(rule, name) not in (None, ""))

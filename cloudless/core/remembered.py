@@ -22,6 +22,7 @@ def remembered(function: Callable[[T], A]) -> Callable[[T], A]:
     answers: dict[int, tuple[T, A]] = {}
 
     def answer(value: T) -> A:
+        """Returns the cached result for this object, computing it on a miss."""
         try:
             return answers[id(value)][1]
         except KeyError:

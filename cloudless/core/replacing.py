@@ -11,8 +11,8 @@ T = TypeVar("T")
 
 
 def replace(value: T, /, **changes: Any) -> T:
-    """As `dataclasses.replace`, in a tenth of the time for the classes of `core.quick`. Raises TypeError for a field
-    that the class does not have."""
+    """Works like `dataclasses.replace`, in a tenth of the time for the classes of `core.quick`. Raises TypeError for a
+    field that the class does not have."""
     copy: Any = msgspec.structs.replace if isinstance(value, msgspec.Struct) else dataclasses.replace
     made: T = copy(value, **changes)
     return made

@@ -1,4 +1,4 @@
-"""Secrets as immutable domain objects: their visible metadata and their stored, encrypted data.
+"""Defines secrets as immutable domain objects: their visible metadata and their stored, encrypted data.
 
 The classes mirror `proto/cloudless/api/v1/secret.proto` and `log.proto` field for field. They hold no plaintext.
 Plaintext is a `Mapping[str, bytes]`, and exists only before the coordinator encrypts it and where it is used.
@@ -92,8 +92,8 @@ class SecretTokens:
 
 
 def kept_versions(record: SecretRecord) -> tuple[SecretRecord, ...]:
-    """Each version as a record without history, oldest first and the current one last."""
-    earlier = (SecretRecord(each.secret, each.sealed) for each in record.history)
+    """Returns each version as a record without history, oldest first and the current one last."""
+    earlier = (SecretRecord(version.secret, version.sealed) for version in record.history)
     return (*earlier, SecretRecord(record.secret, record.sealed))
 
 

@@ -1,4 +1,4 @@
-"""Services as immutable domain objects: a stable name and virtual IP for a changing set of replicas.
+"""Defines services as immutable domain objects: a stable name and virtual IP for a changing set of replicas.
 
 The classes mirror `proto/cloudless/api/v1/service.proto` field for field. docs/services.md describes their behaviour.
 """
@@ -28,8 +28,8 @@ WILDCARDS: Final = ("0.0.0.0", "::")  # noqa: S104 (values of `node_address`)
 
 
 def is_reachable(address: str) -> bool:
-    """Whether this is an IPv4 address that a node may send to. The addresses that a node reports end up in the firewall
-    rules of all other nodes, so no other text may pass."""
+    """Returns whether this is an IPv4 address that a node may send to. The addresses that a node reports end up in the
+    firewall rules of all other nodes, so no other text may pass."""
     try:
         ip = IPv4Address(address)
     except ValueError:
@@ -38,14 +38,15 @@ def is_reachable(address: str) -> bool:
 
 
 def addresses_overlap(one: str, other: str) -> bool:
-    """Whether two node addresses of one port conflict. Empty is every address; 0.0.0.0 and :: are a whole family."""
+    """Returns whether two node addresses of one port conflict. Empty is every address; 0.0.0.0 and :: are a whole
+    family."""
     if not one or not other or one == other:
         return True
     return (":" in one) == (":" in other) and (one in WILDCARDS or other in WILDCARDS)
 
 
 class SessionAffinity(StrEnum):
-    """Values are as spelled in the manifest; names match the proto enum."""
+    """Lists the kinds of session affinity. Values are as spelled in the manifest; names match the proto enum."""
 
     NONE = "None"
     CLIENT_IP = "ClientIP"
@@ -94,7 +95,8 @@ class AppNetwork:
 
 @quick_frozen
 class ServiceInApp:
-    """`aliases` resolve only in the service's app. There, `reserved` names never resolve to a service outside it."""
+    """Holds a service's names and networks within a Compose app. `aliases` resolve only in the service's app. There,
+    `reserved` names never resolve to a service outside it."""
 
     aliases: tuple[str, ...] = ()
     reserved: tuple[str, ...] = ()
@@ -129,7 +131,7 @@ class ServiceSpec:
 
     @property
     def parts(self) -> tuple[ServiceBackend, ...]:
-        """The backends. A service with `selector` or `workload` has one implicit backend."""
+        """Returns the backends. A service with `selector` or `workload` has one implicit backend."""
         return self.backends or (ServiceBackend(self.workload, self.selector),)
 
     @property
@@ -138,7 +140,7 @@ class ServiceSpec:
 
     @property
     def needs_schema_14(self) -> bool:
-        """Whether it has a field that an older coordinator would drop."""
+        """Returns whether it has a field that an older coordinator would drop."""
         if self.aliases or self.all_ports or self.publish_not_ready or self.external_name:
             return True
         return any(port.auto_node_port or port.node_address or port.node_only for port in self.ports)
@@ -146,7 +148,7 @@ class ServiceSpec:
 
 @quick_frozen
 class Service:
-    """`virtual_ip` is allocated at creation and never changes; empty for a headless service."""
+    """Describes a service. `virtual_ip` is allocated at creation and never changes; empty for a headless service."""
 
     metadata: Metadata = Metadata()
     spec: ServiceSpec = ServiceSpec()
@@ -158,7 +160,7 @@ class Service:
 
     @property
     def ports(self) -> tuple[ServicePort, ...]:
-        """The ports of the spec, with the node ports that are in effect."""
+        """Returns the ports of the spec, with the node ports that are in effect."""
         if not self.node_ports:
             return self.spec.ports
         pairs = zip(self.spec.ports, self.node_ports, strict=True)
@@ -211,6 +213,7 @@ class CatalogueService:
 
     @property
     def holds_connections(self) -> bool:
+        """Returns whether new connections must wait, because the service's workloads are not awake."""
         return self.sleep is not None and self.sleep.phase is not SleepPhase.AWAKE
 
     @property
@@ -218,15 +221,15 @@ class CatalogueService:
         return self.namespace, self.name
 
     def node_ports(self) -> Iterator[int]:
-        """The node port of each port; 0: none."""
+        """Yields the node port of each port; 0 if it has none."""
         bound = self.bound_node_ports
         return (port.node_port or (bound[at] if at < len(bound) else 0) for at, port in enumerate(self.ports))
 
     def shows(self, endpoint: ServiceEndpoint, port: int) -> bool:
-        """Whether the service forwards to this TCP port of the endpoint."""
+        """Returns whether the service forwards to this TCP port of the endpoint."""
         return port > 0 and any(
-            target == port and not each.node_only and (each.protocol or Protocol.TCP) is Protocol.TCP
-            for each, target in zip(self.ports, endpoint.ports, strict=False)
+            target == port and not listed.node_only and (listed.protocol or Protocol.TCP) is Protocol.TCP
+            for listed, target in zip(self.ports, endpoint.ports, strict=False)
         )
 
 

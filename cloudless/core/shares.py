@@ -17,17 +17,17 @@ FACTOR: Final = 3
 
 
 def room(pool: int, *, used: int, own: int, factor: int = FACTOR) -> int:
-    """How much more a namespace may take, given that it holds `own` of the pool's `used`; 0 at its limit."""
+    """Returns how much more a namespace may take, given that it holds `own` of the pool's `used`; 0 at its limit."""
     return max(0, -((own - factor * (pool - used)) // (factor + 1)))
 
 
 def has_room(pool: int, held: Counter[str], namespace: str) -> bool:
-    """Whether a namespace may take one more unit. `held` counts by namespace."""
+    """Returns whether a namespace may take one more unit. `held` counts by namespace."""
     return room(pool, used=held.total(), own=held[namespace]) > 0
 
 
 class FairQueue(Generic[K]):
-    """Distinct items that wait for a turn. Namespaces alternate, and within each the oldest item is first."""
+    """Queues distinct items. Namespaces take turns, and within each the oldest item is first."""
 
     def __init__(self) -> None:
         self._queues: OrderedDict[str, OrderedDict[K, None]] = OrderedDict()
@@ -36,7 +36,7 @@ class FairQueue(Generic[K]):
         return bool(self._queues)
 
     def add(self, namespace: str, item: K) -> None:
-        """An item that is already queued keeps its position."""
+        """Queues an item. One that is already queued keeps its position."""
         self._queues.setdefault(namespace, OrderedDict())[item] = None
 
     def discard(self, namespace: str, item: K) -> None:
@@ -46,11 +46,11 @@ class FairQueue(Generic[K]):
                 del self._queues[namespace]
 
     def pop(self) -> K:
-        """Raises KeyError if it is empty."""
+        """Removes and returns the next item. Raises KeyError if the queue is empty."""
         return self._pop_from(next(iter(self._queues), ""))
 
     def pop_if(self, may: Callable[[str], bool]) -> K | None:
-        """The next item of a namespace that `may` have a turn; None if there is none."""
+        """Removes and returns the next item of a namespace that `may` have a turn; None if there is none."""
         namespace = next(filter(may, self._queues), None)
         return None if namespace is None else self._pop_from(namespace)
 

@@ -31,12 +31,15 @@ _RECURRING: Final[set[type]] = set()
 
 @quick_frozen
 class Since:
-    """The field's default must be protobuf's default, because an entry of an older schema decodes to that value."""
+    """Marks a field with the schema that introduced it. The field's default must be protobuf's default, because an
+    entry of an older schema decodes to that value."""
 
     schema: int
 
 
 def members_since(schema: int, *names: str) -> Callable[[E], E]:
+    """Returns a decorator that records the schema that introduced these members of an enum."""
+
     def declare(cls: E) -> E:
         _MEMBERS.setdefault(cls, {}).update({cls[name]: schema for name in names})
         return cls
@@ -51,7 +54,7 @@ def recurring(cls: C) -> C:
 
 
 def member_schema(member: Enum) -> int:
-    """0 if the member is as old as its enum."""
+    """Returns the schema that introduced an enum member; 0 if the member is as old as its enum."""
     return _MEMBERS.get(type(member), {}).get(member, 0)
 
 
@@ -72,20 +75,21 @@ def declared_fields(cls: type) -> tuple[DeclaredField, ...]:
         default = field.default if field.default_factory is dataclasses.MISSING else field.default_factory()
         since = max((part.schema for part in parts if isinstance(part, Since)), default=0)
         classes = (part for part in parts if isinstance(part, type))
-        stored = tuple(each for each in classes if dataclasses.is_dataclass(each) or issubclass(each, Enum))
+        stored = tuple(part for part in classes if dataclasses.is_dataclass(part) or issubclass(part, Enum))
         found.append(DeclaredField(field.name, since, default, stored))
     return tuple(found)
 
 
 def type_parts(hint: object) -> Iterator[Any]:
-    """The type and all its component types, including annotations."""
+    """Yields the type and all its component types, including annotations."""
     yield hint
     for argument in typing.get_args(hint):
         yield from type_parts(argument)
 
 
 def schema_used(value: object, above: int = 0) -> int:
-    """The newest declared schema of the fields that `value` sets, at any depth; 0 if none is newer than `above`.
+    """Returns the newest declared schema of the fields that `value` sets, at any depth; 0 if none is newer than
+    `above`.
 
     It visits only the parts whose class can hold such a field, so the cost for most commands is one lookup.
     """
@@ -93,28 +97,31 @@ def schema_used(value: object, above: int = 0) -> int:
 
 
 class _Finders(dict[type, Callable[[Any], int]]):
-    """`schema_used` for each class, built at its first use. Every member calls it for every log entry."""
+    """Maps each class to its `schema_used` function, built at first use. Every member calls it for every log entry."""
 
     def __init__(self, above: int) -> None:
-        super().__init__({tuple: self._of_items})
+        super().__init__({tuple: self._schema_of_items})
         self._above = above
 
     def __missing__(self, cls: type) -> Callable[[object], int]:
-        find = self._of_member if cls in _MEMBERS else self._of_fields(cls)
+        find = self._schema_of_member if cls in _MEMBERS else self._of_fields(cls)
         self[cls] = remembered(find) if cls in _RECURRING else find
         return self[cls]
 
-    def _of_items(self, items: tuple[object, ...]) -> int:
+    def _schema_of_items(self, items: tuple[object, ...]) -> int:
         return max([self[type(item)](item) for item in items]) if items else 0
 
-    def _of_member(self, member: Any) -> int:
+    def _schema_of_member(self, member: Any) -> int:
         schema = member_schema(member)
         return schema if schema > self._above else 0
 
     def _of_fields(self, cls: type) -> Callable[[object], int]:
+        """Returns a function that finds the newest schema that the fields of a `cls` value use."""
         fields = declared_fields(cls) if dataclasses.is_dataclass(cls) else ()
         newer = [(field.name, field.since, field.default) for field in fields if field.since > self._above]
-        nested = [field.name for field in fields if any(newest_declared(each) > self._above for each in field.classes)]
+        nested = [
+            field.name for field in fields if any(newest_declared(inner) > self._above for inner in field.classes)
+        ]
 
         def find(value: object) -> int:
             newest = 0
@@ -131,13 +138,13 @@ class _Finders(dict[type, Callable[[Any], int]]):
 
 @cache
 def finders(above: int) -> Mapping[type, Callable[[object], int]]:
-    """`schema_used` by the value's class, for callers on the write path."""
+    """Returns the `schema_used` function of each class, for callers on the write path."""
     return _Finders(above)
 
 
 @cache
 def newest_declared(cls: type) -> int:
-    """The newest schema that any value of the class can use."""
+    """Returns the newest schema that any value of the class can use."""
     newest, seen, pending = 0, {cls}, [cls]
     while pending:
         current: Any = pending.pop()

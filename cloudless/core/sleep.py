@@ -1,4 +1,4 @@
-"""Scale to zero, as immutable domain objects. The classes mirror `proto/cloudless/api/v1/sleep.proto`."""
+"""Defines scale to zero as immutable domain objects. The classes mirror `proto/cloudless/api/v1/sleep.proto`."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ class ServiceSleep:
 
 
 def parse_after_ms(text: str) -> int:
-    """The value of `SLEEP_AFTER`; 0 if it is not valid."""
+    """Parses the value of `SLEEP_AFTER`; returns 0 if it is not valid."""
     try:
         after_ms = parse_duration(text)
     except QuantityError:

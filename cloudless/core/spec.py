@@ -1,4 +1,4 @@
-"""The workload spec of a manifest as immutable domain objects.
+"""Defines the workload spec of a manifest as immutable domain objects.
 
 The classes mirror `proto/cloudless/api/v1/spec.proto` field for field, and `cloudless.api.v1.convert` maps them by
 name. Integers are in canonical units: milli-CPUs, bytes, bits per second, milliseconds. A manifest writes them as
@@ -19,7 +19,7 @@ from cloudless.core.since import Since, recurring
 
 
 class WorkloadType(StrEnum):
-    """Values are as spelled in the manifest; names match the proto enum."""
+    """Lists the types of workload. Values are as spelled in the manifest; names match the proto enum."""
 
     SERVICE = "service"
     SYSTEM = "system"
@@ -186,7 +186,7 @@ class GrpcProbe:
 
 @quick_frozen
 class Probe:
-    """Exactly one of http, tcp, exec, grpc is set."""
+    """Describes a probe. Exactly one of http, tcp, exec, grpc is set."""
 
     http: HttpProbe | None = None
     tcp: TcpProbe | None = None
@@ -249,7 +249,7 @@ class Sysctl:
 
 @quick_frozen
 class SecurityContext:
-    """None means unset. A container's value overrides the workload's value."""
+    """Holds security settings. None means unset. A container's value overrides the workload's value."""
 
     run_as_non_root: bool | None = None
     run_as_user: int | None = None
@@ -387,7 +387,7 @@ class HostPathVolume:
 
 @quick_frozen
 class Volume:
-    """Exactly one kind is set."""
+    """Describes a volume of a workload. Exactly one kind is set."""
 
     name: str = ""
     ephemeral: EphemeralVolume | None = None
@@ -424,8 +424,8 @@ class Device:
 
 @quick_frozen
 class Container:
-    """Exactly one of `image` (an OCI image), `process` (an argv on the device itself) and `module` (a WebAssembly
-    module) is set."""
+    """Describes a container. Exactly one of `image` (an OCI image), `process` (an argv on the machine itself) and
+    `module` (a WebAssembly module) is set."""
 
     name: str = ""
     image: str = ""
@@ -474,7 +474,7 @@ class LabelSelector:
 
 @quick_frozen
 class NodeAffinity:
-    """Nodes whose labels meet all conditions. A node must match one of the required terms."""
+    """Selects nodes whose labels meet all conditions. A node must match one of the required terms."""
 
     match_expressions: tuple[LabelRequirement, ...] = ()
     required: bool = False
@@ -595,7 +595,8 @@ class Disruption:
 
 @quick_frozen
 class PreStop:
-    """Exactly one field is set. Its time counts as part of the grace period."""
+    """Describes the hook that runs before a replica stops. Exactly one field is set. It counts against the grace
+    period."""
 
     exec: ExecProbe | None = None
     http: HttpProbe | None = None
@@ -610,7 +611,7 @@ class Termination:
 
 @quick_frozen
 class Schedule:
-    """When a workload of type cron runs. `history`: finished runs that are kept."""
+    """Specifies when a workload of type cron runs. `history`: finished runs that are kept."""
 
     cron: str = ""
     time_zone: str = ""
@@ -723,7 +724,7 @@ class StepAttempt:
 
 @quick_frozen
 class BatchCommand:
-    """What the warm containers of a batch step run for each item."""
+    """Describes the command that the warm containers of a batch step run for each item."""
 
     command: tuple[str, ...] = ()
     env: Mapping[str, str] = dataclasses.field(default_factory=dict)
@@ -789,23 +790,25 @@ class WorkloadSpec:
 
 
 def all_containers(spec: WorkloadSpec) -> tuple[Container, ...]:
-    """Every container of a replica in the order of their start: the init containers, then the others."""
+    """Returns every container of a replica in the order of their start: the init containers, then the others."""
     return spec.init_containers + spec.containers if spec.init_containers else spec.containers
 
 
 def containers_by_path(spec: WorkloadSpec) -> list[tuple[str, Container]]:
-    """`all_containers`, each with its path in the manifest, such as `spec.initContainers[0]`."""
+    """Returns `all_containers`, each with its path in the manifest, such as `spec.initContainers[0]`."""
     lists = (("initContainers", spec.init_containers), ("containers", spec.containers))
-    return [(f"spec.{key}[{index}]", each) for key, containers in lists for index, each in enumerate(containers)]
+    return [
+        (f"spec.{key}[{index}]", container) for key, containers in lists for index, container in enumerate(containers)
+    ]
 
 
 def running_containers(spec: WorkloadSpec) -> tuple[Container, ...]:
-    """The containers that run side by side once a replica is initialized: the sidecars, then the others."""
-    return tuple(each for each in spec.init_containers if each.sidecar) + spec.containers
+    """Returns the containers that run side by side once a replica is initialized: the sidecars, then the others."""
+    return tuple(init for init in spec.init_containers if init.sidecar) + spec.containers
 
 
 def secrets_of(container: Container) -> dict[str, SecretKeyReference]:
-    """The secrets in a container's environment, by the name of the variable."""
+    """Returns the secret references in a container's environment, by the name of the variable."""
     found = {}
     for variable in container.env:
         if variable.value_from is not None and variable.value_from.secret_key_ref is not None:

@@ -16,7 +16,8 @@ ROOT_VOLUME_SCHEMA: Final = 19
 
 
 def spec_schema_of(spec: s.WorkloadSpec) -> int:
-    """The schema that coordinators and the agent must support; 0 if the spec has no field of schema 14 or later."""
+    """Returns the schema that coordinators and the agent must support; 0 if the spec has no field of schema 14 or
+    later."""
     declared = schema_used(spec)
     if declared < ROOT_VOLUME_SCHEMA and any(map(root_mount, s.all_containers(spec))):  # older software refuses it
         return ROOT_VOLUME_SCHEMA
@@ -30,22 +31,25 @@ def spec_schema_of(spec: s.WorkloadSpec) -> int:
 
 
 def needs_schema_14(spec: s.WorkloadSpec) -> bool:
-    """Whether software older than schema 14 would lose a field of the spec, or refuse one of its mount paths."""
+    """Returns whether software older than schema 14 would lose a field of the spec, or refuse one of its mount
+    paths."""
     return bool(schema_used(spec)) or _has_newer_mount_path(spec)
 
 
 def has_newer_pattern(redact: Iterable[str]) -> bool:
-    """Software older than schema 18 fails on the text that it should mask with another pattern."""
+    """Returns whether `redact` has a pattern that needs schema 18; older software fails on the text that it should
+    mask."""
     return not set(redact) <= {"email", "card"}
 
 
 def _has_secrets_without_image(spec: s.WorkloadSpec) -> bool:
-    """Older agents would start such a process or module without its secrets."""
-    programs = (each for each in s.all_containers(spec) if each.process or each.module)
-    return any(each.volume_mounts or any(environment_secrets(each)) for each in programs)
+    """Returns whether a process or module has mounts or secret variables. Older agents would start it without its
+    secrets."""
+    programs = (container for container in s.all_containers(spec) if container.process or container.module)
+    return any(program.volume_mounts or any(environment_secrets(program)) for program in programs)
 
 
 def _has_newer_mount_path(spec: s.WorkloadSpec) -> bool:
-    """Older agents refuse mount paths with a trailing slash, and those in /dev."""
+    """Returns whether a mount path is one that older agents refuse: with a trailing slash, or in /dev."""
     mounts = (mount for container in spec.containers for mount in container.volume_mounts)
-    return any(mount_path_problem(each.mount_path) and not volume_mount_problem(each.mount_path) for each in mounts)
+    return any(mount_path_problem(mount.mount_path) and not volume_mount_problem(mount.mount_path) for mount in mounts)

@@ -1,5 +1,5 @@
-"""Defaults that changed between releases. A stored workload keeps the earlier default, so that applying its unchanged
-manifest after an upgrade changes nothing."""
+"""Preserves defaults that changed between releases. A stored workload keeps the earlier default, so that applying its
+unchanged manifest after an upgrade changes nothing."""
 
 from __future__ import annotations
 
@@ -21,8 +21,8 @@ def kept(
     stored: WorkloadSpec,
     stored_metadata: Metadata | None = None,
 ) -> WorkloadSpec:
-    """The spec that replaces `stored`: `filled` (`asked` with the current defaults), but keeping the earlier defaults,
-    translation and image volumes that `stored` has."""
+    """Returns the spec that replaces `stored`: `filled` (`asked` with the current defaults), but keeping the earlier
+    defaults, translation and image volumes that `stored` has."""
     had_fixed_grace = stored.disruption.offline_grace_ms == defaults.DISRUPTION.offline_grace_ms
     if had_fixed_grace and not asked.disruption.offline_grace_ms:
         filled = with_fixed_grace(filled)
@@ -39,5 +39,5 @@ def kept(
 
 
 def with_fixed_grace(spec: WorkloadSpec) -> WorkloadSpec:
-    """The spec with the `offlineGrace` that services had by default before `auto`."""
+    """Returns the spec with the `offlineGrace` that services had by default before `auto`."""
     return replace(spec, disruption=replace(spec.disruption, offline_grace_ms=defaults.DISRUPTION.offline_grace_ms))

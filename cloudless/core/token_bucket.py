@@ -1,4 +1,4 @@
-"""Token buckets for rate limits. Times are monotonic, in any one unit."""
+"""Provides token buckets for rate limits. Times are monotonic, in any one unit."""
 
 from __future__ import annotations
 
@@ -15,18 +15,18 @@ class TokenBucket:
         self._used = self._at = 0.0
 
     def left(self, now: float) -> float:
-        """Negative while it is overdrawn."""
+        """Returns the number of tokens left; negative while the bucket is overdrawn."""
         return self._burst - max(0.0, self._used - max(0.0, now - self._at) * self._rate / self._period)
 
     def take(self, amount: float, now: float) -> bool:
-        """Takes nothing, and returns False, if there are too few."""
+        """Takes `amount` tokens and returns True. If there are too few, takes nothing and returns False."""
         if (left := self.left(now)) < amount:
             return False
         self._used, self._at = self._burst - left + amount, now
         return True
 
     def charge(self, amount: float, now: float) -> None:
-        """May overdraw it. A negative amount is a refund."""
+        """Takes `amount` tokens, even if that overdraws the bucket. A negative amount is a refund."""
         self._used, self._at = self._burst - self.left(now) + amount, now
 
 

@@ -11,22 +11,23 @@ from typing import Any
 
 
 def field_hints(cls: type, *, include_extras: bool = False) -> dict[str, object]:
-    """Like `typing.get_type_hints`, which compiles the text of every field on every call. That is slow for a command:
-    a workload has hundreds of fields, and few distinct types. A type may use only the names of its module."""
+    """Returns the types of a dataclass's fields, like `typing.get_type_hints`, which compiles the text of every field
+    on every call. That is slow for a command: a workload has hundreds of fields, and few distinct types. A type may use
+    only the names of its module."""
     if any(dataclasses.is_dataclass(base) for base in cls.__bases__):  # its fields may come from several modules
         return typing.get_type_hints(cls, include_extras=include_extras)
-    resolve: Any = _with_extras if include_extras else _without_extras
+    resolve: Any = _resolve_with_extras if include_extras else _resolve_without_extras
     return {field.name: resolve(field.type, cls.__module__) for field in dataclasses.fields(cls)}
 
 
 @cache
-def _with_extras(annotation: object, module: str) -> object:
+def _resolve_with_extras(annotation: object, module: str) -> object:
     return _evaluate(annotation, module, include_extras=True)
 
 
 @cache
-def _without_extras(annotation: object, module: str) -> object:
-    return _evaluate(_with_extras(annotation, module), module, include_extras=False)
+def _resolve_without_extras(annotation: object, module: str) -> object:
+    return _evaluate(_resolve_with_extras(annotation, module), module, include_extras=False)
 
 
 def _evaluate(annotation: object, module: str, *, include_extras: bool) -> object:

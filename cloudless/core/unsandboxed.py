@@ -1,4 +1,4 @@
-"""Which images may and can run under proot, which is no sandbox. The scheduler and the agent apply the same rules."""
+"""Decides which images may and can run under proot, which is no sandbox. The scheduler and the agent both use it."""
 
 from __future__ import annotations
 
@@ -24,17 +24,21 @@ WORKLOAD_REFUSES: Final = (
 
 
 def is_allowed(spec: WorkloadSpec, *, by_policy: bool) -> bool:
-    """Whether every container allows it. A policy decides for those that do not say."""
-    stated = (merged(spec.security_context, each.security_context).allow_unsandboxed for each in all_containers(spec))
-    return all(by_policy if each is None else each for each in stated)
+    """Returns whether every container allows running under proot. A policy decides for those that do not say."""
+    stated = (
+        merged(spec.security_context, container.security_context).allow_unsandboxed
+        for container in all_containers(spec)
+    )
+    return all(by_policy if allows is None else allows for allows in stated)
 
 
 def unsupported(spec: WorkloadSpec) -> str:
-    """The first setting that proot cannot honour on any device; empty if there is none."""
+    """Returns the first setting that proot cannot honour on any node; empty if there is none."""
     return next(filter(None, _unsupported(spec)), "")
 
 
 def _unsupported(spec: WorkloadSpec) -> Iterator[str]:
+    """Yields the names of the spec's settings that proot cannot honour. The first may be empty."""
     yield reaches_out(spec)
     contexts = [merged(spec.security_context, container.security_context) for container in all_containers(spec)]
     for part in (spec, *all_containers(spec), *contexts):
@@ -48,12 +52,12 @@ def _unsupported(spec: WorkloadSpec) -> Iterator[str]:
 
 
 def needed_features(spec: WorkloadSpec) -> set[str]:
-    """The features that only some devices have under proot."""
-    needed, ephemeral = set(), {each.name for each in spec.volumes if each.ephemeral}
+    """Returns the features that the spec needs under proot and that only some nodes have."""
+    needed, ephemeral = set(), {volume.name for volume in spec.volumes if volume.ephemeral}
     for container in all_containers(spec):
         if container.ports:
             needed.add(PORTS_FEATURE)
-        shared = any(each.read_only and each.name in ephemeral for each in container.volume_mounts)
+        shared = any(mount.read_only and mount.name in ephemeral for mount in container.volume_mounts)
         if shared or merged(spec.security_context, container.security_context).read_only_root_filesystem:
             needed.add(READ_ONLY_FEATURE)
     return needed

@@ -1,4 +1,4 @@
-"""The result of validation: a manifest path, a message and a remedy."""
+"""Defines the result of validation (a manifest path, a message and a remedy), and common checks."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ _UNSUPPORTED_REMEDY: Final = "remove it; see `cloudlessctl explain` for what is 
 
 @dataclass(frozen=True, slots=True)
 class Violation:
-    """`path` is spelled as in the manifest (`spec.containers[0].image`); `remedy` says what to write instead."""
+    """Describes an invalid field. `path` is spelled as in the manifest; `remedy` says what to write instead."""
 
     path: str
     message: str
@@ -25,23 +25,26 @@ class Violation:
 
 
 def unsupported(path: str, what: str, remedy: str = _UNSUPPORTED_REMEDY) -> Violation:
-    """For a manifest field that this version does not implement. It is rejected, never ignored."""
+    """Returns the violation for a manifest field that this version does not implement. It is rejected, never
+    ignored."""
     return Violation(path, f"{what} is not supported by this version", remedy)
 
 
 def bounded(value: int, path: str, *, lowest: int, highest: int) -> Iterator[Violation]:
+    """Yields a violation if the value is outside the inclusive range."""
     if not lowest <= value <= highest:
         yield Violation(path, f"{value} is out of range", f"use a number from {lowest} to {highest}")
 
 
 def at_most(limit: int, noun: str, items: Sized, path: str) -> tuple[Violation, ...]:
+    """Returns a violation if there are more than `limit` items."""
     if len(items) <= limit:
         return ()
     return (Violation(path, f"{len(items)} {noun} are too many", f"use at most {limit}"),)
 
 
 def duration(value_ms: int, path: str) -> Iterator[Violation]:
-    """A duration of zero (not stated) up to a year."""
+    """Yields a violation unless the duration is from zero (not stated) up to a year."""
     if value_ms < 0:
         yield Violation(path, "a duration cannot be negative", "use a duration such as 30s")
     elif value_ms > DURATION_MS_MAX:
@@ -49,6 +52,6 @@ def duration(value_ms: int, path: str) -> Iterator[Violation]:
 
 
 def printable(text: str, path: str) -> Iterator[Violation]:
-    """Rejects NUL, which cannot be passed to a process."""
+    """Yields a violation if the text contains NUL, which cannot be passed to a process."""
     if "\0" in text:
         yield Violation(path, "the text contains a NUL character", "remove it")

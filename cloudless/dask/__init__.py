@@ -1,4 +1,4 @@
-"""A Dask cluster whose workers run on the nodes of a fabric. Its manual is "Dask" in docs/batches.md.
+"""Runs a Dask cluster whose workers are on the nodes of a fabric. Its manual is "Dask" in docs/batches.md.
 
     with Cluster() as cluster, cluster.get_client() as client:
         vectors = client.gather(client.map(embed, texts))

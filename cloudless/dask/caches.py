@@ -25,6 +25,7 @@ def register() -> None:
 
 
 def _reduce(cached: Any) -> Any:
+    """Returns the pickle reduction of a cached function: by value if it is from `__main__`, and else by name."""
     if cached.__module__ != "__main__":
         return cached.__reduce__()
     key = _keys.setdefault(cached, secrets.token_hex(16))
@@ -34,6 +35,7 @@ def _reduce(cached: Any) -> Any:
 
 
 def _wrapper(key: str, parameters: Mapping[str, Any]) -> Any:
+    """Returns this process's cached wrapper for the key, and creates one without a function if there is none."""
     if (known := _sent.get(key) or _received.get(key)) is not None:
         return known
 

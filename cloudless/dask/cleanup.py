@@ -64,6 +64,7 @@ class Guard:
             os.register_at_fork(after_in_child=self._pipe.close)
 
     def dismiss(self) -> None:
+        """Kills the guard process, so that it deletes nothing, and releases the lock."""
         self._process.kill()
         self.hand_over()
         self._process.wait()
@@ -79,12 +80,12 @@ def _record_of(name: str) -> Path:
 
 
 def _lock_of(name: str) -> filelock.FileLock:
-    """Locks another file than the record, because filelock may delete a file that it releases."""
+    """Returns a cluster's lock. It uses another file than the record, which filelock might delete on release."""
     return filelock.FileLock(_record_of(name).with_suffix(".lock"), timeout=0, thread_local=False)
 
 
 def delete(remote: Remote) -> None:
-    """May be repeated. Raises CloudlessError."""
+    """Deletes a cluster's runs, workflow, secret and local records. Idempotent. Raises CloudlessError."""
     for attempts_left in reversed(range(_ATTEMPTS)):  # a run that was being started may appear late
         if remote.settings() is None:
             break
@@ -112,7 +113,7 @@ def delete_abandoned(send: Callable[[Call], object], namespace: str) -> None:
 
 
 def delete_patiently(context: dict[str, Any], namespace: str, name: str) -> None:
-    """The work of the guard."""
+    """Deletes a cluster, and retries for up to ten minutes. The guard process runs this."""
     deadline_s = time.monotonic() + _PATIENCE_S
     with Client(Context(**{**context, "coordinators": tuple(context["coordinators"])})) as client:
         while time.monotonic() < deadline_s:

@@ -1,4 +1,4 @@
-"""The cluster manager. The scheduler runs in the caller's process, so no device's sleep or loss can take it away."""
+"""Defines the cluster manager. The scheduler runs in the caller's process, so no node's loss can take it away."""
 
 from __future__ import annotations
 
@@ -72,11 +72,15 @@ class Cluster(DaskCluster):
                 f"Cluster has no option {unknown[0]!r}; it has n_workers, packages, {', '.join(sorted(_OPTIONS))}"
             )
         if any(
-            isinstance(each, str)
-            for each in (packages, *map(options.get, ("include", "exclude", "programs", "secrets")))
+            isinstance(value, str)
+            for value in (packages, *map(options.get, ("include", "exclude", "programs", "secrets")))
         ):
             raise InvalidArgument("packages, programs, secrets, include and exclude are lists")
-        limit, self._options, self._dashboard_port = _checked(n_workers), MapOptions(**options), dashboard_port
+        limit, self._options, self._dashboard_port = (
+            _checked_worker_count(n_workers),
+            MapOptions(**options),
+            dashboard_port,
+        )
         self._project = project.of_caller(self._options)
         self._requirements = requirements.requirements_of(self._project, self._options, packages)
         given = fabric or Client.from_context()
@@ -149,7 +153,7 @@ class Cluster(DaskCluster):
         requirements.drop_foreign_warning_filters(self._requirements)
 
     def _keep_workers(self) -> None:
-        """The pool's thread."""
+        """Defines the cluster in the fabric and runs the pool, in its own thread. Closes the cluster on failure."""
         send, namespace = self._fabric._transport.send, self._fabric.namespace
         try:
             wanted = requirements.with_python(self._requirements, deployment.platforms_of(self._fabric, self._options))
@@ -182,7 +186,7 @@ class Cluster(DaskCluster):
 
     def scale(self, n: int | None) -> Any:
         """Limits the workers to `n`, or with None to the cores that nodes lend. A busy worker first ends its tasks."""
-        self._pool.limit = _checked(n)
+        self._pool.limit = _checked_worker_count(n)
         self._pool.wake()
         return NoOpAwaitable() if self.asynchronous else None
 
@@ -192,7 +196,7 @@ class Cluster(DaskCluster):
 
     @property
     def workers(self) -> set[str]:
-        """The names of the workers that run or are requested."""
+        """Returns the names of the workers that run or are requested."""
         return self._pool.names()
 
     async def _close(self) -> None:
@@ -207,7 +211,8 @@ class Cluster(DaskCluster):
         await self._stack.aclose()
 
     def _delete(self, guard: cleanup.Guard) -> None:
-        """Blocks the event loop, because a process that is exiting can start no thread."""
+        """Deletes the cluster from the fabric, or leaves that to the guard. It blocks the event loop, because a process
+        that is exiting can start no thread."""
         self._supply.close()
         self._remote.close()
         self._fabric.close()
@@ -234,7 +239,7 @@ def _give_up(cause: str) -> None:
     raise Unavailable(cause)
 
 
-def _checked(count: int | None) -> int | None:
+def _checked_worker_count(count: int | None) -> int | None:
     if count is not None and (not isinstance(count, int) or count < 0):
         raise InvalidArgument(f"the number of workers must be 0 or more, not {count!r}")
     return count

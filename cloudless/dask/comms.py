@@ -1,4 +1,4 @@
-"""Dask's transport over the channels of links.
+"""Implements Dask's transport over the channels of links.
 
 Each cluster has a scheme of its own, so one process can have several. A worker's address is `SCHEME://NODE:PORT`, and
 workers know the scheduler as `SCHEME://scheduler:0`.
@@ -94,8 +94,8 @@ class Listener(core.BaseListener):
 
 
 class Backend(registry.Backend, core.Connector):
-    """The transport of one process, which has one listener, at the address `own`. `open_channel` takes an address
-    without its scheme, and raises OSError. Event loop only."""
+    """Implements the transport of one process, which has one listener, at the address `own`. `open_channel` takes an
+    address without its scheme, and raises OSError. Event loop only."""
 
     def __init__(self, scheme: str, *, own: str, open_channel: Callable[[str], Awaitable[Channel]]) -> None:
         self._scheme, self._own, self._open_channel = scheme, own, open_channel

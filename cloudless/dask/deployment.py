@@ -23,10 +23,10 @@ from cloudless.errors import FailedPrecondition
 
 
 def platforms_of(client: Client, options: MapOptions) -> list[targets.Target]:
-    """Returns those of the selected nodes. Raises FailedPrecondition (NoNodes) if there are none."""
+    """Returns the platforms of the selected nodes. Raises FailedPrecondition (NoNodes) if there are none."""
     selector = ",".join(map("=".join, options.node_selector.items()))
     nodes = client.nodes.list(selector=selector)
-    features = [{each.name: each.detail for each in node.device.features} for node in nodes]
+    features = [{feature.name: feature.detail for feature in node.device.features} for node in nodes]
     if platforms := targets.targets_of(features, options):
         return platforms
     what = f"no node has the labels {selector}" if selector and not nodes else "no node can run Dask workers"
@@ -44,7 +44,8 @@ def define(
     key: str,
     note: Callable[[str], None],
 ) -> None:
-    """Blocks while it installs the packages. Raises CloudlessError, and OSError for a local file."""
+    """Creates the cluster's secret and its batch of workers, and offers its files. Blocks while it installs the
+    packages. Raises CloudlessError, and OSError for a local file."""
     name = remote.workflow
     request = secret_pb2.CreateSecretRequest(data={worker.CERTIFICATE: certificate.encode(), worker.KEY: key.encode()})
     request.metadata.name, request.metadata.namespace = name, remote.namespace

@@ -1,4 +1,4 @@
-"""The caller's end of the links: it opens one to each worker, as `port-forward` does, and relays between workers."""
+"""Opens the caller's link to each worker, as `port-forward` does, and relays between workers."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from cloudless.errors import CloudlessError
 
 
 class Hub:
-    """Event loop only. A worker's address is `NODE:PORT`."""
+    """Holds the links to the workers. Event loop only. A worker's address is `NODE:PORT`."""
 
     def __init__(self, name: str, transport: Transport, context: ssl.SSLContext) -> None:
         self._transport, self._context = transport, context
@@ -26,7 +26,7 @@ class Hub:
         self._backend = comms.Backend(name, own=comms.SCHEDULER, open_channel=self._open_channel)
 
     async def connect(self, address: str, start: control_pb2.PortForwardStart) -> None:
-        """Returns when the link has ended. Raises CloudlessError or OSError if there never was one."""
+        """Opens a link to a worker, and serves it until it ends. Raises CloudlessError or OSError if it never opens."""
         near, far = socket.socketpair()
         relay = PortRelay(self._transport, far)
         opened: concurrent.futures.Future[None] = concurrent.futures.Future()
@@ -55,6 +55,7 @@ class Hub:
                 relay.cancel()
 
     def _route(self, source: str, channel: links.Channel, destination: str) -> None:
+        """Connects a channel that a worker has opened to the scheduler or to another worker, or else closes it."""
         if destination == comms.SCHEDULER:
             self._backend.accept(channel, source)
         elif destination in self._links:

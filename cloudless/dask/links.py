@@ -20,7 +20,8 @@ _OPEN, _PART, _LAST_PART, _CLOSE = range(4)
 
 
 class Channel:
-    """One task at a time may send, and one may receive. Both raise ConnectionError once the channel is closed."""
+    """Carries messages over a link. One task at a time may send, and one may receive. Both raise ConnectionError once
+    the channel is closed."""
 
     def __init__(self, link: Link, number: int) -> None:
         self._link, self._number = link, number
@@ -56,6 +57,7 @@ class Channel:
             self._link.write(self._number, _CLOSE)
 
     def add(self, part: bytes, *, is_last: bool) -> None:
+        """Appends a received part, and queues the message once it is complete."""
         self._partial += part
         if is_last:
             self._messages.put_nowait(self._partial)
@@ -63,7 +65,8 @@ class Channel:
 
 
 class Link:
-    """Event loop only. `on_open` gets each channel that the peer opens, with its destination."""
+    """Multiplexes channels over one connection. Event loop only. `on_open` gets each channel that the peer opens, with
+    its destination."""
 
     def __init__(
         self,
@@ -79,7 +82,7 @@ class Link:
         self._is_closed = False
 
     def open(self, destination: str) -> Channel:
-        """Returns a channel at once. The peer closes it if it cannot reach the destination."""
+        """Opens a channel without waiting. The peer closes it if it cannot reach the destination."""
         number = next(self._numbers)
         channel = self.channels[number] = Channel(self, number)
         self.write(number, _OPEN, destination.encode())
@@ -104,6 +107,7 @@ class Link:
             self.close()
 
     def _take(self, number: int, kind: int, data: bytes) -> None:
+        """Handles one received frame, which opens a channel, closes it, or carries a part of a message."""
         if kind == _OPEN:
             self.channels[number] = Channel(self, number)
             self._on_open(self.channels[number], data.decode())

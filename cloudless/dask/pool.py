@@ -58,7 +58,8 @@ class _Worker:
 
 
 class Pool:
-    """`run` blocks its thread. Other threads may set `limit`, add to `arrived`, and call `wake`, `dismiss` and `names`.
+    """Starts and ends the workers. `run` blocks its thread. Other threads may set `limit`, add to `arrived`, and call
+    `wake`, `dismiss` and `names`.
 
     `connect` opens a link to an address. `retire` ends idle workers until that many are left, and keeps their results.
     """
@@ -87,7 +88,7 @@ class Pool:
         )
 
     def names(self) -> set[str]:
-        return {name_of(each.port) for each in list(self._workers.values())} - self._dismissed
+        return {name_of(worker.port) for worker in list(self._workers.values())} - self._dismissed
 
     def dismiss(self, names: Collection[str]) -> None:
         """Ends these workers, and starts no others for them."""
@@ -100,8 +101,8 @@ class Pool:
         self._woken.set()
 
     def run(self, stop: threading.Event, ready: Future[None]) -> None:
-        """Completes `ready` once the first workers are there. Raises CloudlessError if no worker can start, or the
-        fabric refuses the cluster."""
+        """Manages the workers until `stop` is set, and completes `ready` once the first are there. Raises
+        CloudlessError if no worker can start, or the fabric refuses the cluster."""
         while not stop.is_set():
             self._woken.clear()
             self._has_worked |= bool(self.arrived)
@@ -117,23 +118,24 @@ class Pool:
             self._woken.wait(_BUSY_PERIOD_S if is_busy else _PERIOD_S)
 
     def _check_nodes(self, survey: batch_pb2.ListBatchNodesResponse) -> None:
-        """A program must not wait in `Cluster()` for a node that may never come."""
+        """Raises FailedPrecondition if no node takes a first worker in time, so that `Cluster()` does not hang."""
         if self._has_worked or not self._watch.is_stuck:
             self._hopeful_s = time.monotonic()
         elif time.monotonic() - self._hopeful_s > PATIENCE_S:
-            causes = (idleness(each.node, each.message or each.reason) for each in survey.nodes[:_CAUSES_MAX])
+            causes = (idleness(node.node, node.message or node.reason) for node in survey.nodes[:_CAUSES_MAX])
             remedy = "ask for less, or wait until a node takes work"
             raise FailedPrecondition(f"no node can run a worker: {'; '.join(causes)}", reason="NoNodes", remedy=remedy)
 
     def _is_ready(self, survey: batch_pb2.ListBatchNodesResponse) -> bool:
-        """Waits a little for the workers after the first, because joblib counts them once, and with one stays local."""
+        """Returns whether the first workers are there. It waits a little for more, because joblib counts them once, and
+        with one stays local."""
         if not self._has_worked:
             self._ready_s = time.monotonic() + _STRAGGLERS_S
             return self.limit == 0
-        coming = [each for each in self._workers.values() if name_of(each.port) not in self.arrived]
-        willing = (each for each in survey.nodes if each.reason in ("", "Starting") or each.message == batches.FETCHING)
-        has_idle_node = any(not each.items for each in willing)
-        return time.monotonic() >= self._ready_s or not any(each.is_placed or has_idle_node for each in coming)
+        coming = [worker for worker in self._workers.values() if name_of(worker.port) not in self.arrived]
+        willing = (node for node in survey.nodes if node.reason in ("", "Starting") or node.message == batches.FETCHING)
+        has_idle_node = any(not node.items for node in willing)
+        return time.monotonic() >= self._ready_s or not any(worker.is_placed or has_idle_node for worker in coming)
 
     def _end_finished(self) -> None:
         live = set(runs.live(self._remote))
@@ -152,7 +154,8 @@ class Pool:
                 self._end(worker)
 
     def _follow(self, survey: batch_pb2.ListBatchNodesResponse) -> None:
-        nodes = {each.node: each for each in survey.nodes}
+        """Opens links to the workers that have been placed, and ends those whose node is gone."""
+        nodes = {node.node: node for node in survey.nodes}
         for item in survey.running:
             if (worker := self._workers.get(item.run)) is None or (node := nodes.get(item.node)) is None:
                 continue
@@ -174,31 +177,32 @@ class Pool:
             self.wake()
 
     def _check_access(self, link: Future[None] | None) -> None:
-        """Any other error passes, as when the worker does not listen yet."""
+        """Raises the link's error if it is PermissionDenied. Others pass, as when the worker does not listen yet."""
         if link is not None and isinstance(error := link.exception(), PermissionDenied):
             raise error
 
     def _resize(self, stop: threading.Event) -> None:
-        waiting = [each for each in self._workers.values() if not each.is_placed]
+        waiting = [worker for worker in self._workers.values() if not worker.is_placed]
         placed = len(self._workers) - len(waiting)
         limit = WORKERS_MAX if (asked := self.limit) is None else min(asked, WORKERS_MAX)
         wanted = min(placed + SPARE_RUNS, limit)
         while len(self._workers) < wanted and time.monotonic() >= self._start_s and not stop.is_set():
             self._start()
         excess = max(0, len(self._workers) - limit)
-        starting = [each for each in self._workers.values() if name_of(each.port) not in self.arrived]
-        for worker in sorted(starting, key=lambda each: each.is_placed)[:excess]:
+        starting = [worker for worker in self._workers.values() if name_of(worker.port) not in self.arrived]
+        for worker in sorted(starting, key=lambda worker: worker.is_placed)[:excess]:
             self._end(worker)
         if excess > len(starting) and (self._retiring is None or self._retiring.done()):
             self._retiring = self._retire(limit)
 
     def _start(self) -> None:
-        port = secrets.choice(sorted(set(_PORTS) - {each.port for each in self._workers.values()}))
+        port = secrets.choice(sorted(set(_PORTS) - {worker.port for worker in self._workers.values()}))
         key = secrets.token_hex(12)
         page = runs.start(self._remote, [batches.Item(str(port), 1, key)], f"in-{key}")
         self._workers[page.id] = _Worker(page, port)
 
     def _end(self, worker: _Worker) -> None:
+        """Cancels and deletes a worker's run, and forgets the worker."""
         if worker.link is not None:
             worker.link.cancel()
         request = run_pb2.CancelWorkflowRunRequest(namespace=self._remote.namespace, id=worker.page.id)
@@ -229,9 +233,12 @@ class Pool:
         return "\n  ".join([f"on {outcome.output.node}, {cause}", *lines])
 
     def _failed(self, cause: str) -> None:
+        """Counts a failed start and delays the next. Raises FailedPrecondition if no worker seems able to start."""
         self._failures += 1
         self._start_s = time.monotonic() + self._backoff.fail()
-        is_another_starting = any(each.link is not None and not each.link.done() for each in self._workers.values())
+        is_another_starting = any(
+            worker.link is not None and not worker.link.done() for worker in self._workers.values()
+        )
         if not (self._has_worked or is_another_starting) and self._failures >= FAILURES_MAX:
             remedy = "check the packages and options of the cluster"
             raise FailedPrecondition(f"no Dask worker starts: {cause}", reason="WorkerCannotStart", remedy=remedy)

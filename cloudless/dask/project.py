@@ -42,19 +42,19 @@ class Project(NamedTuple):
 
 
 def of_caller(options: MapOptions) -> Project:
-    """Reads the main script and the modules that are loaded now. Raises InvalidArgument, and OSError."""
+    """Describes the calling program from its main script and loaded modules. Raises InvalidArgument, and OSError."""
     main = sys.modules["__main__"]
     script = Path(file).absolute() if (file := getattr(main, "__file__", None)) and _is_own(file) else None
     if script is not None and script.is_relative_to(sysconfig.get_path("scripts")):
         script = None  # a launcher, such as pytest's
     modules = dict(_own_modules())
-    sources = [script] * (script is not None) + [Path(str(each.__file__)) for each in modules.values()]
-    excluded = tuple(os.path.join(os.path.abspath(each), "") for each in options.exclude)
+    sources = ([] if script is None else [script]) + [Path(str(module.__file__)) for module in modules.values()]
+    excluded = tuple(os.path.join(os.path.abspath(excluded_path), "") for excluded_path in options.exclude)
 
     def is_visible(path: str) -> bool:
         return not os.path.join(path, "").startswith(excluded)
 
-    words = [paths.mapped(str(each)) for each in sources if str(each).endswith(".py") or each == script]
+    words = [paths.mapped(str(source)) for source in sources if str(source).endswith(".py") or source == script]
     sent = payload.payload_of(["python", "-P", *words], options, is_visible=is_visible)
     roots = [script.parent if script else Path.cwd()]
     for name, module in modules.items():
@@ -63,38 +63,38 @@ def of_caller(options: MapOptions) -> Project:
         roots.append(Path(str(module.__file__)).parents[name.count(".") + hasattr(module, "__path__")])
     # An item that reads a stand-in fails when it ends. A task would have returned a wrong result by then.
     sent.tree.stand_ins.clear()
-    files = [Path(each) for each in sent.tree.files.values() if each.endswith(".py") or Path(each) == script]
-    imports = {name for each in files for name in mentions.imports_of(each)} | set(_used_by(main))
+    files = [Path(path) for path in sent.tree.files.values() if path.endswith(".py") or Path(path) == script]
+    imports = {name for path in files for name in mentions.imports_of(path)} | set(_used_by(main))
     own = {
-        each.relative_to(root).parts[0].removesuffix(".py")
+        path.relative_to(root).parts[0].removesuffix(".py")
         for root in set(roots)
-        for each in files
-        if each.is_relative_to(root)
+        for path in files
+        if path.is_relative_to(root)
     }
     for name in _WORKER_MODULES:
         sent.tree.files[f"{_WORKER_DIRECTORY}/cloudless/{name}.py"] = str(_CLOUDLESS / f"{name}.py")
     search = [VIEW_ROOT + _WORKER_DIRECTORY, *map(paths.mapped, map(str, dict.fromkeys(roots)))]
     env = sent.env | {"PYTHONPATH": ":".join(filter(None, [*search, sent.env.get("PYTHONPATH")]))}
-    warnings = [f"a module names {sent.absolute_path}, which nodes lack; use a relative path"] * bool(
-        sent.absolute_path
-    )
-    warnings += (each for each in sent.warnings if each.startswith("--include"))
-    if data := sorted(paths.shown(each) for each in sent.tree.files.values() if not each.endswith(".py")):
+    warnings = []
+    if sent.absolute_path:
+        warnings.append(f"a module names {sent.absolute_path}, which nodes lack; use a relative path")
+    warnings += (warning for warning in sent.warnings if warning.startswith("--include"))
+    if data := sorted(paths.shown(path) for path in sent.tree.files.values() if not path.endswith(".py")):
         warnings.append(f"every worker's device gets {listed(data)}; exclude=[...] keeps a file here")
     return Project(script, sent.tree, env, imports - own - _SHELLS - {"cloudless"}, warnings)
 
 
 def _is_own(file: str) -> bool:
-    """Whether a module is neither Python's nor an installed package's. An editable installation is the user's."""
-    return os.path.isfile(file) and not os.path.abspath(file).startswith(_installed())
+    """Returns whether a module's file is neither Python's nor an installed package's; editable ones are the user's."""
+    return os.path.isfile(file) and not os.path.abspath(file).startswith(_installation_directories())
 
 
 @functools.cache
-def _installed() -> tuple[str, ...]:
+def _installation_directories() -> tuple[str, ...]:
     places = [sysconfig.get_path("stdlib"), sysconfig.get_config_var("DESTSHARED"), *site.getsitepackages()]
-    places += (each for each in sys.path if each.endswith(("site-packages", "dist-packages", "lib-dynload", "DLLs")))
-    places += (each for each in sys.path[1:] if any(Path(each).glob("*.dist-info")))  # from `pip install --target`
-    return tuple(os.path.join(os.path.abspath(each), "") for each in places if each and each != sys.prefix)
+    places += (place for place in sys.path if place.endswith(("site-packages", "dist-packages", "lib-dynload", "DLLs")))
+    places += (place for place in sys.path[1:] if any(Path(place).glob("*.dist-info")))  # from `pip install --target`
+    return tuple(os.path.join(os.path.abspath(place), "") for place in places if place and place != sys.prefix)
 
 
 def _own_modules() -> Iterator[tuple[str, ModuleType]]:
@@ -106,13 +106,13 @@ def _own_modules() -> Iterator[tuple[str, ModuleType]]:
 
 
 def _is_at(file: Path, name: str) -> bool:
-    """Whether `import name` can find that file, unlike one that a tool has loaded from a path."""
+    """Returns whether `import name` can find that file, unlike one that a tool has loaded from a path."""
     place = file.parent if file.name == "__init__.py" else file.with_name(file.name.partition(".")[0])
     return file.is_absolute() and place.parts[-name.count(".") - 1 :] == tuple(name.split("."))
 
 
 def _used_by(main: ModuleType) -> Iterator[str]:
-    """A notebook has no file to read, so its variables tell what it has imported."""
+    """Yields the top-level modules from which the variables of `main` come, since a notebook has no file to read."""
     for name, value in list(vars(main).items()):
         origin = value.__name__ if isinstance(value, ModuleType) else getattr(value, "__module__", None)
         if isinstance(origin, str) and not name.startswith("_"):

@@ -48,23 +48,27 @@ def requirements_of(project: Project, options: MapOptions, more: Sequence[str] =
 
 def with_python(wanted: packages.Requirements, platforms: Iterable[targets.Target]) -> packages.Requirements:
     """Adds the caller's series of Python from conda-forge, if a node has another and can run that one."""
-    others = [each.python for each in platforms if each.python.series != SERIES and programs.supports(each.python)]
+    others = [
+        platform.python
+        for platform in platforms
+        if platform.python.series != SERIES and programs.supports(platform.python)
+    ]
     if not (others or wanted.programs):
         return wanted
     return wanted._replace(programs=(*wanted.programs, f"python={SERIES}"))
 
 
 def drop_foreign_warning_filters(wanted: packages.Requirements) -> None:
-    """scikit-learn pickles this process's filters into each task. One for a class of a package that workers lack, such
-    as the dashboard's or a notebook's, would end every worker that gets the task."""
-    names = {canonicalize_name(re.split(r"[^\w.-]", each)[0]) for each in wanted.listed}
+    """Removes this process's warning filters for classes that workers lack, if they have scikit-learn. That pickles the
+    filters into each task, and such a filter would end every worker that gets the task."""
+    names = {canonicalize_name(re.split(r"[^\w.-]", line)[0]) for line in wanted.listed}
     if "scikit-learn" not in names:
         return
-    providers = _providers({each[2].__module__.partition(".")[0] for each in warnings.filters})
-    for each in list(warnings.filters):
-        owners = providers.get(each[2].__module__.partition(".")[0], ())
+    providers = _providers({entry[2].__module__.partition(".")[0] for entry in warnings.filters})
+    for entry in list(warnings.filters):
+        owners = providers.get(entry[2].__module__.partition(".")[0], ())
         if owners and names.isdisjoint(map(canonicalize_name, owners)):
-            warnings.filters.remove(each)  # type: ignore[attr-defined]
+            warnings.filters.remove(entry)  # type: ignore[attr-defined]
 
 
 def _providers(modules: Collection[str]) -> dict[str, list[str]]:
@@ -72,10 +76,10 @@ def _providers(modules: Collection[str]) -> dict[str, list[str]]:
 
     `metadata.packages_distributions` has the same answer, but checks every installed file, which takes seconds."""
     found: dict[str, list[str]] = {}
-    for each in metadata.distributions():
-        listed = each.read_text("top_level.txt") or each.read_text("RECORD") or ""
+    for distribution in metadata.distributions():
+        listed = distribution.read_text("top_level.txt") or distribution.read_text("RECORD") or ""
         for module in set(_TOP_LEVEL.findall(listed)).intersection(modules):
-            found.setdefault(module, []).append(each.name)
+            found.setdefault(module, []).append(distribution.name)
     return found
 
 
@@ -89,7 +93,7 @@ def _lines_of(stated: packages.Requirements) -> Iterator[str]:
     elif (project := stated.file.with_name("pyproject.toml")).is_file():  # a lock also has the tools for development
         yield from tomllib.loads(packages.text_of(project)).get("project", {}).get("dependencies", ())
     else:
-        yield from (each["name"] for each in tomllib.loads(packages.text_of(stated.file)).get("packages", ()))
+        yield from (package["name"] for package in tomllib.loads(packages.text_of(stated.file)).get("packages", ()))
 
 
 def _pinned(lines: Iterable[str]) -> tuple[str, ...]:
@@ -109,7 +113,7 @@ def _pinned(lines: Iterable[str]) -> tuple[str, ...]:
         except metadata.PackageNotFoundError:
             found[line] = None
             continue
-        for extra in (each for each in ("", *sorted(requirement.extras)) if (name, each) not in seen):
+        for extra in (wanted for wanted in ("", *sorted(requirement.extras)) if (name, wanted) not in seen):
             seen.add((name, extra))
             found[_pin(name, installed)] = None
             todo += _dependencies(installed, _LINUX | {"extra": extra})
@@ -117,7 +121,7 @@ def _pinned(lines: Iterable[str]) -> tuple[str, ...]:
 
 
 def _pin(name: str, installed: metadata.Distribution) -> str:
-    """Returns nothing for an editable installation, whose modules go along as files."""
+    """Returns the requirement that pins an installed package, or "" if it is editable and so is sent as files."""
     origin = json.loads(installed.read_text("direct_url.json") or "{}")
     if origin.get("dir_info", {}).get("editable"):
         return ""

@@ -1,4 +1,4 @@
-"""Dask's scheduler, for workers that vanish with their devices."""
+"""Adapts Dask's scheduler to workers that vanish with their devices."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ class _DashboardLoader(web.Application):
         self._scheduler, self._has_loaded = scheduler, False
 
     def find_handler(self, request: HTTPServerRequest, **options: object) -> Any:
-        """Finds nothing. Dask then asks the applications that come after this one."""
+        """Loads the dashboard on the first request, and returns None, so that Dask asks the next applications."""
         if not self._has_loaded:
             self._has_loaded, scheduler = True, self._scheduler
             try:
@@ -101,4 +101,4 @@ def _returning(key: object, value: object) -> DataNode | Task:
     """Returns a task whose result is the value. It uses nothing of this module, which workers lack."""
     if not isinstance(value, Serialized):
         return DataNode(key, value)
-    return Task(key, merge_and_deserialize, value.header, [bytearray(each) for each in value.frames])
+    return Task(key, merge_and_deserialize, value.header, [bytearray(frame) for frame in value.frames])

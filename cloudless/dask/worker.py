@@ -1,4 +1,4 @@
-"""The program of a cluster's item: one Dask worker, which ends with its link to the caller.
+"""Runs one Dask worker as a cluster's item, which ends with its link to the caller.
 
 Its arguments are the cluster's name, its memory limit in bytes or 0, and the port on which it waits for the caller.
 """
@@ -42,6 +42,7 @@ def name_of(port: int) -> str:
 
 class _Failure(logging.Handler):
     def emit(self, record: logging.LogRecord) -> None:
+        """Records that Dask has logged a critical error, so that the worker exits with a failure."""
         _FATAL.set()
 
 
@@ -76,9 +77,12 @@ class _Routes:
         self._neighbours: dict[str, Link] = {}
 
     def _link(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, *, is_dialer: bool) -> Link:
-        return Link(reader, writer, is_dialer=is_dialer, on_open=lambda each, _: self.backend.accept(each, "peer:0"))
+        return Link(
+            reader, writer, is_dialer=is_dialer, on_open=lambda channel, _: self.backend.accept(channel, "peer:0")
+        )
 
     async def serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        """Serves an incoming link. The first is the caller's, and the process exits when that one ends."""
         link = self._link(reader, writer, is_dialer=False)
         if self.caller.done():
             await link.run()
@@ -99,11 +103,13 @@ class _Routes:
         return link.open(address)
 
     async def _keep(self, address: str, link: Link) -> None:
+        """Runs a link to a worker of the same node, and forgets it when it ends."""
         await link.run()
         self._neighbours.pop(address, None)
 
 
 async def _work(name: str, listener: socket.socket, memory_bytes: int) -> None:
+    """Waits for the caller's link, and then runs the Dask worker until it finishes."""
     import distributed
 
     from cloudless.dask import caches, comms
@@ -150,8 +156,8 @@ def _no_cluster(*_: Any, **__: Any) -> NoReturn:
 
 
 def _exit() -> NoReturn:
-    """Does not wait for the thread of a running task. Fails if Dask has logged an error of its own, such as a task
-    that cannot be unpickled, so that the caller shows it."""
+    """Exits at once, without waiting for a running task. The status is 1 if Dask has logged an error of its own, such
+    as a task that cannot be unpickled, so that the caller shows it."""
     os._exit(int(_FATAL.is_set()))
 
 

@@ -1,4 +1,4 @@
-"""The client's side of a deployment, for the CLI, the console, the Python client and the git follower.
+"""Implements the client's side of a deployment, for the CLI, the console, the Python client and the git follower.
 
 A front end reads files, builds images, asks and prints. `sequence` does the rest, in one order for all of them.
 
@@ -30,7 +30,7 @@ NOTHING: Final = "; nothing was applied"
 
 class Deployed(Protocol):
     def listed(self, kind: str, keys: Iterable[tuple[str, str]], label: str) -> Iterable[Any]:
-        """The API's records of a kind with this label, in the namespaces of these keys. Raises CloudlessError."""
+        """Lists the API's records of a kind with this label, in the namespaces of these keys. Raises CloudlessError."""
         ...
 
     def note(self, text: str) -> None:

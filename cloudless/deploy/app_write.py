@@ -1,4 +1,4 @@
-"""The part of a deployment that is an app: one ApplyApp, after what must exist before it."""
+"""Writes the part of a deployment that is an app: one ApplyApp, after what must exist before it."""
 
 from __future__ import annotations
 
@@ -42,20 +42,22 @@ class AppWrite:
         name, namespace = self.request.metadata.name, self.request.metadata.namespace
         stored = before.get(("App", namespace, name))
         app = Metadata(name, namespace, {**(stored.metadata.labels if stored else {}), **self.request.metadata.labels})
-        shared = {preview.key_of(each) for each in self.read.documents if self._is_shared(before, each, app)}
+        shared = {
+            preview.key_of(document) for document in self.read.documents if self._is_shared(before, document, app)
+        }
         documents = [
-            replace(each, metadata=replace(each.metadata, labels={**each.metadata.labels, APP: name}))
-            for each in self.read.documents
-            if preview.key_of(each) not in shared
+            replace(document, metadata=replace(document.metadata, labels={**document.metadata.labels, APP: name}))
+            for document in self.read.documents
+            if preview.key_of(document) not in shared
         ]
         orphans, stay = (
-            [("Workload", namespace, each.metadata.name) for each in self.orphans],
+            [("Workload", namespace, orphan.metadata.name) for orphan in self.orphans],
             self.request.keep_orphans,
         )
         intent = replace(intent, app=app, shared=sorted(shared), left_behind=orphans if stay else ())
         staying = {
             *map(preview.key_of, documents),
-            *((e.stored.kind, namespace, e.stored.name) for e in self.request.content.resources),
+            *((resource.stored.kind, namespace, resource.stored.name) for resource in self.request.content.resources),
         }
         members = ((member.kind, namespace, member.name) for member in (stored.spec.current.members if stored else ()))
         leaving = [key for key in members if key[0] == "Workload" and key not in staying]
@@ -63,7 +65,7 @@ class AppWrite:
         return planner.plan(change) if is_whole else [*owners.findings(change), *data.findings(change)]
 
     def _is_shared(self, before: preview.Listed, document: Document, app: Metadata) -> bool:
-        """A Compose volume with `name:` that exists is used as it is, whoever created it."""
+        """Returns whether the document is a Compose volume with `name:` that exists and is not the app's."""
         is_named = document.kind.name == "Volume" and COMPOSE_PROJECT not in document.metadata.labels
         stored = before.get(preview.key_of(document)) if is_named and self.read.projects else None
         return stored is not None and not owners.belongs(stored.metadata, app)
@@ -75,9 +77,8 @@ class AppWrite:
     def send(
         self, fabric: Fabric, upload: Callable[[Parsed], None], awaiting: Callable[[_Write], app_pb2.ApplyAppResponse]
     ) -> app_pb2.ApplyAppResponse:
-        """Nothing is uploaded or stopped unless a dry run has passed. `awaiting`: see `pulls.awaiting`.
-
-        It waits some minutes for a workload or volume of the same name that is still being deleted."""
+        """Deploys the app, and waits some minutes for a workload or volume of the same name that is still being
+        deleted. Nothing is uploaded or stopped unless a dry run has passed. `awaiting`: see `pulls.awaiting`."""
         for poll in range(_DELETION_POLLS_MAX):
             try:
                 return self._send(fabric, upload, awaiting)
@@ -92,9 +93,10 @@ class AppWrite:
     def _send(
         self, fabric: Fabric, upload: Callable[[Parsed], None], awaiting: Callable[[_Write], app_pb2.ApplyAppResponse]
     ) -> app_pb2.ApplyAppResponse:
+        """Makes one attempt: a dry run if needed, the uploads, the deletion of joined workloads, and ApplyApp."""
         self.request.await_images = True  # an older coordinator ignores it
-        has_volumes = any(volume.persistent for each in self.read.manifests for volume in each.spec.volumes)
-        self.request.merged[:] = [each.metadata.name for each in self.joined]
+        has_volumes = any(volume.persistent for manifest in self.read.manifests for volume in manifest.spec.volumes)
+        self.request.merged[:] = [workload.metadata.name for workload in self.joined]
         changes: Sequence[app_pb2.AppChange] = ()
         if self.joined or self.uploads or self.is_new or (has_volumes and self.read.projects):
             changes = self.dry_run(fabric).changes
@@ -103,18 +105,18 @@ class AppWrite:
                 fabric.call(rpc.PutConfigMap, request)
             if self.read.uploads and not self.is_new:  # the running version sees those files at once
                 self.request.check_start = True
-                replaced = (each.volume for each in self.read.uploads if each.holds is not Holds.DATA)
+                replaced = (source.volume for source in self.read.uploads if source.holds is not Holds.DATA)
                 self.request.uploaded_volumes[:] = replaced
                 awaiting(lambda: self.dry_run(fabric))
             upload(self.read)
-            for each in self.joined:  # an older coordinator would keep it as an orphan, beside its successor
-                if app_pb2.AppChange(kind="Workload", name=each.metadata.name, changed="deleted") not in changes:
-                    fabric.delete("Workload", each.metadata.namespace, each.metadata.name)
+            for workload in self.joined:  # an older coordinator would keep it as an orphan, beside its successor
+                if app_pb2.AppChange(kind="Workload", name=workload.metadata.name, changed="deleted") not in changes:
+                    fabric.delete("Workload", workload.metadata.namespace, workload.metadata.name)
         self.request.dry_run = False
         answer = awaiting(lambda: fabric.call(rpc.ApplyApp, self.request))
-        new = {(each.kind, each.name) for each in changes if each.changed == "created"}
-        for each in (each for each in answer.changes if (each.kind, each.name) in new):
-            each.changed = "created"  # the upload has created it
+        new = {(change.kind, change.name) for change in changes if change.changed == "created"}
+        for change in (reported for reported in answer.changes if (reported.kind, reported.name) in new):
+            change.changed = "created"  # the upload has created it
         for name in self.request.merged:
             fabric.note(f"note: workload/{name} deleted: its service now runs in another's replica")
         return answer

@@ -1,5 +1,5 @@
-"""Single rules of the planner, under the names that were released. Each raises Conflict, which ends with `consequence`.
-A deployment runs all rules through `sequence`."""
+"""Runs single rules of the planner, under their released names. Each raises Conflict, which ends with `consequence`. A
+deployment runs all rules through `sequence`."""
 
 from __future__ import annotations
 
@@ -27,28 +27,29 @@ def check_projects(
     take_over: bool = False,
     are_two_directories: Callable[[str, str], bool] = lambda _one, _other: False,
 ) -> None:
-    """For a document of any kind that has the name of another owner's resource."""
+    """Raises Conflict for a document of any kind that has the name of another owner's resource."""
     intent = Intent(from_files=True, take_over=take_over, are_two_directories=are_two_directories)
     _run(partial(owners.conflicts, deleting=deleting), deployed, workloads, consequence, intent)
 
 
 def check_kinds(deployed: Deployed, workloads: Sequence[Manifest], *, consequence: str, applying: bool = False) -> None:
-    """For a workload that is stored as another Kubernetes kind."""
+    """Raises Conflict for a workload that is stored as another Kubernetes kind."""
     _run(owners.other_kinds, deployed, workloads, consequence, Intent(from_files=True))
     for note in preview.earlier_defaults(preview.Listed(deployed), workloads if applying else ()):
         deployed.note(note)
 
 
 def check(deployed: Deployed, read: Parsed, *, consequence: str, orphans_stay: bool = True) -> None:
-    """For a Compose service that would lose its data."""
+    """Reports the Compose services that would lose their data, and raises the planner's refusal."""
     orphans = orphans_of(deployed, read) if orphans_stay else []
-    left = [("Workload", each.metadata.namespace, each.metadata.name) for each in orphans]
+    left = [("Workload", orphan.metadata.namespace, orphan.metadata.name) for orphan in orphans]
     _run(data.findings, deployed, read.documents, consequence, Intent(from_files=True, left_behind=left))
 
 
 def _run(rule: _Rule, deployed: Deployed, documents: Sequence[Document], consequence: str, intent: Intent) -> None:
+    """Runs one rule on the documents, raises its refusal, and shows its other findings."""
     before = preview.Listed(deployed)
     findings = list(rule(preview.change_of(before, documents, intent)))
     preview.refuse(before, findings, documents, consequence)
-    for each in findings:
-        deployed.note(each.line())
+    for finding in findings:
+        deployed.note(finding.line())

@@ -26,6 +26,7 @@ KINDS: Final = (  # users come first
 
 
 def _listed(deployed: Deployed, kind: str, namespace: str, label: str = "") -> list[Any]:
+    """Lists a kind's records in a namespace, or none if an older coordinator does not know the kind."""
     try:
         return list(deployed.listed(kind, [(namespace, "")], label))
     except FailedPrecondition as error:
@@ -35,7 +36,7 @@ def _listed(deployed: Deployed, kind: str, namespace: str, label: str = "") -> l
 
 
 def find_app(deployed: Deployed, namespace: str, project: str) -> app_pb2.App | None:
-    """The app with the project's name, whatever its source."""
+    """Returns the app with the project's name, whatever its source, or None."""
     get = getattr(deployed, "get", None)  # a `Fabric` has it, and other callers can only list
     try:
         apps = [get("App", namespace, dns_label(project))] if get else _listed(deployed, "App", namespace)
@@ -55,8 +56,9 @@ def is_app_of(app: app_pb2.App | None, project: str) -> bool:
 
 
 def of_project(deployed: Deployed, kind: str, namespace: str, project: str) -> list[Any]:
+    """Lists the project's records of one kind, except those that are being deleted."""
     found = _listed(deployed, kind, namespace, _selector(project))
-    return [each for each in found if not getattr(each, "deleting", False)]
+    return [record for record in found if not getattr(record, "deleting", False)]
 
 
 def service_of(resource: Any) -> str:
@@ -76,9 +78,9 @@ def check_app(app: app_pb2.App | None, project: str) -> None:
 
 
 def directories(deployed: Deployed, namespace: str, project: str) -> Iterator[str]:
-    """Where the project's workloads and data came from, as far as that is recorded."""
-    stored = [each for kind in ("Workload", "Volume") for each in of_project(deployed, kind, namespace, project)]
-    yield from (each.metadata.annotations.get(COMPOSE_DIRECTORY, "") for each in stored)
+    """Yields the directories that the project's workloads and data came from, as far as they are recorded."""
+    stored = [record for kind in ("Workload", "Volume") for record in of_project(deployed, kind, namespace, project)]
+    yield from (record.metadata.annotations.get(COMPOSE_DIRECTORY, "") for record in stored)
     app = find_app(deployed, namespace, project)
     volumes = [] if stored else [volume.metadata.name for volume in _listed(deployed, "Volume", namespace, UNLABELLED)]
     if app is not None and app.history and (stored or anonymous_volumes_of(app, volumes)):
@@ -104,14 +106,14 @@ def check_directory(
 def adopted_names(
     deployed: Deployed, namespace: str, model: ComposeModel, app: app_pb2.App | App | None
 ) -> dict[str, str]:
-    """`ComposeSettings.adopted`. A service keeps the name that `apply -f` gave it, even after `down`: its anonymous
-    volumes are named after its workload, and other resources may refer to its Service."""
+    """Returns the resource name that each service keeps from `apply -f`, for `ComposeSettings.adopted`. It keeps that
+    even after `down`: its anonymous volumes are named after its workload, and others may refer to its Service."""
     project, here = label_value(model.name), [(namespace, "")]
     names = {
-        service_of(each): each.metadata.name
+        service_of(record): record.metadata.name
         for kind in ("Service", "Workload")
-        for each in deployed.listed(kind, here, _selector(model.name))
-        if each.metadata.labels.get(COMPOSE_PROJECT) == project and service_of(each) and not is_one_off(each)
+        for record in deployed.listed(kind, here, _selector(model.name))
+        if record.metadata.labels.get(COMPOSE_PROJECT) == project and service_of(record) and not is_one_off(record)
     }
     missing = {k: v for k, v in short_names(list(model.services)).items() if label_value(k) not in names}
     if not missing:
@@ -122,13 +124,13 @@ def adopted_names(
         stored = (found for kind in ("Service", "Workload") for found in deployed.listed(kind, here, ""))
         return any(found.metadata.name == name and not getattr(found, "deleting", False) for found in stored)
 
-    members = {each.name for revision in (app.history if app else ()) for each in revision.members}
-    volumes = [each.metadata.name for each in deployed.listed("Volume", here, UNLABELLED) if not each.deleting]
+    members = {member.name for revision in (app.history if app else ()) for member in revision.members}
+    volumes = [volume.metadata.name for volume in deployed.listed("Volume", here, UNLABELLED) if not volume.deleting]
     for service, short in missing.items():
         prefixed = dns_label(f"{model.name}-{short}")
         # Volumes under the short name may be another project's, so those under its own name count first.
         has_data = anonymous_volumes(short, volumes) and not anonymous_volumes(prefixed, volumes)
-        if any(_predates_labels(each, service, model) for each in workloads) or (
+        if any(_predates_labels(workload, service, model) for workload in workloads) or (
             prefixed not in members and (short in members or has_data) and not is_taken(short)
         ):
             names[label_value(service)] = short
@@ -140,30 +142,31 @@ def is_one_off(workload: types_pb2.Workload) -> bool:
 
 
 def _predates_labels(workload: types_pb2.Workload, service: str, model: ComposeModel) -> bool:
-    """The first release did not label the workloads of a project without `name:`."""
+    """Returns whether the workload is this service's, from the first release, which did not label the workloads of a
+    project without `name:`."""
     is_candidate = COMPOSE_PROJECT not in workload.metadata.labels and service_of(workload) == label_value(service)
     images = {
-        repository(str(each)) for each in (workload.spec.containers[0].image, model.services[service].get("image"))
+        repository(str(image)) for image in (workload.spec.containers[0].image, model.services[service].get("image"))
     }
     return is_candidate and "name" not in model.content and len(images) == 1
 
 
 def anonymous_volumes(workload: str, volumes: Iterable[str]) -> list[str]:
-    """They have no labels; see `anonymous_volume_name`."""
-    return [each for each in volumes if re.fullmatch(rf"(.*-)?[0-9a-f]{{6}}-{workload}-\d+", each)]
+    """Returns the workload's anonymous volumes, found by name as they have no labels; see `anonymous_volume_name`."""
+    return [name for name in volumes if re.fullmatch(rf"(.*-)?[0-9a-f]{{6}}-{workload}-\d+", name)]
 
 
 def anonymous_volumes_of(app: Any | None, volumes: Collection[str]) -> set[str]:
-    """Also those of workloads that `down` has removed."""
-    members = (each for revision in (app.history if app else ()) for each in revision.members)
-    workloads = {each.name for each in members if each.kind == "Workload"}
+    """Returns the anonymous volumes of the workloads in all of an app's revisions, also those removed by `down`."""
+    members = (member for revision in (app.history if app else ()) for member in revision.members)
+    workloads = {member.name for member in members if member.kind == "Workload"}
     return {volume for name in workloads for volume in anonymous_volumes(name, volumes)}
 
 
 def orphans(workloads: Iterable[types_pb2.Workload], model: ComposeModel) -> list[Any]:
-    """The project's workloads whose service is in no profile of its files."""
+    """Returns the project's workloads whose service is in no profile of its files."""
     defined = {"", *map(label_value, model.services)}
-    return [each for each in workloads if service_of(each) not in defined and not is_one_off(each)]
+    return [workload for workload in workloads if service_of(workload) not in defined and not is_one_off(workload)]
 
 
 def orphan_warning(workload: types_pb2.Workload, command: str = "") -> str:
@@ -177,47 +180,54 @@ def orphan_warning(workload: types_pb2.Workload, command: str = "") -> str:
 
 def stored_resources(deployed: Deployed, namespace: str, project: str) -> dict[Name, Any]:
     return {
-        (kind, each.metadata.name): each for kind in KINDS for each in of_project(deployed, kind, namespace, project)
+        (kind, record.metadata.name): record
+        for kind in KINDS
+        for record in of_project(deployed, kind, namespace, project)
     }
 
 
 def needed_by(resources: Mapping[Name, Any], workloads: Collection[str]) -> set[Name]:
-    """These workloads, their Services and routes, and what they mount. `resources` are documents or the API's records.
-    Network policies concern the whole project."""
+    """Returns the names of these workloads, their Services and routes, what they mount, and the project's network
+    policies. `resources` are documents or the API's records."""
     found = {("Workload", name) for name in workloads}
-    services = {n for (kind, n), each in resources.items() if kind == "Service" and each.spec.workload in workloads}
-    for (kind, name), each in resources.items():
+    services = {
+        n for (kind, n), resource in resources.items() if kind == "Service" and resource.spec.workload in workloads
+    }
+    for (kind, name), resource in resources.items():
         if (kind == "Service" and name in services) or (kind == "NetworkPolicy" and workloads):
             found.add((kind, name))
-        elif kind == "Ingress" and any(rule.service in services for rule in each.spec.rules):
-            found |= {(kind, name), ("Secret", name), ("Secret", getattr(each.spec.basic_auth, "secret", name))}
+        elif kind == "Ingress" and any(rule.service in services for rule in resource.spec.rules):
+            found |= {(kind, name), ("Secret", name), ("Secret", getattr(resource.spec.basic_auth, "secret", name))}
         elif kind == "Workload" and name in workloads:
-            found |= _mounted(each.spec)
+            found |= _mounted(resource.spec)
     return found & resources.keys()
 
 
 def with_secrets(resources: Mapping[Name, Any], configs: Iterable[Any]) -> set[Name]:
-    """These proxy configs, and the secrets of their middlewares."""
+    """Returns the names of these proxy configs, and of the secrets of their middlewares."""
     found = set()
-    for each in configs:
-        found.add(("ProxyConfig", each.metadata.name))
-        found |= {("Secret", one.basic_auth.secret) for one in each.spec.middlewares if one.basic_auth}
+    for config in configs:
+        found.add(("ProxyConfig", config.metadata.name))
+        found |= {
+            ("Secret", middleware.basic_auth.secret) for middleware in config.spec.middlewares if middleware.basic_auth
+        }
     return found & resources.keys()
 
 
 def proxy_configs(resources: Mapping[Name, Message]) -> list[Any]:
-    return [each for (kind, _), each in resources.items() if kind == "ProxyConfig"]
+    return [resource for (kind, _), resource in resources.items() if kind == "ProxyConfig"]
 
 
 def _mounted(given: Any) -> set[Name]:
+    """Returns the config maps, secrets and volumes that a workload's spec uses."""
     from cloudless.api.v1.convert import from_proto
     from cloudless.core.containers import references
     from cloudless.core.spec import WorkloadSpec
 
     spec = given if isinstance(given, WorkloadSpec) else from_proto(given, WorkloadSpec)
     return {
-        *(("ConfigMap", each) for each in references.config_map_names(spec)),
-        *(("Secret", each) for each in references.secret_names(spec)),
-        *(("Secret", each.name) for each in spec.image_pull_secrets),
-        *(("Volume", each.persistent.name) for each in spec.volumes if each.persistent),
+        *(("ConfigMap", name) for name in references.config_map_names(spec)),
+        *(("Secret", name) for name in references.secret_names(spec)),
+        *(("Secret", secret.name) for secret in spec.image_pull_secrets),
+        *(("Volume", volume.persistent.name) for volume in spec.volumes if volume.persistent),
     }

@@ -22,25 +22,26 @@ def check_manifests(fabric: Fabric, read: Parsed, *, consequence: str, erase_dat
     """Raises CloudlessError if the manifests name another's resource, or their deletion erases protected data."""
     from cloudless.deploy import checks
 
-    for model in (each for each in read.projects if each.is_app):
+    for model in (project for project in read.projects if project.is_app):
         fabric.check_directory(model)
     are_two = fabric.are_two_directories
     checks.check_projects(fabric, read.documents, consequence=consequence, deleting=True, are_two_directories=are_two)
     checks.check_kinds(fabric, read.manifests, consequence=consequence)
     if not erase_data:
-        keys = {each.key for each in read.manifests if COMPOSE_SERVICE in each.metadata.labels}
+        keys = {manifest.key for manifest in read.manifests if COMPOSE_SERVICE in manifest.metadata.labels}
         refuse_erasure(fabric, keys, consequence=consequence)
 
 
 def refuse_erasure(fabric: Fabric, keys: Collection[tuple[str, str]], *, consequence: str) -> None:
-    """For these Compose services. A deletion has no dry run, so this tries an update that ends the same replicas."""
+    """Raises FailedPrecondition if deleting these Compose services would erase data. A deletion has no dry run, so this
+    tries an update that ends the same replicas."""
     refused = []
     for there in fabric.listed("Workload", keys, COMPOSE_SERVICE):
         if (there.metadata.namespace, there.metadata.name) in keys:
             request = control_pb2.ApplyWorkloadsRequest(dry_run=True)
             request.workloads.add(metadata=there.metadata, spec=there.spec).spec.replica_annotations[_REPLACED] = "true"
             outcomes = fabric.call(rpc.ApplyWorkloads, request).outcomes
-            refused += [each for each in outcomes if each.error_reason == Reason.DATA_AT_STAKE]
+            refused += [outcome for outcome in outcomes if outcome.error_reason == Reason.DATA_AT_STAKE]
     if refused:
-        message = "; ".join(f"workload/{each.name}: {each.error_message}" for each in refused)
+        message = "; ".join(f"workload/{outcome.name}: {outcome.error_message}" for outcome in refused)
         raise FailedPrecondition(message + consequence, reason=refused[0].error_reason, remedy=refused[0].error_remedy)

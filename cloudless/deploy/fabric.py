@@ -1,4 +1,4 @@
-"""A fabric, as a deployment calls it. Every method blocks, and may raise CloudlessError."""
+"""Wraps the calls that a deployment makes to a fabric. Every method blocks, and may raise CloudlessError."""
 
 from __future__ import annotations
 
@@ -62,7 +62,7 @@ class Fabric:
             return None
 
     def delete(self, kind: str, namespace: str, name: str) -> bool:
-        """Whether it existed."""
+        """Deletes a resource, and returns whether it existed."""
         method = getattr(rpc, f"Delete{kind}")
         try:
             self.call(method, method.request(namespace=namespace, name=name))
@@ -71,7 +71,8 @@ class Fabric:
         return True
 
     def check_schemas(self, documents: Sequence[Document], consequence: str = "") -> None:
-        document = max(documents, key=lambda each: each.required_schema(), default=None)
+        """Raises FailedPrecondition if a coordinator is too old for one of the documents."""
+        document = max(documents, key=lambda candidate: candidate.required_schema(), default=None)
         if document is not None and document.required_schema():
             members = self.call(rpc.ListCoordinators, rpc.ListCoordinators.request()).coordinators
             check_schemas(members, document, program=self.program, consequence=consequence)
@@ -82,17 +83,19 @@ class Fabric:
         return bool(members) and all(member.schema >= _PROPERTIES_SCHEMA for member in members)
 
     def are_two_directories(self, one: str, other: str) -> bool:
-        """Whether both paths exist on the user's machine, and differ."""
+        """Returns whether both paths exist on the user's machine, and are different directories."""
         try:
             return self.is_local and not os.path.samefile(one, other)
         except (OSError, ValueError):
             return False
 
     def check_directory(self, model: ComposeModel) -> None:
+        """Raises Conflict if the deployed project comes from another directory of the same name."""
         compose_apps.check_directory(self, self.namespace, model, self.are_two_directories)
 
     def app_names(self, model: ComposeModel, *, adopting: bool = False) -> dict[str, str] | None:
-        """`Workstation.app_names`. With `adopting`, a project that is no app becomes one."""
+        """Returns the names that a project's services keep in its app, for `Workstation.app_names`, or None if the
+        project is no app. With `adopting`, it becomes one."""
         found = compose_apps.find_app(self, self.namespace, model.name)
         if not adopting and not compose_apps.is_app_of(found, model.name):
             return None
@@ -100,16 +103,16 @@ class Fabric:
         return compose_apps.adopted_names(self, self.namespace, model, found)
 
     def deployed(self) -> Callable[[str], Sequence[Any]]:
-        """`Workstation.deployed`. Lists each kind on first use."""
+        """Returns a function that lists the deployed records of a kind once, for `Workstation.deployed`."""
         return cache(lambda kind: list(self.listed(kind, [(self.namespace, "")], "")))
 
     def volume_content(self, absent: str | None = None) -> Callable[[str], str | None]:
-        """`Workstation.volume_content`. Lists the volumes on first use."""
+        """Returns a function that gives a volume's content annotation, for `Workstation.volume_content`."""
 
         @cache
         def recorded() -> dict[str, str]:
             volumes = (volume for volume in self.listed("Volume", [(self.namespace, "")], "") if not volume.deleting)
-            return {each.metadata.name: each.metadata.annotations.get(COMPOSE_CONTENT, "") for each in volumes}
+            return {volume.metadata.name: volume.metadata.annotations.get(COMPOSE_CONTENT, "") for volume in volumes}
 
         return lambda name: recorded().get(name, absent)
 

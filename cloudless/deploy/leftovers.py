@@ -18,19 +18,24 @@ _PROTECTIONS: Final = ("basic_auth", "forward_auth", "login", "allow_from", "den
 
 
 def former_routes(deployed: Deployed, read: Parsed) -> list[tuple[str, str, str]]:
-    """The kind, namespace and name of what to delete, in order: a protected route goes after those that would inherit
-    its requests. The routes of services that are not in `read`, such as those of other profiles, stay."""
-    ours = [each for each in read.documents if COMPOSE_SERVICE in each.metadata.labels]
-    services = {(e.key[0], e.metadata.labels.get(COMPOSE_PROJECT), e.metadata.labels[COMPOSE_SERVICE]) for e in ours}
-    stated = {each.key for each in ours if each.kind.name == "Ingress"}
+    """Returns the kind, namespace and name of the routes that the files no longer define, with their secrets, in the
+    order of deletion: a protected route goes after those that would inherit its requests. The routes of services that
+    are not in `read`, such as those of other profiles, stay."""
+    ours = [document for document in read.documents if COMPOSE_SERVICE in document.metadata.labels]
+    services = {
+        (doc.key[0], doc.metadata.labels.get(COMPOSE_PROJECT), doc.metadata.labels[COMPOSE_SERVICE]) for doc in ours
+    }
+    stated = {document.key for document in ours if document.kind.name == "Ingress"}
     try:
-        found = list(deployed.listed("Ingress", [each.key for each in ours], COMPOSE_SERVICE))
+        found = list(deployed.listed("Ingress", [document.key for document in ours], COMPOSE_SERVICE))
     except FailedPrecondition as error:
         if error.reason != "UpgradeNotFinished":
             raise
         return []  # an older coordinator does not know the method
     former = []
-    for there in sorted(found, key=lambda each: any(field.name in _PROTECTIONS for field, _ in each.spec.ListFields())):
+    for there in sorted(
+        found, key=lambda route: any(field.name in _PROTECTIONS for field, _ in route.spec.ListFields())
+    ):
         namespace, name, labels = there.metadata.namespace, there.metadata.name, there.metadata.labels
         is_ours = (namespace, labels.get(COMPOSE_PROJECT), labels[COMPOSE_SERVICE]) in services
         if is_ours and (namespace, name) not in stated:
@@ -40,10 +45,12 @@ def former_routes(deployed: Deployed, read: Parsed) -> list[tuple[str, str, str]
 
 
 def superseded(deployed: Deployed, read: Parsed, *, keep_used: bool = True) -> list[tuple[str, str]]:
-    """The keys of the config maps with earlier versions of the uploaded directories. With `keep_used`, not those that
-    a deployed workload mounts: its replicas still run, and `rollout undo` returns to it."""
+    """Returns the keys of the config maps with earlier versions of the uploaded directories. With `keep_used`, it omits
+    those that a deployed workload mounts: its replicas still run, and `rollout undo` returns to it."""
     ours = {
-        each.key: each.metadata.labels[COMPOSE_UPLOAD] for each in read.others if COMPOSE_UPLOAD in each.metadata.labels
+        document.key: document.metadata.labels[COMPOSE_UPLOAD]
+        for document in read.others
+        if COMPOSE_UPLOAD in document.metadata.labels
     }
     uploads = {(namespace, upload) for (namespace, _), upload in ours.items()}
     earlier = [
@@ -69,15 +76,19 @@ def _key(resource: Any) -> tuple[str, str]:
 def orphans_of(
     deployed: Deployed, read: Parsed, are_two: Callable[[str, str], bool] = lambda *_: False
 ) -> list[types_pb2.Workload]:
-    """The workloads of the projects in `read` whose services have left the files."""
+    """Returns the deployed workloads of the projects in `read` whose services have left the files."""
     found = []
     for model in read.projects:
-        own = (each for each in read.documents if each.metadata.labels.get(COMPOSE_PROJECT) == label_value(model.name))
-        for namespace in sorted({each.metadata.namespace for each in own}):
-            for each in compose_apps.orphans(
+        own = (
+            document
+            for document in read.documents
+            if document.metadata.labels.get(COMPOSE_PROJECT) == label_value(model.name)
+        )
+        for namespace in sorted({document.metadata.namespace for document in own}):
+            for orphan in compose_apps.orphans(
                 compose_apps.of_project(deployed, "Workload", namespace, model.name), model
             ):
-                recorded = each.metadata.annotations.get(COMPOSE_DIRECTORY)
+                recorded = orphan.metadata.annotations.get(COMPOSE_DIRECTORY)
                 if model.is_named or not (recorded and are_two(recorded, str(model.directory))):
-                    found.append(each)
+                    found.append(orphan)
     return found

@@ -32,7 +32,8 @@ Lookup: TypeAlias = Callable[[str, str], Any]
 
 
 def findings(fabric: Fabric, read: Parsed, *, mirrored: Collection[str], is_preview: bool) -> Iterator[Finding]:
-    """Changes nothing. The front end itself deletes or names what has left the source of a `mirrored` volume."""
+    """Yields findings on the mounted files that would differ from their source, and changes nothing. The front end
+    itself deletes or names what has left the source of a `mirrored` volume."""
     for manifest in read.manifests:
         namespace = manifest.metadata.namespace
         for copy in (copy for copy in copied_files(manifest.spec) if copy.volume):
@@ -91,6 +92,7 @@ def _values(config_map: ConfigMapSpec) -> dict[str, bytes]:
 
 
 def _in_files(read: Parsed, namespace: str, kind: str, name: str) -> object:
+    """Returns the spec of a config map, or the values of a secret, from the parsed files; None if it is absent."""
     found: Any = next(
         (other for other in read.others if (other.kind.name, other.key) == (kind, (namespace, name))), None
     )

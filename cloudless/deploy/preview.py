@@ -38,7 +38,7 @@ _GETS_MAX: Final = 16  # of one kind in one namespace; after these, a list is fa
 
 
 class Listed:
-    """`changes.change.Stored`. It reads each record once."""
+    """Implements `changes.change.Stored` on the API. It reads each record once."""
 
     def __init__(self, deployed: Deployed) -> None:
         self._deployed = deployed
@@ -73,7 +73,7 @@ class Listed:
     def _list(self, kind: str, namespace: str) -> dict[str, Any]:
         if (kind, namespace) not in self._lists:
             records = _if_known(lambda: list(self._records(kind, namespace))) or ()
-            self._lists[kind, namespace] = {each.metadata.name: each for each in records}
+            self._lists[kind, namespace] = {record.metadata.name: record for record in records}
         return self._lists[kind, namespace]
 
     def _records(self, kind: str, namespace: str) -> Iterable[Any]:
@@ -86,7 +86,7 @@ class Listed:
 
 
 def _if_known(read: Callable[[], object]) -> Any | None:
-    """An older coordinator may lack the kind, and a label may name an app that cannot exist."""
+    """Returns the result of `read`, or None if an older coordinator lacks the kind or the name is invalid."""
     try:
         return read()
     except (FailedPrecondition, InvalidArgument) as error:
@@ -96,6 +96,7 @@ def _if_known(read: Callable[[], object]) -> Any | None:
 
 
 def _stored(kind: str, record: Any | None) -> Resource | None:
+    """Converts an API record into a Resource, or returns None if it is absent or being deleted."""
     if record is None or getattr(record, "deleting", False):
         return None
     metadata = from_proto(record.metadata, Metadata)
@@ -122,14 +123,14 @@ def key_of(document: Document) -> Key:
 
 
 def as_stored(before: Listed, document: Document, intent: Intent) -> Resource:
-    """What writing the document would store. A stored workload keeps the defaults that it was created with."""
+    """Returns what writing the document would store. A stored workload keeps the defaults it was created with."""
     if isinstance(document, Manifest):
         metadata, spec = defaults.apply(document.metadata, document.spec)
         if (old := before.get(key_of(document))) is not None:
             spec = stored_defaults.kept(
                 metadata, spec, asked=document.spec, stored=old.spec, stored_metadata=old.metadata
             )
-            spec = with_logins(metadata, spec, {each.name for each in old.spec.image_pull_secrets}.__contains__)
+            spec = with_logins(metadata, spec, {secret.name for secret in old.spec.image_pull_secrets}.__contains__)
     else:
         filled: Any = document.with_defaults()
         if document.kind.name == "Secret":
@@ -142,28 +143,29 @@ def as_stored(before: Listed, document: Document, intent: Intent) -> Resource:
 def change_of(
     before: Listed, documents: Sequence[Document], intent: Intent, deleted: Iterable[Key] = (), *, merges: bool = True
 ) -> Change:
-    """Unless it `merges`, routes and services stay as they are stated, because their merge lists the namespace."""
+    """Builds the Change that writes the documents and deletes `deleted`. Unless it `merges`, routes and services stay
+    as they are stated, because their merge lists the namespace."""
     puts = {
-        key_of(each): as_stored(before, each, intent)
-        if merges or each.kind.name not in ("Ingress", "Service")
-        else Resource(each.kind.name, each.metadata, cast(Any, each).spec)
-        for each in documents
-        if each.kind.name in planner.KINDS
+        key_of(document): as_stored(before, document, intent)
+        if merges or document.kind.name not in ("Ingress", "Service")
+        else Resource(document.kind.name, document.metadata, cast(Any, document).spec)
+        for document in documents
+        if document.kind.name in planner.KINDS
     }
-    for each in (cast(Any, each) for each in documents if each.kind.name == "App" and intent.app is None):
-        if (app := before.get(key_of(each))) is not None:
-            puts[app.key] = app._replace(spec=replace(app.spec, spec=each.spec))
+    for document in (cast(Any, given) for given in documents if given.kind.name == "App" and intent.app is None):
+        if (app := before.get(key_of(document))) is not None:
+            puts[app.key] = app._replace(spec=replace(app.spec, spec=document.spec))
     return Change(before, dict.fromkeys(deleted) | puts, intent)
 
 
 def refuse(before: Listed, findings: Iterable[Finding], documents: Sequence[Document], consequence: str) -> None:
     """Raises the refusal among the findings, with the place of its document."""
-    refused = [each for each in findings if each.level == Level.REFUSAL]
+    refused = [finding for finding in findings if finding.level == Level.REFUSAL]
     if not refused:
         return
     first = refused[0]
     key = first.kind, first.namespace, first.name
-    document, stored = next((each for each in documents if key_of(each) == key), None), before.get(key)
+    document, stored = next((candidate for candidate in documents if key_of(candidate) == key), None), before.get(key)
     if document is not None:  # the change may delete the resource
         refused[0] = replace(first, message=f"{document.file}:{document.line}: {first.message}")
     error = refusal(refused, consequence)
@@ -177,15 +179,15 @@ def refuse(before: Listed, findings: Iterable[Finding], documents: Sequence[Docu
 
 
 def unpulled(before: Listed, workloads: Iterable[Manifest]) -> Iterator[str]:
-    """A note for a preview, which leaves the nodes alone."""
-    stored = ((each, before.get(key_of(each))) for each in workloads)
-    new = {image for each, old in stored if old for image in references_of(each.spec) - references_of(old.spec)}
+    """Yields a note that names the new images, which a preview does not ask the nodes to pull."""
+    stored = ((manifest, before.get(key_of(manifest))) for manifest in workloads)
+    new = {image for manifest, old in stored if old for image in references_of(manifest.spec) - references_of(old.spec)}
     if new:
         yield f"note: it is not known whether the nodes can pull {listed(sorted(new))}; a deployment checks that first"
 
 
 def earlier_defaults(before: Listed, workloads: Iterable[Manifest]) -> Iterator[str]:
-    """A note for each workload that an earlier release translated, and that stays as it is."""
+    """Yields a note for each workload that an earlier release translated, and that keeps that release's defaults."""
     for mine in workloads:
         if (old := before.get(key_of(mine))) is None:
             continue

@@ -24,17 +24,19 @@ if TYPE_CHECKING:
 
 def as_apps(parsed: Parsed, sources: Sequence[Source], workstation: Workstation) -> Parsed:
     """Adds to each project the files that its revision records, and to an app's documents its label."""
-    given = {each.name: each.data if isinstance(each.data, bytes) else each.data.encode() for each in sources}
+    given = {source.name: source.data if isinstance(source.data, bytes) else source.data.encode() for source in sources}
     projects = (
-        replace(each, files={**each.files, **{workstation.resolve(name): given[name] for name in each.sources}})
-        for each in parsed.projects
+        replace(
+            project, files={**project.files, **{workstation.resolve(name): given[name] for name in project.sources}}
+        )
+        for project in parsed.projects
     )
     return _with_app_labels(replace(parsed, projects=tuple(projects)))
 
 
 def _with_app_labels(parsed: Parsed) -> Parsed:
-    """ApplyApp adds the label itself, but a diff and a plan must see it too: host grants depend on it."""
-    apps = {label_value(each.name): dns_label(each.name) for each in parsed.projects if each.is_app}
+    """Labels each app's documents, as ApplyApp does, because the host grants in a diff or plan depend on that."""
+    apps = {label_value(project.name): dns_label(project.name) for project in parsed.projects if project.is_app}
     if not apps:
         return parsed
 
@@ -50,61 +52,70 @@ def _with_app_labels(parsed: Parsed) -> Parsed:
 
 
 def only(read: Parsed, documents: Collection[Document]) -> Parsed:
-    """`read` with these of its documents, and the local work that they need."""
+    """Returns `read` with only these of its documents, and the builds and uploads that they need."""
     kept = type(read).from_documents(documents, ())
-    images = {container.image for each in kept.manifests for container in each.spec.containers}
-    volumes = {each.key for each in documents if each.kind.name == "Volume"}
+    images = {container.image for manifest in kept.manifests for container in manifest.spec.containers}
+    volumes = {document.key for document in documents if document.kind.name == "Volume"}
     return replace(
         kept,
-        builds=tuple(each for each in read.builds if each.image in images),
-        uploads=tuple(each for each in read.uploads if (each.namespace, each.volume) in volumes),
+        builds=tuple(build for build in read.builds if build.image in images),
+        uploads=tuple(upload for upload in read.uploads if (upload.namespace, upload.volume) in volumes),
         projects=read.projects,
     )
 
 
 def _documents_of(read: Parsed, model: ComposeModel) -> list[Document]:
-    """A volume with `name:` has no project's label."""
-    own = [each for each in read.documents if each.metadata.labels.get(COMPOSE_PROJECT) == label_value(model.name)]
+    """Returns a project's documents, with the volumes that it mounts and that have `name:` and so no label."""
+    own = [
+        document
+        for document in read.documents
+        if document.metadata.labels.get(COMPOSE_PROJECT) == label_value(model.name)
+    ]
     mounted = {
-        (each.metadata.namespace, name) for each in read.manifests if each in own for name in volumes_of(each.spec)
+        (manifest.metadata.namespace, name)
+        for manifest in read.manifests
+        if manifest in own
+        for name in volumes_of(manifest.spec)
     }
-    unowned = (each for each in read.documents if COMPOSE_PROJECT not in each.metadata.labels)
-    return own + [each for each in unowned if each.kind.name == "Volume" and each.key in mounted]
+    unowned = (document for document in read.documents if COMPOSE_PROJECT not in document.metadata.labels)
+    return own + [document for document in unowned if document.kind.name == "Volume" and document.key in mounted]
 
 
 def split_apps(read: Parsed) -> tuple[Parsed, list[tuple[Parsed, ComposeModel]]]:
-    """The documents of no app, and those of each project that is one."""
+    """Splits `read` into the documents of no app, and those of each project that is an app."""
     apps = []
-    for model in (each for each in read.projects if each.is_app):
+    for model in (project for project in read.projects if project.is_app):
         own = _documents_of(read, model)
         apps.append((only(read, own), model))
-        read = only(read, [each for each in read.documents if each not in own])
+        read = only(read, [document for document in read.documents if document not in own])
     return read, apps
 
 
 def app_write(
     deployed: Deployed, namespace: str, read: Parsed, model: ComposeModel, settings: ComposeSettings
 ) -> AppWrite:
-    """The project's other services and its orphans stay as they are. Raises CloudlessError."""
+    """Builds the write of a project's app, which leaves its other services and orphans. Raises CloudlessError."""
     from cloudless.deploy.app_write import AppWrite
     from cloudless.deploy.requests import app_request
 
     stored = compose_apps.stored_resources(deployed, namespace, model.name)
-    workloads = {name: each for (kind, name), each in stored.items() if kind == "Workload"}
+    workloads = {name: record for (kind, name), record in stored.items() if kind == "Workload"}
     orphans = compose_apps.orphans(workloads.values(), model)
-    applied = {(each.kind.name, each.metadata.name) for each in read.documents}
-    services = {each.metadata.labels.get(COMPOSE_SERVICE) for each in read.documents}
+    applied = {(document.kind.name, document.metadata.name) for document in read.documents}
+    services = {document.metadata.labels.get(COMPOSE_SERVICE) for document in read.documents}
     others = [
-        each
-        for name, each in workloads.items()
-        if ("Workload", name) not in applied and each not in orphans and not compose_apps.is_one_off(each)
+        workload
+        for name, workload in workloads.items()
+        if ("Workload", name) not in applied and workload not in orphans and not compose_apps.is_one_off(workload)
     ]
-    joined = [each for each in others if compose_apps.service_of(each) in services]
-    staying = {each.metadata.name for each in others if each not in joined}
+    joined = [workload for workload in others if compose_apps.service_of(workload) in services]
+    staying = {workload.metadata.name for workload in others if workload not in joined}
     # A proxy that is not selected keeps its settings. So do shared middlewares while some services are left out.
     defined = {*map(label_value, model.services), *([""] if staying else [])}
-    configs = (each for each in compose_apps.proxy_configs(stored) if compose_apps.service_of(each) in defined)
-    kept = compose_apps.with_secrets(stored, (e for e in configs if ("ProxyConfig", e.metadata.name) not in applied))
+    configs = (config for config in compose_apps.proxy_configs(stored) if compose_apps.service_of(config) in defined)
+    kept = compose_apps.with_secrets(
+        stored, (config for config in configs if ("ProxyConfig", config.metadata.name) not in applied)
+    )
     request, uploads = app_request(
         dns_label(model.name),
         namespace,
@@ -115,17 +126,17 @@ def app_write(
     request.metadata.labels[COMPOSE_PROJECT] = label_value(model.name)
     request.keep_orphans = True
     # The preview refuses what belongs to others. The rest is from a release that labelled less.
-    labelled = {(e.kind.name, e.metadata.name) for e in read.documents if COMPOSE_PROJECT in e.metadata.labels}
+    labelled = {(doc.kind.name, doc.metadata.name) for doc in read.documents if COMPOSE_PROJECT in doc.metadata.labels}
     request.take_over = any(
-        COMPOSE_PROJECT not in each.metadata.labels and (kind, each.metadata.name) in labelled
+        COMPOSE_PROJECT not in record.metadata.labels and (kind, record.metadata.name) in labelled
         for kind in {"Workload", "Service", "Volume"} & {kind for kind, _ in labelled - stored.keys()}
-        for each in deployed.listed(kind, [(namespace, "")], compose_apps.UNLABELLED)
+        for record in deployed.listed(kind, [(namespace, "")], compose_apps.UNLABELLED)
     )
     return AppWrite(read, request, uploads, orphans, joined, is_new=not workloads)
 
 
 def volumes_of(spec: WorkloadSpec) -> set[str]:
-    return {each.persistent.name for each in spec.volumes if each.persistent and each.persistent.name}
+    return {volume.persistent.name for volume in spec.volumes if volume.persistent and volume.persistent.name}
 
 
 def _source(model: ComposeModel, settings: ComposeSettings) -> app_pb2.AppSource:
@@ -150,5 +161,5 @@ def _source(model: ComposeModel, settings: ComposeSettings) -> app_pb2.AppSource
 
 
 def _text(text: str) -> str:
-    """Paths and variables need not be UTF-8."""
+    """Replaces what is not valid UTF-8, as paths and variables may contain."""
     return text.encode(errors="replace").decode()

@@ -1,4 +1,4 @@
-"""A renamed directory is a new Compose project, whose empty volumes look like a loss of data."""
+"""Warns if a project's directory was renamed, which makes it a new project whose volumes are empty."""
 
 from __future__ import annotations
 
@@ -20,18 +20,18 @@ from cloudless.wording import listed
 
 
 def warnings(fabric: Fabric, read: Parsed) -> Iterator[str]:
-    """Following this hint puts the project on the other's data, so names alone are not enough: many projects have a
-    service `app`. The images and the paths of the data must be the same too."""
+    """Yields a warning if the new project looks like a deployed one whose directory is gone. Following the hint puts it
+    on the other's data, so the images and data paths must match too: many projects have a service `app`."""
     (model,) = read.projects
     apps = [] if model.is_named else list(fabric.listed("App", [(fabric.namespace, "")], COMPOSE_PROJECT))
-    if any(is_app_of(each, model.name) for each in apps):
+    if any(is_app_of(app, model.name) for app in apps):
         return
-    built = [each.image for each in read.builds]
-    for app in (each for each in apps if each.history):
+    built = [build.image for build in read.builds]
+    for app in (candidate for candidate in apps if candidate.history):
         origin, name = app.history[-1].origin, app.metadata.labels[COMPOSE_PROJECT]
         if not origin.startswith("/") or os.path.exists(origin):
             continue
-        ours = [each for batch in workload_batches(read.manifests, dry_run=True) for each in batch.workloads]
+        ours = [workload for batch in workload_batches(read.manifests, dry_run=True) for workload in batch.workloads]
         theirs = _outline(_workloads(fabric, app), built=())
         if any(paths for _, _, paths in theirs) and theirs <= _outline(ours, built=built):
             before, now = _volumes(_workloads(fabric, app)), _volumes(ours)
@@ -47,11 +47,11 @@ def warnings(fabric: Fabric, read: Parsed) -> Iterator[str]:
 
 
 def _workloads(fabric: Fabric, app: app_pb2.App) -> Iterator[control_pb2.WorkloadManifest]:
-    """From its revision, because the app may be down."""
+    """Yields an app's workloads from its current revision, because the app may be down."""
     request = app_pb2.GetAppContentRequest(namespace=app.metadata.namespace, name=app.metadata.name)
     with suppress(FailedPrecondition, NotFound):
         resources = fabric.call(rpc.GetAppContent, request).content.resources
-        yield from (each.workload for each in resources if each.HasField("workload"))
+        yield from (resource.workload for resource in resources if resource.HasField("workload"))
 
 
 def _volumes(workloads: Iterable[control_pb2.WorkloadManifest]) -> set[str]:
@@ -61,10 +61,20 @@ def _volumes(workloads: Iterable[control_pb2.WorkloadManifest]) -> set[str]:
 def _outline(
     workloads: Iterable[control_pb2.WorkloadManifest], *, built: Collection[str]
 ) -> set[tuple[str, str, frozenset[str]]]:
-    """Each service, its image and where it mounts volumes. A built image is named after its project."""
+    """Returns each service with its image and its volumes' mount paths. A built image counts as empty, because it is
+    named after its project."""
     found = set()
-    for each in workloads:
-        main, volumes = each.spec.containers[0], {v.name for v in each.spec.volumes if v.HasField("persistent")}
+    for workload in workloads:
+        main, volumes = (
+            workload.spec.containers[0],
+            {volume.name for volume in workload.spec.volumes if volume.HasField("persistent")},
+        )
         image = "" if main.image in built or main.image.startswith(f"{BUILT_REGISTRY}/") else repository(main.image)
-        found.add((service_of(each), image, frozenset(m.mount_path for m in main.volume_mounts if m.name in volumes)))
+        found.add(
+            (
+                service_of(workload),
+                image,
+                frozenset(mount.mount_path for mount in main.volume_mounts if mount.name in volumes),
+            )
+        )
     return found

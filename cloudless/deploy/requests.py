@@ -26,7 +26,7 @@ BATCH_BYTES_MAX: Final = 3 * 2**20  # below the transport's 4 MiB
 def workload_batches(
     documents: Sequence[Any], *, dry_run: bool, erase_data: bool = False
 ) -> Iterator[control_pb2.ApplyWorkloadsRequest]:
-    """The requests that apply the workloads, in order."""
+    """Yields the requests that apply the workloads in order, each within the limits of count and size."""
     batch = control_pb2.ApplyWorkloadsRequest(dry_run=dry_run, erase_data=erase_data)
     size = 0
     for document in documents:
@@ -44,7 +44,7 @@ def workload_batches(
 
 
 def put_request(document: Document, *, verb: str = "Put") -> Any:
-    """A put request has a field for each field of the document."""
+    """Builds the request that writes a document, which has a field for each field of the document."""
     values = {field.name: getattr(document, field.name) for field in dataclasses.fields(document)}
     del values["file"], values["line"]
     parts = {name: values.pop(name) for name in list(values) if dataclasses.is_dataclass(values[name])}
@@ -60,7 +60,9 @@ def manifests_source(origin: str, sources: Sequence[Source]) -> app_pb2.AppSourc
     def text(path: str) -> str:  # a path need not be UTF-8
         return path.encode(errors="replace").decode()
 
-    files = {text(each.name): each.data if isinstance(each.data, bytes) else each.data.encode() for each in sources}
+    files = {
+        text(source.name): source.data if isinstance(source.data, bytes) else source.data.encode() for source in sources
+    }
     return app_pb2.AppSource(type="manifests", origin=text(origin), files=files)
 
 
@@ -72,8 +74,8 @@ def app_request(
     *,
     stored: Iterable[tuple[str, str]] = (),
 ) -> tuple[app_pb2.ApplyAppRequest, list[configmap_pb2.PutConfigMapRequest]]:
-    """The request, and the PutConfigMapRequests of large uploads. Send those first, after a dry run of the request has
-    passed; each is named after its content, so it changes nothing that runs.
+    """Returns an app's ApplyApp request, and the PutConfigMapRequests of large uploads. Send those first, after a dry
+    run of the request has passed; each is named after its content, so it changes nothing that runs.
 
     `stored`: the kind and name of each resource that belongs to the app and stays as it is. An App document with this
     name gives the app's settings. Raises InvalidArgument (BadManifest) for a kind that no app can own.
@@ -104,14 +106,17 @@ def app_request(
                 reason="BadManifest",
                 remedy="move it to a file of its own, and apply that with `cloudlessctl apply -f`",
             )
-    resources.extend(app_pb2.AppResource(stored={"kind": kind, "name": each}) for kind, each in stored)
+    resources.extend(app_pb2.AppResource(stored={"kind": kind, "name": member}) for kind, member in stored)
     return request, _take_uploads(request)
 
 
 def _take_uploads(request: app_pb2.ApplyAppRequest) -> list[configmap_pb2.PutConfigMapRequest]:
-    candidates = [each for each in request.content.resources if COMPOSE_UPLOAD in each.configmap.metadata.labels]
+    """Replaces the largest uploaded config maps by references until the request fits, and returns their puts."""
+    candidates = [
+        resource for resource in request.content.resources if COMPOSE_UPLOAD in resource.configmap.metadata.labels
+    ]
     excess_bytes, uploads = request.ByteSize() - _INLINE_BYTES_MAX, []
-    for resource in sorted(candidates, key=lambda each: -each.ByteSize()):
+    for resource in sorted(candidates, key=lambda candidate: -candidate.ByteSize()):
         if excess_bytes <= 0:
             break
         excess_bytes -= resource.ByteSize()

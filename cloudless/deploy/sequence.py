@@ -1,4 +1,4 @@
-"""The order of a deployment: build, plan, upload, write, clean up.
+"""Runs a deployment in order: build, plan, upload, write, clean up.
 
     read = prepare(fabric, parsed, options, front_end)
     result = Deployment(fabric, read, options, front_end).run()
@@ -47,7 +47,7 @@ class ManifestApp:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Options:
-    """Most are fields of ApplyAppRequest."""
+    """Holds the options of a deployment. Most are fields of ApplyAppRequest."""
 
     cause: str
     settings: ComposeSettings = ComposeSettings()
@@ -64,7 +64,7 @@ class Options:
 
 
 class FrontEnd:
-    """The steps that need the user's machine or terminal. Each may raise CloudlessError."""
+    """Provides the steps that need the user's machine or terminal. Each may raise CloudlessError."""
 
     def build(self, read: Parsed) -> Parsed:
         """Returns `read` with the images of its `builds`."""
@@ -84,13 +84,13 @@ class FrontEnd:
         return pulls.awaiting(write, limit_ms=pulls.LIMIT_MS, show=lambda _: None)
 
     def show(self, finding: Finding) -> None:
-        """Called once for each finding that is no refusal."""
+        """Shows a finding. It is called once for each that is no refusal."""
 
     def before_writes(self, read: Parsed, options: Options) -> None:
-        """The plan has passed."""
+        """Is called when the plan has passed, before the first write."""
 
     def after_workloads(self, options: Options, *, accepted: bool) -> None:
-        """The workloads are written, and their routes are not yet."""
+        """Is called when the workloads are written, and their routes are not yet."""
 
 
 @dataclass(slots=True)
@@ -102,11 +102,14 @@ class Result:
 
     @property
     def workloads(self) -> list[tuple[str, str]]:
-        """Those that were accepted."""
-        done = (each for each in self.outcomes if each.changed in ("created", "updated", "unchanged", "started"))
-        return [(each.namespace, each.name) for each in done if each.kind == "Workload"]
+        """Returns the namespace and name of each workload that was accepted."""
+        done = (
+            outcome for outcome in self.outcomes if outcome.changed in ("created", "updated", "unchanged", "started")
+        )
+        return [(outcome.namespace, outcome.name) for outcome in done if outcome.kind == "Workload"]
 
     def checked(self) -> Result:
+        """Returns this result, or raises its error."""
         if self.error is not None:
             raise self.error
         return self
@@ -115,7 +118,7 @@ class Result:
 def prepare(fabric: Fabric, read: Parsed, options: Options, front_end: FrontEnd) -> Parsed:
     """Returns `read` with its images built. Writes no resource. Raises CloudlessError."""
     fabric.check_schemas(read.documents, NOTHING)
-    for model in (each for each in read.projects if each.is_app and not options.take_over):
+    for model in (project for project in read.projects if project.is_app and not options.take_over):
         fabric.check_directory(model)
     if not read.builds:
         return read
@@ -124,7 +127,7 @@ def prepare(fabric: Fabric, read: Parsed, options: Options, front_end: FrontEnd)
 
 
 class Deployment:
-    """The constructor reads what is deployed, and plans. It raises CloudlessError, but no refusal of the planner."""
+    """Plans and runs one deployment. The constructor reads and plans; it raises CloudlessError, but no refusal."""
 
     def __init__(self, fabric: Fabric, read: Parsed, options: Options, front_end: FrontEnd | None = None) -> None:
         self._fabric, self._read, self._options, self._front_end = fabric, read, options, front_end or FrontEnd()
@@ -132,24 +135,25 @@ class Deployment:
         self._plain, self.apps = self._divided()
         self._routes = leftovers.former_routes(fabric, self._plain)
         orphans = leftovers.orphans_of(fabric, self._plain, fabric.are_two_directories)
-        self.orphans: list[Any] = [*orphans, *(orphan for each in self.apps for orphan in each.orphans)]
+        self.orphans: list[Any] = [*orphans, *(orphan for app in self.apps for orphan in app.orphans)]
         intent = Intent(
             from_files=True,
             take_over=options.take_over,
             accepts_loss=options.erase_data,
             accepts_reach=options.allow_wider,
             from_console=options.cause == CONSOLE,
-            left_behind=[("Workload", each.metadata.namespace, each.metadata.name) for each in orphans],
-            uploaded={preview.key_of(each) for each in read.documents},
+            left_behind=[("Workload", orphan.metadata.namespace, orphan.metadata.name) for orphan in orphans],
+            uploaded={preview.key_of(document) for document in read.documents},
             are_two_directories=fabric.are_two_directories,
         )
         self._of_plain = planner.plan(preview.change_of(self._before, self._plain.documents, intent, self._routes))
         # The coordinator plans an app without a list of its namespace, but a build or another write would come first.
         is_whole = bool(self.apps) and bool(read.builds or self._plain.documents or not fabric.judges_results())
         self._intent = intent
-        self._of_apps = [each.plan(self._before, intent, is_whole=is_whole) for each in self.apps]
+        self._of_apps = [app.plan(self._before, intent, is_whole=is_whole) for app in self.apps]
 
     def _divided(self) -> tuple[Parsed, list[AppWrite]]:
+        """Splits the documents into those of no app and one write per app, with the options set in each request."""
         fabric, options = self._fabric, self._options
         plain, parts = projects.split_apps(self._read)
         if options.whole_project:
@@ -160,7 +164,7 @@ class Deployment:
 
             made = requests.app_request(app.name, fabric.namespace, plain.documents, app.source, stored=app.stored)
             plain, apps = Parsed.from_documents((), ()), [*apps, AppWrite(plain, *made)]
-        for request in (each.request for each in apps):
+        for request in (write.request for write in apps):
             request.cause, request.pull, request.erase_data = options.cause, options.pull, options.erase_data
             request.keep_orphans &= not options.remove_orphans
             request.take_over |= options.take_over
@@ -173,11 +177,11 @@ class Deployment:
 
     def refuse(self) -> None:
         """Raises the planner's refusal."""
-        found = [*self._of_plain, *(each for of_app in self._of_apps for each in of_app)]
+        found = [*self._of_plain, *(finding for of_app in self._of_apps for finding in of_app)]
         preview.refuse(self._before, found, self._read.documents, NOTHING)
 
     def findings(self) -> list[Finding]:
-        """What `run` would report or refuse. Writes nothing."""
+        """Returns the findings that `run` would report or refuse. Writes nothing."""
         found = list(self._of_plain)
         self._note_unpulled()
         for app, previewed in zip(self.apps, self._of_apps, strict=True):
@@ -186,11 +190,11 @@ class Deployment:
             except CloudlessError:  # a refusal, or the caller is a viewer, who may not try a write
                 found += app.plan(self._before, self._intent)
         with suppress(CloudlessError):
-            existing = [each for each in self._read.manifests if self._before.get(preview.key_of(each))]
-            found += _stakes(self._tried(existing))
-        return list(dict.fromkeys([*found, *self._of_files()]))
+            existing = [manifest for manifest in self._read.manifests if self._before.get(preview.key_of(manifest))]
+            found += _data_at_stake_findings(self._dry_run_workloads(existing))
+        return list(dict.fromkeys([*found, *self._mounted_file_findings()]))
 
-    def _of_files(self) -> Iterable[Finding]:
+    def _mounted_file_findings(self) -> Iterable[Finding]:
         if not any(manifest.spec.volumes for manifest in self._read.manifests):
             return ()
         from cloudless.deploy import mounted_files  # a workload without volumes is applied without it
@@ -199,10 +203,15 @@ class Deployment:
         return mounted_files.findings(self._fabric, self._read, mirrored=mirrored, is_preview=self._options.dry_run)
 
     def run(self) -> Result:
-        """Raises CloudlessError if it ends before its first write."""
+        """Writes the documents, cleans up, and returns the result. Raises CloudlessError only before its first
+        write."""
         options, result = self._options, self._result
         self.refuse()
-        taken = {(e.kind, e.namespace, e.name) for e in self._of_plain if e.reason == Reason.TAKEN_OVER}
+        taken = {
+            (finding.kind, finding.namespace, finding.name)
+            for finding in self._of_plain
+            if finding.reason == Reason.TAKEN_OVER
+        }
         writes = Writes(
             self._fabric,
             self._plain.documents,
@@ -215,7 +224,7 @@ class Deployment:
             self._note_unpulled()
         else:
             self._refuse_in_advance()
-        self._show([*self._of_plain, *self._of_files()])
+        self._show([*self._of_plain, *self._mounted_file_findings()])
         for note in preview.earlier_defaults(self._before, self._read.manifests):
             self._fabric.note(note)
         superseded = leftovers.superseded(self._fabric, self._plain)
@@ -237,15 +246,21 @@ class Deployment:
         for note in preview.unpulled(self._before, self._read.manifests):
             self._fabric.note(note)
 
-    def _tried(self, workloads: Sequence[Manifest]) -> list[Outcome]:
+    def _dry_run_workloads(self, workloads: Sequence[Manifest]) -> list[Outcome]:
         return list(Writes(self._fabric, workloads, dry_run=True, erase_data=self._options.erase_data).workloads())
 
     def _refuse_in_advance(self) -> None:
-        """The coordinator would refuse such a workload anyway, but only after the rest of its project was applied."""
-        may_allow = any(each.kind.name in ("Policy", "HostGrant") for each in self._plain.documents)  # they come first
+        """Raises the refusal of a Compose workload's dry run, which would otherwise come after other writes."""
+        may_allow = any(
+            document.kind.name in ("Policy", "HostGrant") for document in self._plain.documents
+        )  # they come first
         reasons = (Reason.DATA_AT_STAKE,) if may_allow else (Reason.DATA_AT_STAKE, "PolicyDenied")
-        tried = self._tried([each for each in self._plain.manifests if COMPOSE_SERVICE in each.metadata.labels])
-        if error := refusal_of([each for each in tried if each.error and each.error.reason in reasons], NOTHING):
+        tried = self._dry_run_workloads(
+            [manifest for manifest in self._plain.manifests if COMPOSE_SERVICE in manifest.metadata.labels]
+        )
+        if error := refusal_of(
+            [outcome for outcome in tried if outcome.error and outcome.error.reason in reasons], NOTHING
+        ):
             raise error
 
     def _write(self, writes: Writes) -> None:
@@ -254,15 +269,15 @@ class Deployment:
         for app, previewed in zip(self.apps, self._of_apps, strict=True):
             self._add(self._write_app(app, previewed))
         outcomes += writes.workloads()
-        self._front_end.after_workloads(self._options, accepted=not any(each.error for each in outcomes))
+        self._front_end.after_workloads(self._options, accepted=not any(outcome.error for outcome in outcomes))
         self._add(writes.others(before_workloads=False))
 
     def _add(self, outcomes: Iterable[Outcome]) -> None:
-        """A dry run goes on after an error, to find all of them."""
+        """Records the outcomes, and raises the first error, except in a dry run, which goes on to find all of them."""
         result = self._result
-        for each in outcomes:
-            result.outcomes.append(each)
-            result.error = result.error or each.error
+        for outcome in outcomes:
+            result.outcomes.append(outcome)
+            result.error = result.error or outcome.error
         if result.error is not None and not self._options.dry_run:
             raise result.error
 
@@ -282,17 +297,18 @@ class Deployment:
                 self._front_end.show(finding)
         for warning in other_warnings(answer):
             fabric.note(f"warning: {warning}")
-        members = (Outcome(each.kind, namespace, each.name, each.changed) for each in answer.changes)
+        members = (Outcome(change.kind, namespace, change.name, change.changed) for change in answer.changes)
         return [Outcome("App", namespace, name, answer.changed), *members]
 
     def _show(self, findings: Iterable[Finding]) -> None:
-        for each in dict.fromkeys(findings):
-            self._result.findings.append(each)
-            self._front_end.show(each)
+        for finding in dict.fromkeys(findings):
+            self._result.findings.append(finding)
+            self._front_end.show(finding)
 
     def _clean_up(self, superseded: Sequence[tuple[str, str]]) -> None:
+        """Deletes the superseded config maps, and the routes that no label defines any more."""
         fabric, dry_run = self._fabric, self._options.dry_run
-        for key in superseded if not dry_run and not any(each.error for each in self._result.outcomes) else ():
+        for key in superseded if not dry_run and not any(outcome.error for outcome in self._result.outcomes) else ():
             fabric.delete("ConfigMap", *key)
         for kind, namespace, name in self._routes:
             if dry_run or fabric.delete(kind, namespace, name):
@@ -301,25 +317,26 @@ class Deployment:
 
 
 def _joined(previewed: list[Finding], answer: app_pb2.ApplyAppResponse) -> list[Finding]:
-    """The coordinator's findings, if it has a planner, and those on directories, which it cannot see."""
+    """Returns the coordinator's findings plus the previewed ones on directories, which it cannot see; or only the
+    previewed ones if it has no planner."""
     if not answer.HasField("plan"):
         return previewed
     local = (Reason.PROJECT_MOVED, Reason.OWNED_BY_ANOTHER, Reason.TAKEN_OVER)
-    return [*(each for each in previewed if each.reason in local), *map(Finding.of, answer.plan.findings)]
+    return [*(finding for finding in previewed if finding.reason in local), *map(Finding.of, answer.plan.findings)]
 
 
-def _stakes(outcomes: Iterable[Outcome]) -> Iterable[Finding]:
-    for each in outcomes:
-        if (error := each.error) and error.reason == Reason.DATA_AT_STAKE:
-            message = f"workload/{each.name}: {error.message}"
+def _data_at_stake_findings(outcomes: Iterable[Outcome]) -> Iterable[Finding]:
+    for outcome in outcomes:
+        if (error := outcome.error) and error.reason == Reason.DATA_AT_STAKE:
+            message = f"workload/{outcome.name}: {error.message}"
             yield Finding(
-                error.reason, Level.REFUSAL.value, each.kind, each.namespace, each.name, message, error.remedy
+                error.reason, Level.REFUSAL.value, outcome.kind, outcome.namespace, outcome.name, message, error.remedy
             )
 
 
 def refusal_of(outcomes: Iterable[Outcome], consequence: str = "") -> CloudlessError | None:
-    """The first error of these workloads, with the messages of the others."""
-    refused = [(each.name, each.error) for each in outcomes if each.error]
+    """Returns the first error of these workloads, with the messages of the others, or None."""
+    refused = [(outcome.name, outcome.error) for outcome in outcomes if outcome.error]
     if not refused:
         return None
     first = refused[0][1]

@@ -1,4 +1,4 @@
-"""The stored and the applied version of a resource as manifests, for a diff."""
+"""Renders the stored and the applied version of a resource as manifests, for a diff."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ def to_manifest(kind: Kind, item: Message) -> dict[str, Any]:
 
 
 def as_stored(fabric: Fabric, document: Document) -> dict[str, object]:
-    """The manifest that applying the document would store."""
+    """Returns the manifest that applying the document would store."""
     from cloudless.changes.change import Intent
     from cloudless.core.spec import Metadata
     from cloudless.deploy import preview
@@ -38,7 +38,7 @@ def as_stored(fabric: Fabric, document: Document) -> dict[str, object]:
 
 
 def _encoded(document: Document) -> dict[str, object]:
-    """Without the annotation that the coordinator derives."""
+    """Encodes a document as a manifest, without the annotation that the coordinator derives."""
     from cloudless.manifest import encode
 
     annotations = {key: value for key, value in document.metadata.annotations.items() if key != DECLARED}

@@ -1,4 +1,4 @@
-"""For a front end that builds no images: the console and the Python client."""
+"""Keeps the deployed images for a front end that builds none: the console and the Python client."""
 
 from __future__ import annotations
 
@@ -16,17 +16,17 @@ if TYPE_CHECKING:
 
 
 def deployed_specs(deployed: Deployed, read: Parsed) -> dict[tuple[str, str], spec_pb2.WorkloadSpec]:
-    """Of the Compose services in the namespaces of `read`."""
-    ours = [each.key for each in read.manifests if COMPOSE_SERVICE in each.metadata.labels]
+    """Returns the deployed specs of the Compose services in the namespaces of `read`, by namespace and name."""
+    ours = [manifest.key for manifest in read.manifests if COMPOSE_SERVICE in manifest.metadata.labels]
     records = deployed.listed("Workload", ours, COMPOSE_SERVICE)
-    return {(each.metadata.namespace, each.metadata.name): each.spec for each in records}
+    return {(record.metadata.namespace, record.metadata.name): record.spec for record in records}
 
 
 def with_deployed_images(
     read: Parsed, stored: Mapping[tuple[str, str], spec_pb2.WorkloadSpec]
 ) -> tuple[Parsed, set[str]]:
-    """`read` with what was last built for its services, and the `image` of each build for which there is such."""
-    names = {each.image for each in read.builds}
-    pinned = {each.key: deployed_images(each, stored.get(each.key), names) for each in read.manifests}
-    manifests = tuple(using(each, pinned[each.key]) for each in read.manifests)
-    return replace(read, manifests=manifests), {image for each in pinned.values() for image in each}
+    """Returns `read` with the images that were last built for its services, and the `image` of each such build."""
+    names = {build.image for build in read.builds}
+    pinned = {manifest.key: deployed_images(manifest, stored.get(manifest.key), names) for manifest in read.manifests}
+    manifests = tuple(using(manifest, pinned[manifest.key]) for manifest in read.manifests)
+    return replace(read, manifests=manifests), {image for images in pinned.values() for image in images}

@@ -35,8 +35,8 @@ class Outcome:
 
 
 class Writes:
-    """`taken`: the kind, namespace and name of each resource that changes its owner. The constructor raises
-    InvalidArgument for a request that is too large."""
+    """Prepares and sends the writes of documents. `taken`: the kind, namespace and name of each resource that changes
+    its owner. The constructor raises InvalidArgument for a request that is too large."""
 
     def __init__(
         self,
@@ -49,13 +49,13 @@ class Writes:
         taken: Collection[tuple[str, str, str]] = (),
     ) -> None:
         self._fabric, self._dry_run = fabric, dry_run
-        workloads = [each for each in documents if each.kind is WORKLOAD]
+        workloads = [document for document in documents if document.kind is WORKLOAD]
         self._batches = list(workload_batches(workloads, dry_run=dry_run, erase_data=erase_data))
         for batch in self._batches:
             batch.take_over = any(kind == WORKLOAD.name for kind, _, _ in taken)
             batch.allow_wider = allow_wider
             check_request_size(batch)
-        self._puts = [(each, put_request(each)) for each in documents if each.kind in KINDS]
+        self._puts = [(document, put_request(document)) for document in documents if document.kind in KINDS]
         for document, request in self._puts:
             if (document.kind.name, *document.key) in taken:
                 request.take_over = True
@@ -64,38 +64,40 @@ class Writes:
             check_request_size(request)
 
     def workloads(self) -> Iterator[Outcome]:
-        """Raises the error of a whole batch."""
+        """Applies the workloads, and yields the outcome of each. Raises the error of a whole batch."""
         for batch in self._batches:
-            for each in self._fabric.call(rpc.ApplyWorkloads, batch).outcomes:
-                outcome = Outcome(WORKLOAD.name, each.namespace, each.name, each.changed, each.revision)
-                if each.error_code:
-                    message = each.error_message or each.error_code
+            for answer in self._fabric.call(rpc.ApplyWorkloads, batch).outcomes:
+                outcome = Outcome(WORKLOAD.name, answer.namespace, answer.name, answer.changed, answer.revision)
+                if answer.error_code:
+                    message = answer.error_message or answer.error_code
                     outcome.error = from_code(
-                        each.error_code, message, reason=each.error_reason, remedy=each.error_remedy
+                        answer.error_code, message, reason=answer.error_reason, remedy=answer.error_remedy
                     )
                 yield outcome
 
     def others(self, *, before_workloads: bool) -> Iterator[Outcome]:
-        """Ends after an error, because later resources may need the refused one."""
-        due = (each for each in self._puts if (each[0].kind.apply_order < WORKLOAD.apply_order) == before_workloads)
-        for (kind, _), group in groupby(due, key=lambda each: (each[0].kind.name, each[0].rank())):
+        """Writes the other kinds that are due before or after the workloads, and yields the outcomes. It stops after an
+        error, because later resources may need the refused one."""
+        due = (put for put in self._puts if (put[0].kind.apply_order < WORKLOAD.apply_order) == before_workloads)
+        for (kind, _), group in groupby(due, key=lambda put: (put[0].kind.name, put[0].rank())):
             outcomes = self._group(kind, list(group))
             yield from outcomes
-            if not self._dry_run and any(each.error for each in outcomes):
+            if not self._dry_run and any(outcome.error for outcome in outcomes):
                 return
 
     def _group(self, kind: str, puts: Sequence[tuple[Document, object]]) -> list[Outcome]:
+        """Writes the documents of one kind and rank, concurrently where that is possible, and returns the outcomes."""
         if kind == "Policy" and puts[1:] and not self._dry_run:  # half of a set may allow more than the whole
-            tried = (self._put(each, dry_run=True) for each in puts)
-            if refused := [each for each in tried if each.error]:
+            tried = (self._put(put, dry_run=True) for put in puts)
+            if refused := [outcome for outcome in tried if outcome.error]:
                 return refused
         if kind in _CONCURRENT_FROM and len(puts) >= _CONCURRENT_FROM[kind]:
             done = self._ingresses(puts) if kind == "Ingress" else []
             with ThreadPoolExecutor(_THREADS) as pool:
                 return [*done, *pool.map(self._put, puts[len(done) :])]
         outcomes = []
-        for each in puts:
-            outcomes.append(self._put(each))
+        for put in puts:
+            outcomes.append(self._put(put))
             if outcomes[-1].error and not self._dry_run:
                 break
         return outcomes

@@ -1,4 +1,4 @@
-"""Development tools: a fabric on one machine, a private containerd, local images and documentation generators.
+"""Holds development tools: a fabric on one machine, a private containerd, local images and documentation generators.
 
 The demo, the tests and the benchmarks share them. The coordinator, the agent and the CLI do not import them.
 

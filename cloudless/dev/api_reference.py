@@ -59,7 +59,7 @@ _ERROR: Final = {
 
 
 class Api:
-    """Every message and call of a descriptor set, with its comments."""
+    """Holds every message and call of a descriptor set, with its comments."""
 
     def __init__(self, files: FileDescriptorSet) -> None:
         self._pool = descriptor_pool.DescriptorPool()
@@ -69,7 +69,7 @@ class Api:
             self._read_comments(file)
 
     def method(self, route_method: str) -> MethodDescriptor:
-        """The descriptor of a gRPC method path, `/package.Service/Method`."""
+        """Returns the descriptor of a gRPC method path, `/package.Service/Method`."""
         service, _, name = route_method.lstrip("/").partition("/")
         method: MethodDescriptor = self._pool.FindServiceByName(service).methods_by_name[name]
         return method
@@ -98,7 +98,7 @@ class Api:
 
 
 def openapi(api: Api) -> dict[str, object]:
-    """An OpenAPI 3.1 document of every route."""
+    """Returns an OpenAPI 3.1 document of every route."""
     schemas: dict[str, Any] = {"Error": _ERROR}
     paths: dict[str, Any] = {}
     for route in ROUTES:
@@ -156,12 +156,12 @@ def _operation(api: Api, route: Route, schemas: dict[str, Any]) -> dict[str, Any
 
 
 def _fields(request: Descriptor, name: str) -> tuple[FieldDescriptor, ...]:
-    """The path of fields that a URL parameter sets."""
+    """Returns the path of fields that a URL parameter sets."""
     return tuple(found(message_factory.GetMessageClass(request)(), name))
 
 
 def _parameters(request: Descriptor) -> Iterator[str]:
-    """The fields that can be URL parameters, by their short names."""
+    """Yields the short names of the fields that can be URL parameters."""
     for field in request.fields:
         if field.message_type is None:
             yield field.camelcase_name
@@ -180,6 +180,7 @@ def _parameter(api: Api, request: Descriptor, name: str, place: str) -> dict[str
 
 
 def _reference(api: Api, message: Descriptor, schemas: dict[str, object]) -> dict[str, str]:
+    """Returns a `$ref` to a message's schema, which it adds to `schemas` if needed."""
     if message.name not in schemas:
         schema: dict[str, Any] = {"type": "object"}
         schemas[message.name] = schema  # register first: messages may be recursive
@@ -205,6 +206,7 @@ def _schema(api: Api, field: FieldDescriptor, schemas: dict[str, object]) -> dic
 
 
 def _single(api: Api, field: FieldDescriptor, schemas: dict[str, object]) -> Mapping[str, object]:
+    """Returns the schema of one value of a field, ignoring repetition."""
     if is_inline(field):
         return {}  # any JSON value
     if field.message_type is not None:
@@ -221,7 +223,7 @@ def _single(api: Api, field: FieldDescriptor, schemas: dict[str, object]) -> Map
 
 
 def markdown(api: Api) -> Iterator[str]:
-    """The tables of docs/api.md: each call that a user may make."""
+    """Yields the lines of the tables of docs/api.md, with each call that a user may make."""
     service = ""
     for name, declared in METHODS.items():
         rule = declared.access

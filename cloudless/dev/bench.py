@@ -1,4 +1,4 @@
-"""Shared benchmark support: timing, result tables, and JSON output under `build/bench`."""
+"""Supports the benchmarks with timing, result tables, and JSON output under `build/bench`."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ _START_S = 30.0
 
 @dataclass(frozen=True)
 class Sample:
-    """Statistics of a repeated measurement, all in `unit`."""
+    """Holds the statistics of a repeated measurement, all in `unit`."""
 
     median: float
     minimum: float
@@ -37,7 +37,7 @@ def sample(values: Sequence[float], unit: str = "ms") -> Sample:
 
 
 def timed_ms(action: Callable[[], object], *, runs: int, warm: int = 1) -> Sample:
-    """Wall time of `action`, after `warm` runs that do not count."""
+    """Measures the wall time of `action`, after `warm` runs that do not count."""
     for _ in range(warm):
         action()
     values = []
@@ -49,7 +49,8 @@ def timed_ms(action: Callable[[], object], *, runs: int, warm: int = 1) -> Sampl
 
 
 class Report:
-    """Rows of one benchmark. A row with `base` shows the ratio to it; one with `bar` says whether it is met."""
+    """Collects the rows of one benchmark. A row with `base` shows the ratio to it; one with `bar` shows whether that is
+    met."""
 
     def __init__(self, name: str, title: str) -> None:
         self.name = name
@@ -75,7 +76,7 @@ class Report:
 
 
 def cpu_s(pid: int, *, children: bool = False) -> float:
-    """The CPU seconds that a process has used so far; with `children`, including those of the children it has
+    """Returns the CPU seconds that a process has used so far; with `children`, including those of the children it has
     reaped."""
     fields = Path(f"/proc/{pid}/stat").read_text().rpartition(") ")[2].split()
     # The clock that clock_getcpuclockid(3) names. An idle process uses only a few of /proc's 10 ms ticks.

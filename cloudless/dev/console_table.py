@@ -14,7 +14,8 @@ from cloudless.identity.spiffe import USER
 
 
 def text() -> bytes:
-    """One line for each route and group. The console has its own routes for logins."""
+    """Returns the table's JSON, with one line for each route and each group of calls with the same access. It omits
+    logins, for which the console has its own routes."""
     routes = [
         dataclasses.replace(route, method=METHODS[route.method].name)
         for route in ROUTES

@@ -83,19 +83,19 @@ class ContainerdFailed(RuntimeError):
 
 
 def selected_series() -> str:
-    """The series that the environment asks for; empty: the installed containerd."""
+    """Returns the series that the environment asks for, or "" for the installed containerd."""
     return os.environ.get("CONTAINERD_SERIES", "")
 
 
 def search_path(series: str | None = None) -> str:
-    """A PATH with the containerd, shim, ctr and runc of a series first. None: `selected_series()`."""
+    """Returns a PATH with the containerd, shim, ctr and runc of a series first. None means `selected_series()`."""
     series = selected_series() if series is None else series
     path = os.environ.get("PATH", os.defpath)
     return f"{_UNPACKED / series / 'bin'}{os.pathsep}{path}" if series else path
 
 
 def missing(series: str | None = None) -> str:
-    """Why a private containerd of a series (None: `selected_series()`) cannot run here; empty: it can."""
+    """Returns why a private containerd of a series (by default the selected one) cannot run here, or "" if it can."""
     series = selected_series() if series is None else series
     if os.geteuid() != 0:
         return "root is needed to start containerd"
@@ -108,8 +108,9 @@ def missing(series: str | None = None) -> str:
 
 
 class PrivateContainerd:
-    """One daemon, described wholly by its directory. With `isolated`, namespaces share no content, as if they were on
-    separate devices. `series`: one of SERIES; empty: the installed one; None: `selected_series()`."""
+    """Controls one daemon, which its directory describes wholly. With `isolated`, namespaces share no content, as if
+    they were on separate machines. `series` is one of SERIES, "" for the installed one, or None for
+    `selected_series()`."""
 
     def __init__(self, directory: Path, *, isolated: bool = False, series: str | None = None) -> None:
         self.series = selected_series() if series is None else series
@@ -130,7 +131,7 @@ class PrivateContainerd:
         return str(self.socket)
 
     def process(self) -> ProcessId | None:
-        """The running daemon; None: it does not run."""
+        """Returns the running daemon, or None."""
         try:
             pid, ticks = map(int, self._pid_file.read_text().split())
         except (OSError, ValueError):
@@ -139,7 +140,7 @@ class PrivateContainerd:
         return process if process.alive() else None
 
     def version(self) -> str:
-        """The version of the running daemon, such as 2.1.9. Raises ContainerdFailed."""
+        """Returns the version of the running daemon, such as 2.1.9. Raises ContainerdFailed."""
         process = self.process()
         if process is None:
             raise ContainerdFailed("containerd is not running")
@@ -264,7 +265,7 @@ class PrivateContainerd:
 
 
 def overlay_possible(directory: Path) -> bool:
-    """Whether an overlay with layers on this directory's file system can be mounted."""
+    """Returns whether an overlay with layers on this directory's file system can be mounted."""
     libc = ctypes.CDLL(None, use_errno=True)
     with tempfile.TemporaryDirectory(dir=directory, prefix="overlay-") as scratch:
         for name in ("lower", "upper", "work", "merged"):
@@ -297,6 +298,7 @@ def _is_shim_of(arguments: Sequence[str], address: str) -> bool:
 
 
 def _init_of(bundle: Path) -> ProcessId | None:
+    """Returns the init process of a bundle's container, or None if it no longer runs."""
     try:
         pid = int((bundle / "init.pid").read_text())
     except (OSError, ValueError):

@@ -77,7 +77,7 @@ class Progress:
 
 
 def why_no_containers() -> str:
-    """Why containers cannot run here; empty if they can."""
+    """Returns why containers cannot run here, or "" if they can."""
     return containerd.missing() or ("" if BUSYBOX.exists() else "not installed: busybox-static, for the image")
 
 
@@ -140,7 +140,9 @@ def up(coordinators: int) -> int:
         print(f"The HTTP API, also for clients of Airflow and Camunda, is at https://localhost:{port}\n")
     print(f"Ready after {progress.total_s():.0f} s. Try next:\n")
     print(f"  export CLOUDLESS_CONFIG={local.context_file} PATH={Path(sys.executable).parent}:$PATH")
-    ready = [r["id"] for r in local.get("replicas") if r["workload"] == WORKLOAD and r["status"]["phase"] == "Ready"]
+    ready = [
+        row["id"] for row in local.get("replicas") if row["workload"] == WORKLOAD and row["status"]["phase"] == "Ready"
+    ]
     first = min(ready, default="NAME")
     for line in (
         f"cloudlessctl describe replica {first}      # explains its placement",
@@ -159,7 +161,7 @@ def up(coordinators: int) -> int:
 def run_web(local: LocalFabric, manifest: Path, progress: Progress) -> None:
     """Starts the workload and shows a page from each replica. An existing workload is left unchanged, because the user
     may have edited it."""
-    if any(w["metadata"]["name"] == WORKLOAD and "deleting" not in w["metadata"] for w in local.get("workloads")):
+    if any(row["metadata"]["name"] == WORKLOAD and "deleting" not in row["metadata"] for row in local.get("workloads")):
         with progress.step(f"workload/{WORKLOAD}: exists, left unchanged"):
             waited = local.ctl("wait", f"workload/{WORKLOAD}", "--for", "available", "--timeout", "60s", check=False)
         if waited.returncode:
@@ -187,12 +189,13 @@ def import_image(local: LocalFabric, archive: Path) -> None:
 
 
 def _short(path: Path) -> str:
-    """The path relative to the working directory, if it is inside it."""
+    """Returns the path relative to the working directory, if it is inside it."""
     return str(path.relative_to(Path.cwd())) if path.is_relative_to(Path.cwd()) else str(path)
 
 
 def _pages(local: LocalFabric) -> list[tuple[str, str, str, str]]:
-    """(replica, node, url, title of its page) of every ready replica; raises when one does not answer."""
+    """Fetches the page of every ready replica, and returns (replica, node, url, text). Raises if one does not
+    answer."""
     pages = []
     for replica in sorted(local.get("replicas"), key=lambda r: str(r["id"])):
         if replica["workload"] != WORKLOAD or replica["status"]["phase"] != "Ready":

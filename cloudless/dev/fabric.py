@@ -48,7 +48,7 @@ _LOOPBACK_STORAGE = {"storage-listen": "127.0.0.1:0", "storage-s3-listen": "127.
 
 @dataclass(frozen=True)
 class AgentPlan:
-    """One agent of the fabric. `index` (1..250) determines its bridge and subnet."""
+    """Describes one agent of the fabric. `index` (1..250) determines its bridge and subnet."""
 
     name: str
     index: int
@@ -60,17 +60,18 @@ class AgentPlan:
 
 
 class Hosts(Protocol):
-    """Simulated hosts on one machine, each with its own address. `testing.underlay.Underlay` implements it."""
+    """Provides simulated hosts on one machine, each with its own address. `testing.underlay.Underlay` implements it."""
 
     def address(self, name: str) -> str: ...
 
     def enter(self, name: str) -> list[str]:
-        """The command prefix that runs a program on this host. It must exec the program."""
+        """Returns the command prefix that runs a program on this host. It must exec the program."""
         ...
 
 
 class LocalFabric:
-    """Synchronous on purpose: its callers are scripts and tests that do one thing after another.
+    """Starts, stops and calls the processes of a local fabric. It is synchronous because its callers are scripts and
+    tests that do one thing after another.
 
     `tag` (at most 8 characters) keeps names of bridges, cgroups and containerd namespaces of several fabrics on one
     machine apart.
@@ -107,7 +108,7 @@ class LocalFabric:
         self._children: dict[str, subprocess.Popen[bytes]] = {}
 
     def started(self) -> dict[str, ProcessId]:
-        """The processes that were started and not yet stopped, by name. Some may have exited."""
+        """Returns the processes that were started and not yet stopped, by name. Some may have exited."""
         if not self._processes.exists():
             return {}
         return {name: ProcessId(**known) for name, known in json.loads(self._processes.read_text()).items()}
@@ -196,16 +197,16 @@ class LocalFabric:
     def _remember(self, processes: dict[str, ProcessId]) -> None:
         self.directory.mkdir(parents=True, exist_ok=True)
         temporary = self._processes.with_suffix(".tmp")
-        temporary.write_text(json.dumps({name: dataclasses.asdict(p) for name, p in processes.items()}))
+        temporary.write_text(json.dumps({name: dataclasses.asdict(known) for name, known in processes.items()}))
         temporary.replace(self._processes)
 
     @staticmethod
     def coordinator_process(coordinator_id: str) -> str:
-        """The name of the coordinator's process and directory: `coordinator` for the first one."""
+        """Returns the name of the coordinator's process and directory: `coordinator` for the first one."""
         return "coordinator" if coordinator_id == FIRST else f"coordinator-{coordinator_id}"
 
     def coordinators(self) -> list[str]:
-        """The sorted ids of the coordinators that were started and not stopped."""
+        """Returns the sorted ids of the coordinators that were started and not stopped."""
         names = [name for name in self.started() if name == "coordinator" or name.startswith("coordinator-")]
         return sorted(FIRST if name == "coordinator" else name.removeprefix("coordinator-") for name in names)
 
@@ -229,7 +230,8 @@ class LocalFabric:
             self.ctl("config", "import", str(data / "admin.yaml"))
 
     def spawn_coordinator(self, coordinator_id: str = FIRST, *, settings: dict[str, str] | None = None) -> None:
-        """As `start_coordinator`, without waiting: for one that is expected to exit (`wait_ended`)."""
+        """Starts a coordinator like `start_coordinator`, but without waiting; for one that is expected to exit
+        (`wait_ended`)."""
         name = self.coordinator_process(coordinator_id)
         data = self.coordinator_data(coordinator_id)
         addresses = self._known_addresses(coordinator_id)
@@ -258,7 +260,7 @@ class LocalFabric:
         self.spawn(name, [*enter, str(self.programs / "cloudless-coordinator"), *_flags(flags)])
 
     def _new_port(self) -> int:
-        """The port for a listener at a coordinator's first start; 0: any."""
+        """Returns the port for a listener at a coordinator's first start; 0 means any."""
         return 0
 
     def start_coordinators(self, count: int, *, timeout_s: float = 60.0) -> list[str]:
@@ -292,16 +294,16 @@ class LocalFabric:
         self.kill(self.coordinator_process(coordinator_id))
 
     def address(self, coordinator_id: str = FIRST, listener: str = "api") -> str:
-        """host:port of one of its listeners: api, enroll, http, member or metrics."""
+        """Returns the host:port of one of a coordinator's listeners: api, enroll, http, member or metrics."""
         return self._known_addresses(coordinator_id)[listener]
 
     def status(self, coordinator_id: str = FIRST, *, timeout_s: float = _CALL_S) -> Any:
-        """The cluster status as this coordinator reports it (GetStatusResponse)."""
+        """Returns the cluster status as this coordinator reports it (GetStatusResponse)."""
         request = control_pb2.GetStatusRequest()
         return self.call("ClusterService", "GetStatus", request, coordinator_id=coordinator_id, timeout_s=timeout_s)
 
     def leader(self, *, timeout_s: float = 60.0) -> str:
-        """The id of the leader, as confirmed by the leader itself."""
+        """Waits for a coordinator that reports itself as the leader, and returns its id."""
 
         def leading() -> str:
             for coordinator_id in self.coordinators():
@@ -319,7 +321,7 @@ class LocalFabric:
 
         def voters() -> bool:
             views = self.status(self.leader(timeout_s=timeout_s)).coordinators
-            return sorted(v.coordinator.id for v in views if v.role in ("leader", "voter")) == sorted(ids)
+            return sorted(view.coordinator.id for view in views if view.role in ("leader", "voter")) == sorted(ids)
 
         self.wait_for(voters, what=f"{', '.join(ids)} to vote", timeout_s=timeout_s, retry=(CloudlessError,))
 
@@ -337,7 +339,7 @@ class LocalFabric:
     def call(
         self, service: str, method: str, request: Any, *, coordinator_id: str = "", timeout_s: float = _CALL_S
     ) -> Any:
-        """One RPC as the admin, to one coordinator, or to the first that answers. Raises CloudlessError."""
+        """Makes one RPC as the admin, to one coordinator or to the first that answers. Raises CloudlessError."""
         asked = [coordinator_id] if coordinator_id else self.coordinators()
         failure: CloudlessError = FailedPrecondition("no coordinator was started")
         for name in asked:
@@ -429,7 +431,7 @@ class LocalFabric:
         }
 
     def scrape_targets(self) -> list[dict[str, object]]:
-        """The metrics addresses of all started processes, in Prometheus' `file_sd_config` format."""
+        """Returns the metrics addresses of all started processes, in Prometheus' `file_sd_config` format."""
         members = [("coordinator", name, self.coordinator_data(name)) for name in self.coordinators()]
         agents = sorted(name.removeprefix("agent-") for name in self.started() if name.startswith("agent-"))
         members += [("agent", name, self.directory / "agents" / name) for name in agents]
@@ -453,7 +455,7 @@ class LocalFabric:
         return done
 
     def get(self, *arguments: str) -> list[dict[str, Any]]:
-        """The items of `cloudlessctl get ... -o json`."""
+        """Returns the items of `cloudlessctl get ... -o json`."""
         return list(json.loads(self.ctl("get", *arguments, "-o", "json").stdout)["items"])
 
     def wait_for(

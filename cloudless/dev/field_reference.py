@@ -48,7 +48,7 @@ def _sections(roots: Iterable[Table]) -> Iterator[str]:
 
 
 def _rows(heading: str, fields: Mapping[str, Field]) -> Iterator[str]:
-    """Fields with the same treatment and note share a row."""
+    """Yields a Markdown table in which fields with the same treatment and note share a row."""
     rows: dict[tuple[int, str], list[str]] = {}
     for key, field in fields.items():
         name = f"`{key}`" if " " not in key else key

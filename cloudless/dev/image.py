@@ -127,7 +127,8 @@ def build_image(
 
 
 def build_web_image(out_tar: Path, reference: str, *, www: Mapping[str, bytes | str] | None = None) -> str:
-    """The demo's image: an HTTP server on port 8080 (`PORT`) whose page names the replica. Not run as root."""
+    """Builds the demo's image: an HTTP server on port 8080 (`PORT`) whose page names the replica. It does not run as
+    root."""
     files: dict[str, bytes | str] = {f"/www/{name}": content for name, content in (www or {}).items()}
     files["/bin/serve"] = _WEB_START
     return build_image(out_tar, reference, files=files, entrypoint=["/bin/serve"], user="10001:10001", ports=[8080])

@@ -1,4 +1,4 @@
-"""The row of the network dashboard about ingresses and their certificates."""
+"""Defines the network dashboard's row about ingresses and their certificates."""
 
 from __future__ import annotations
 

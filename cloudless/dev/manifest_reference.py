@@ -62,7 +62,7 @@ def _kind(document: type[Document], headings: dict[object, str]) -> Iterator[str
 
 
 def _tables(cls: Any, kind: str, path: str, headings: dict[object, str]) -> Iterator[str]:
-    """The table of a class, then those of the classes below it. A class has one table, where it first occurs."""
+    """Yields the table of a class, then those of the classes below it. A class has one table, where it first occurs."""
     fields = [field for field in schema.fields(cls) if field.key not in schema.SET_BY_FABRIC.get(cls, ())]
     below = []
     yield from ("| Field | Type | Description |", "|---|---|---|")
@@ -84,7 +84,7 @@ def _tables(cls: Any, kind: str, path: str, headings: dict[object, str]) -> Iter
 
 
 def _escaped(text: str) -> str:
-    """The descriptions are plain text, apart from their code spans."""
+    """Escapes a description for a Markdown table. It is plain text, apart from its code spans."""
     parts = re.split(r"(`[^`]*`)", text)
     parts[::2] = [re.sub(r"[*\[\]]", r"\\\g<0>", part).replace("<", "&lt;") for part in parts[::2]]
     return "".join(parts).replace("|", "\\|")

@@ -13,7 +13,7 @@ _libc = ctypes.CDLL(None, use_errno=True)
 
 
 def mounted_below(directory: Path) -> list[Path]:
-    """Mount points at or below a directory, the deepest first."""
+    """Returns the mount points at or below a directory, the deepest first."""
     root = os.path.realpath(directory)
     found = []
     for line in Path("/proc/thread-self/mountinfo").read_text().splitlines():

@@ -18,9 +18,9 @@ _COLOURS: Final = ("green", "orange", "red")
 
 @dataclass(frozen=True, slots=True)
 class Panel:
-    """`queries` maps legends (where `{{label}}` is a label's value) to PromQL. For a table it maps columns, and `units`
-    may give each column its own unit. Units are Grafana's. A value is orange from the first of `limits`, and red from
-    the second."""
+    """Describes a Grafana panel. `queries` maps legends (where `{{label}}` is a label's value) to PromQL. For a table
+    it maps columns, and `units` may give each column its own unit. Units are Grafana's. A value is orange from the
+    first of `limits`, and red from the second."""
 
     title: str
     queries: Mapping[str, str]
@@ -35,7 +35,8 @@ class Panel:
 
 @dataclass(frozen=True, slots=True)
 class Dashboard:
-    """`rows` maps headings to panels. `variables` maps each selectable label to a metric that has it."""
+    """Describes a dashboard. `rows` maps headings to panels, and `variables` each selectable label to a metric that has
+    it."""
 
     name: str
     title: str
@@ -44,12 +45,12 @@ class Dashboard:
 
 
 def stat(title: str, query: str, *limits: float, unit: str = "short") -> Panel:
-    """A single number, six to a row."""
+    """Returns a panel with a single number; six fit in a row."""
     return Panel(title, {"": query}, unit, kind="stat", limits=limits, width=4)
 
 
 def by_instance(title: str, query: str, unit: str = "short", **options: Any) -> Panel:
-    """One line for each scraped process."""
+    """Returns a panel with one line for each scraped process."""
     return Panel(title, {"{{instance}}": query}, unit, **options)
 
 
@@ -167,7 +168,7 @@ def _lines(panel: Panel) -> dict[str, object]:
 
 
 def _one_table(names: Sequence[str], panel: Panel) -> list[dict[str, object]]:
-    """One line for each set of labels, with a column for each query."""
+    """Returns the transformations that give a table one line for each set of labels, and a column for each query."""
     columns = {f"Value #{name}": column for name, column in zip(names, panel.queries, strict=True)}
     return [
         {"id": "merge", "options": {}},

@@ -70,14 +70,14 @@ def _install(programs: Mapping[str, str]) -> None:
 
 
 def lacking(programs: Mapping[str, str]) -> str:
-    """Which of the programs are missing, and the command that installs their packages; empty if none is."""
+    """Returns the missing programs and the command that installs their packages, or "" if none is missing."""
     absent = [program for program in programs if shutil.which(program) is None]
     packages = " ".join(dict.fromkeys(programs[program] for program in absent))
     return f"{', '.join(absent)} (apt-get install --no-install-recommends {packages})" if absent else ""
 
 
 def available(peer: str, programs: Mapping[str, str]) -> bool:
-    """Whether an optional peer can be measured; says what is missing if not."""
+    """Returns whether an optional peer can be measured, after trying to unpack it. Prints what is missing if not."""
     _install(programs)
     if missing := lacking(programs):
         print(f"{peer} is left out: it needs {missing}", file=sys.stderr)  # noqa: T201
@@ -92,7 +92,8 @@ def require(programs: Mapping[str, str]) -> None:
 
 
 def conda_program(name: str, package: str = "") -> str:
-    """The program from PATH, or from a package of conda-forge, by default of the same name."""
+    """Returns a program's path from PATH, or else installs it from conda-forge, by default from the package of the same
+    name."""
     prefix = RESULTS.parent / name
     if found := shutil.which(name) or shutil.which(name, path=prefix / "bin"):
         return found

@@ -1,4 +1,4 @@
-"""The polling loop behind `LocalFabric.wait_for` and the waits of the tests."""
+"""Implements the polling loop behind `LocalFabric.wait_for` and the waits of the tests."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ def poll(
 
 
 def gave_up(what: str, timeout_s: float, last: object) -> str:
-    """The message of a wait that timed out. `last` is the probe's last result or exception."""
+    """Returns the message of a wait that timed out. `last` is the probe's last result or exception."""
     seen = f"last error: {type(last).__name__}: {last}" if isinstance(last, Exception) else f"last value: {last!r}"
     if len(seen) > _SHOWN_CHARS_MAX:  # keeps both ends, because the end of a log matters most
         seen = f"{seen[: _SHOWN_CHARS_MAX // 2]} ... {seen[-_SHOWN_CHARS_MAX // 2 :]}"

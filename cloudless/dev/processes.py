@@ -20,7 +20,7 @@ class ProcessId:
 
     @classmethod
     def of(cls, pid: int) -> ProcessId | None:
-        """The process that currently has this pid; None if there is none or it is a zombie."""
+        """Returns the process that currently has this pid, or None if there is none or it is a zombie."""
         try:
             fields = Path(f"/proc/{pid}/stat").read_bytes().rpartition(b")")[2].split()
         except OSError:
@@ -32,6 +32,7 @@ class ProcessId:
 
 
 def with_arguments(matches: Callable[[Sequence[str]], bool]) -> list[ProcessId]:
+    """Returns the processes whose command line `matches` accepts."""
     found = []
     for entry in Path("/proc").iterdir():
         if not entry.name.isdigit():

@@ -43,20 +43,22 @@ class Metric:
 
 
 def page() -> str:
+    """Returns the Markdown page that lists every setting and metric."""
     lines = [_HEAD]
     for program, cls in (("Coordinator", config.CoordinatorConfig), ("Agent", config.AgentConfig)):
-        lines += [f"## {program} settings", "", *_settings(program, cls)]
+        lines += [f"## {program} settings", "", *_settings_tables(program, cls)]
     for program, directory in _SOURCES.items():
         lines += [f"## Metrics of {program}", "", "| Metric | Type | Labels | Meaning |", "|---|---|---|---|"]
-        for each in metrics(_TOP / directory):
-            labels = ", ".join(f"`{label}`" for label in each.labels)
-            lines.append(f"| `{each.name}` | {each.type} | {labels} | {_cell(each.help)} |")
+        for metric in metrics(_TOP / directory):
+            labels = ", ".join(f"`{label}`" for label in metric.labels)
+            lines.append(f"| `{metric.name}` | {metric.type} | {labels} | {_escape_cell(metric.help)} |")
         lines.append("")
     return "\n".join(lines)
 
 
-def _settings(program: str, cls: type) -> Iterator[str]:
+def _settings_tables(program: str, cls: type) -> Iterator[str]:
     def section(leaf: Leaf) -> str:
+        """Returns the top-level key that the setting is nested under; empty for a top-level setting."""
         return leaf.path[0] if len(leaf.path) > 1 else ""
 
     for name, leaves in itertools.groupby(sorted(config.leaves(cls), key=section), section):
@@ -65,34 +67,36 @@ def _settings(program: str, cls: type) -> Iterator[str]:
         yield from ("| Setting | Default | Meaning |", "|---|---|---|")
         for leaf in leaves:
             default = f"`{shown}`" if (shown := show(leaf)) else ""
-            yield f"| `{'.'.join(leaf.path)}` | {default} | {_cell(leaf.doc)} |"
+            yield f"| `{'.'.join(leaf.path)}` | {default} | {_escape_cell(leaf.doc)} |"
         yield ""
 
 
-def _cell(text: str) -> str:
+def _escape_cell(text: str) -> str:
     return re.sub(r"[|*\[\]]", r"\\\g<0>", text).replace("<", "&lt;")
 
 
 def metrics(directory: Path) -> list[Metric]:
-    """Reads the sources, because a process registers only the metrics of the modules that it has loaded."""
+    """Returns the metrics that the source files under `directory` declare, sorted. It reads the sources because a
+    process registers only the metrics of the modules that it has loaded."""
     texts = (path.read_text() for path in directory.rglob("*.py") if "dev" not in path.relative_to(directory).parts)
-    return sorted({each for text in texts if '"cloudless_' in text for each in _declared(ast.parse(text))})
+    return sorted({metric for text in texts if '"cloudless_' in text for metric in _declared_metrics(ast.parse(text))})
 
 
-def _declared(module: ast.Module) -> Iterator[Metric]:
+def _declared_metrics(module: ast.Module) -> Iterator[Metric]:
     constants = {
-        ast.unparse(each.target if isinstance(each, ast.AnnAssign) else each.targets[0]): each.value
-        for each in module.body
-        if isinstance(each, ast.Assign | ast.AnnAssign) and each.value is not None
+        ast.unparse(statement.target if isinstance(statement, ast.AnnAssign) else statement.targets[0]): statement.value
+        for statement in module.body
+        if isinstance(statement, ast.Assign | ast.AnnAssign) and statement.value is not None
     }
 
     def texts(node: ast.expr) -> tuple[str, ...]:
+        """Evaluates a string or a sequence of strings to a flat tuple, resolving the module's constants."""
         if isinstance(node, ast.Name):
             return texts(constants[node.id])
         if isinstance(node, ast.Starred):
             return texts(node.value)
         if isinstance(node, ast.Tuple | ast.List):
-            return tuple(text for each in node.elts for text in texts(each))
+            return tuple(text for element in node.elts for text in texts(element))
         return (ast.literal_eval(node),)
 
     for node in ast.walk(module):
@@ -103,9 +107,10 @@ def _declared(module: ast.Module) -> Iterator[Metric]:
 
 
 def _candidates(node: ast.AST) -> Iterator[tuple[str, list[ast.expr]]]:
-    """A metric is a call such as `Counter(NAME, HELP, LABELS)`, or an item `NAME: (HELP, LABELS)` in a table."""
+    """Yields the metric type and the arguments of each possible metric declaration in `node`: a call such as
+    `Counter(NAME, HELP, LABELS)`, or an item `NAME: (HELP, LABELS)` in a table."""
     if isinstance(node, ast.Call) and node.args and (kind := _type_of(node)):
-        labels = [each.value for each in node.keywords if each.arg in ("labelnames", "labels")]
+        labels = [keyword.value for keyword in node.keywords if keyword.arg in ("labelnames", "labels")]
         yield kind, [*node.args, *labels]
     elif isinstance(node, ast.Dict):
         for key, value in zip(node.keys, node.values, strict=True):
@@ -114,6 +119,7 @@ def _candidates(node: ast.AST) -> Iterator[tuple[str, list[ast.expr]]]:
 
 
 def _type_of(call: ast.Call) -> str:
+    """Returns the type of metric that the call creates, such as `counter`; empty if it creates none."""
     if named := _METRIC_TYPE.search(ast.unparse(call.func)):
         return named[0].lower()
     return "counter" if ast.unparse(call.args[0]).endswith("_total'") else ""  # imported under another name

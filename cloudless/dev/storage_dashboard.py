@@ -1,4 +1,4 @@
-"""The Grafana dashboard of the object store."""
+"""Defines the Grafana dashboard of the object store."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from cloudless.dev.panels import Dashboard, Panel, by_instance, stat
 from cloudless.dev.promql import RATE, quantiles, rates
 
 
-def _stat(title: str, series: str, *limits: float) -> Panel:
+def _max_stat(title: str, series: str, *limits: float) -> Panel:
     return stat(title, f"max({series})", *limits)
 
 
@@ -17,12 +17,12 @@ STORAGE: Final = Dashboard(
     title="Object store",
     rows={
         "Summary": [
-            _stat("Holders online", 'cloudless_storage_fabric_holders{state="online"}'),
-            _stat("Chunks", 'cloudless_storage_chunks{condition="total"}'),
-            _stat("Degraded chunks", 'cloudless_storage_chunks{condition="degraded"}', 1),
-            _stat("Unavailable chunks", 'cloudless_storage_chunks{condition="unavailable"}', 1, 1),
-            _stat("Lost chunks", 'cloudless_storage_chunks{condition="lost"}', 1, 1),
-            _stat("Collection suspended", "cloudless_storage_collection_suspended", 1),
+            _max_stat("Holders online", 'cloudless_storage_fabric_holders{state="online"}'),
+            _max_stat("Chunks", 'cloudless_storage_chunks{condition="total"}'),
+            _max_stat("Degraded chunks", 'cloudless_storage_chunks{condition="degraded"}', 1),
+            _max_stat("Unavailable chunks", 'cloudless_storage_chunks{condition="unavailable"}', 1, 1),
+            _max_stat("Lost chunks", 'cloudless_storage_chunks{condition="lost"}', 1, 1),
+            _max_stat("Collection suspended", "cloudless_storage_collection_suspended", 1),
         ],
         "Durability and repair": [
             Panel(

@@ -26,6 +26,7 @@ if TYPE_CHECKING:
 
 
 def source() -> str:
+    """Returns the text of the generated module."""
     lines: dict[str, str] = {}
     modules: set[str] = set()
     for servicer in (*SERVICERS, ENROLLMENT):
@@ -33,16 +34,16 @@ def source() -> str:
             for method in servicer.methods:
                 assert method.name not in lines, f"two services have an RPC named {method.name}"
                 lines[method.name], messages = _declaration(method, servicer.service)
-                modules.update(map(_module, messages))
+                modules.update(map(_pb2_module, messages))
     imports = "".join(f"    from {_PACKAGE} import {module}\n" for module in sorted(modules))
     return f"{_HEAD}{imports}\n" + "".join(lines[name] for name in sorted(lines))
 
 
 def _declaration(method: Method, service: Any) -> tuple[str, list[object]]:
-    """The line that declares an RPC, and the messages that it names."""
+    """Returns the line that declares an RPC, and the descriptors of the messages that it names."""
     rpc = service.methods_by_name[method.name]
     kind, messages = "Unary", [rpc.input_type, rpc.output_type]
-    arguments = [f'"{each}"' for each in (_module(service), service.name.removesuffix("Service"), method.name)]
+    arguments = [f'"{name}"' for name in (_pb2_module(service), service.name.removesuffix("Service"), method.name)]
     if rpc.server_streaming:
         kind = "Streaming"
     elif "next_page_token" in rpc.output_type.fields_by_name:
@@ -54,11 +55,11 @@ def _declaration(method: Method, service: Any) -> tuple[str, list[object]]:
         arguments.append("write=True")
     if method.at_most_once:
         arguments.append("at_most_once=True")
-    types = ", ".join(_module(each) + each.full_name.removeprefix(_PACKAGE) for each in messages)
+    types = ", ".join(_pb2_module(message) + message.full_name.removeprefix(_PACKAGE) for message in messages)
     return f"{method.name}: {kind}[{types}] = {kind}({', '.join(arguments)})\n", messages
 
 
-def _module(descriptor: Any) -> str:
+def _pb2_module(descriptor: Any) -> str:
     return f"{Path(descriptor.file.name).stem}_pb2"
 
 

@@ -1,4 +1,5 @@
-"""The Grafana dashboard of workflows. Counters are summed over coordinators; each coordinator has every gauge."""
+"""Defines the Grafana dashboard of workflows. Counters are summed over coordinators; each coordinator has every
+gauge."""
 
 from __future__ import annotations
 
@@ -11,6 +12,7 @@ _OF: Final = '{namespace=~"$namespace"}'
 
 
 def _total(metric: str) -> str:
+    """Returns a PromQL query that sums a gauge over the selected namespaces, counting each series once."""
     return f"sum(max without (instance) ({metric}{_OF})) or vector(0)"
 
 

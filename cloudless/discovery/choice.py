@@ -26,18 +26,18 @@ def host_of(address: str) -> str:
 
 
 def at_host(address: str, host: str) -> str:
-    """The address with another host."""
+    """Returns the address with its host replaced."""
     port = address.rpartition(":")[2]
     return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
 
 
 def is_on_lan(host: str) -> bool:
-    """Whether this is a private IPv4 address. Only those are announced, searched for and accepted over mDNS."""
+    """Returns whether this is a private IPv4 address. Only those are announced, searched for and accepted over mDNS."""
     return _is_ip(host) and any(ip_address(host) in lan for lan in _LANS)
 
 
 def node_name(key_sha256: str) -> str:
-    """The name under which a node is announced. Only members of its fabric can tell which node has it."""
+    """Returns the name under which a node is announced. Only members of its fabric can tell which node has it."""
     return hashlib.sha256(f"node {key_sha256}".encode()).hexdigest()[:24]
 
 
@@ -46,7 +46,8 @@ def any_on_lan(addresses: Iterable[str]) -> bool:
 
 
 def is_elsewhere(address: str) -> bool:
-    """Whether a peer's address can mean the same on this machine."""
+    """Returns whether a peer's address can mean the same on this machine: it is not loopback, link-local or
+    unspecified."""
     if not _is_ip(host_of(address)):
         return host_of(address) not in ("", "localhost")
     host = ip_address(host_of(address))
@@ -54,7 +55,8 @@ def is_elsewhere(address: str) -> bool:
 
 
 def are_several(advertised: Sequence[str]) -> bool:
-    """Whether these are more addresses than a single coordinator has by default: its IP address, then its name."""
+    """Returns whether these are more addresses than a single coordinator has by default: its IP address, then its
+    name."""
     return len(advertised) > 1 and [_is_ip(host_of(address)) for address in advertised] != [True, False]
 
 
@@ -67,8 +69,11 @@ def _is_ip(host: str) -> bool:
 
 
 def moves(current: str, *, outbound: str, still_own: bool) -> bool:
-    """Whether a coordinator that advertises the host `current` changes to its `outbound` one, which is loopback without
-    a route. An address that still works stays, although a VPN or a second link has taken the default route."""
+    """Returns whether a coordinator that advertises the host `current` changes to its `outbound` one.
+
+    `outbound` is loopback without a route. An address that still works stays, although a VPN or a second link has taken
+    the default route.
+    """
     if outbound == current or ip_address(outbound).is_loopback:
         return False
     return (
@@ -77,40 +82,47 @@ def moves(current: str, *, outbound: str, still_own: bool) -> bool:
 
 
 def to_dial(*, configured: Iterable[str], learnt: Iterable[str], found: Iterable[str] = ()) -> tuple[str, ...]:
-    """`learnt`: what a coordinator last advertised. `found`: verified hints, which only add to the others."""
+    """Returns the distinct addresses to dial: configured, then last advertised (`learnt`), then verified hints."""
     return tuple(dict.fromkeys([*configured, *learnt, *found]))
 
 
 def to_verify(hints: Iterable[str], *, known: Sequence[str], jitter: Callable[[], float]) -> list[str]:
-    """The hints that are new. Of too many, a random sample, so that forged ones cannot hide the true one for long."""
+    """Returns the hints that are new. Of too many, a random sample, so that forged ones cannot hide the true one
+    long."""
     return sorted((hint for hint in dict.fromkeys(hints) if hint not in known), key=lambda _: jitter())[:HINTS_MAX]
 
 
 def with_found(found: Sequence[str], address: str) -> tuple[str, ...]:
-    """The latest verified hints, newest first."""
+    """Returns the latest verified hints with `address` added, newest first."""
     return tuple(dict.fromkeys([address, *found]))[:FOUND_MAX]
 
 
 def on_localhost(known: Iterable[str]) -> list[str]:
-    """Hints for a coordinator on this machine, which a changed address does not move."""
+    """Returns hints for a coordinator on this machine, which a changed address does not move."""
     return list(dict.fromkeys(at_host(address, "127.0.0.1") for address in known))
 
 
 def entrances(stored: Sequence[str], *, coordinators: Iterable[str]) -> tuple[str, ...]:
-    """The enrolment addresses to try. A coordinator that moves keeps its ports, so the `stored` ports are tried first
-    on each host of `coordinators` that is new."""
+    """Returns the enrolment addresses to try.
+
+    A coordinator that moves keeps its ports, so the `stored` ports are tried first on each host of `coordinators` that
+    is new.
+    """
     old = {host_of(address) for address in stored}
     hosts = [host for host in map(host_of, coordinators) if host not in old]
     return tuple(dict.fromkeys([*(at_host(address, host) for host in hosts for address in stored), *stored]))
 
 
 def search_delay_s(searches: int) -> float:
-    """The delay before the next search, after this many without a session."""
+    """Returns the delay before the next search, after this many without a session."""
     return float(min(SEARCH_DELAY_S_FIRST * 2 ** min(searches, 8), SEARCH_DELAY_S_MAX))
 
 
 def fabric_tags(roots_pem: bytes) -> tuple[str, ...]:
-    """A short hash of each of the last root certificates. Members of one fabric share a tag, even if one has missed a
-    CA rotation. Roots are public: the enrolment listener presents them."""
+    """Returns a short hash of each of the last root certificates.
+
+    Members of one fabric share a tag, even if one has missed a CA rotation. Roots are public: the enrolment listener
+    presents them.
+    """
     bodies = (b"".join(part.partition(b"-----END")[0].split()) for part in roots_pem.split(b"-----BEGIN")[1:])
     return tuple(dict.fromkeys(hashlib.sha256(b"mdns" + body).hexdigest()[:16] for body in bodies))[-_ROOTS_MAX:]

@@ -28,7 +28,7 @@ _ADDRESSES_MAX: Final = 4  # of one service
 
 
 def lan_hosts() -> list[str]:
-    """This machine's private IPv4 addresses. Raises OSError."""
+    """Returns this machine's private IPv4 addresses. Raises OSError."""
     if not _can_list_interfaces():
         return list(filter(is_on_lan, [multicast_source()]))
     every = (address.ip for adapter in ifaddr.get_adapters() for address in adapter.ips)
@@ -36,7 +36,7 @@ def lan_hosts() -> list[str]:
 
 
 def _can_list_interfaces() -> bool:
-    """Android denies the netlink socket of getifaddrs(3)."""
+    """Returns whether the interfaces can be listed; Android denies the netlink socket of getifaddrs(3)."""
     try:
         ifaddr.get_adapters()
     except PermissionError:
@@ -45,7 +45,7 @@ def _can_list_interfaces() -> bool:
 
 
 def _zeroconf(hosts: Sequence[str], *, unicast: bool = False) -> AsyncZeroconf:
-    """zeroconf lists the interfaces for any choice but the default one."""
+    """Returns a zeroconf instance for these hosts, or for the default interface if interfaces cannot be listed."""
     return AsyncZeroconf(list(hosts) if _can_list_interfaces() else InterfaceChoice.Default, unicast=unicast)
 
 
@@ -63,7 +63,7 @@ async def announced(
 async def responding(
     kind: str, name: str, *, hosts: Sequence[str], port: int, properties: dict[str, str]
 ) -> AsyncIterator[None]:
-    """As `announced`, for any service."""
+    """Answers queries for a service of any kind during the block, as `announced` does for a coordinator."""
     service = AsyncServiceInfo(
         kind, f"{name}.{kind}", port=port, properties=properties, server=f"{name}.local.", parsed_addresses=list(hosts)
     )
@@ -77,8 +77,8 @@ async def responding(
 
 
 class _OnlyFromLan(asyncio.DatagramProtocol):
-    """zeroconf answers unicast queries from any source, which RFC 6762 (5.5) advises against: on a cloud server, the
-    internet could use it as a reflector."""
+    """Drops datagrams from outside the LAN. zeroconf would answer them, against RFC 6762 (5.5), so that the internet
+    could use a cloud server as a reflector."""
 
     def __init__(self, inner: asyncio.DatagramProtocol) -> None:
         self._inner = inner
@@ -89,7 +89,7 @@ class _OnlyFromLan(asyncio.DatagramProtocol):
 
 
 async def query(tags: Collection[str]) -> list[str]:
-    """The addresses (host:port) that are announced under one of these tags; not verified. Takes `LISTEN_S`. Raises
+    """Returns the unverified host:port addresses announced under one of these tags. Takes `LISTEN_S`. Raises
     OSError."""
     return [
         f"{host}:{service.port}"
@@ -104,7 +104,7 @@ def hosts_of(service: AsyncServiceInfo) -> list[str]:
 
 
 async def browse(kind: str, hosts: list[str]) -> list[AsyncServiceInfo]:
-    """The services of this kind that answer on the interfaces with these addresses. Raises OSError."""
+    """Returns the services of this kind that answer on the interfaces with these addresses. Raises OSError."""
     if not hosts:
         return []
     # A host's firewall does not relate a unicast answer to a multicast query. A phone's Wi-Fi drops multicast unless an

@@ -14,7 +14,7 @@ from cloudless.discovery import choice, mdns
 
 
 async def run(name: str, port: int, hosts: list[str]) -> None:
-    """Raises OSError."""
+    """Announces this node and prints the others that answer, until standard input ends. Raises OSError."""
     ended = asyncio.Event()
     asyncio.get_running_loop().add_reader(sys.stdin, ended.set)
     delay_s = choice.SEARCH_DELAY_S_FIRST

@@ -14,7 +14,7 @@ TIMEOUT_S: Final = 3.0
 
 
 async def coordinator_at(address: str, *, roots_pem: bytes, trust_domain: str) -> str:
-    """The id of the coordinator at host:port, whose certificate leads to one of these roots; "" if there is none."""
+    """Returns the id of the coordinator at host:port whose certificate leads to one of these roots, or ""."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     # In TLS 1.3, the handshake completes here before the server checks for a client certificate.
     context.minimum_version = ssl.TLSVersion.TLSv1_3

@@ -1,4 +1,4 @@
-"""One search for a fabric's coordinators, for programs that keep no session: clients, and other coordinators."""
+"""Searches once for a fabric's coordinators, for programs that keep no session: clients, and other coordinators."""
 
 from __future__ import annotations
 
@@ -16,8 +16,10 @@ from cloudless.identity.credentials import Credentials
 async def search(
     known: Sequence[str], credentials: Credentials, *, methods: Collection[str], wanted: int = 1
 ) -> dict[str, str]:
-    """Verified addresses, by coordinator id. `known`: the addresses so far. Returns once `wanted` coordinators are
-    found, or after at most eight seconds."""
+    """Searches for coordinators, and returns their verified addresses by id. `known` are the addresses so far.
+
+    It returns once `wanted` coordinators are found, or after at most eight seconds.
+    """
     found: dict[str, str] = {}
     enough = asyncio.Event()
 

@@ -1,4 +1,4 @@
-"""Whom a route, a published port or a bucket admits. `Audience` has the fields of its message in exposure.proto."""
+"""Describes whom a route, a port or a bucket admits. `Audience` has the fields of its message in exposure.proto."""
 
 from __future__ import annotations
 
@@ -37,8 +37,8 @@ class Visitor(NamedTuple):
 
 @quick_frozen
 class Audience:
-    """A client must come from one of `networks` or be a private device, must not be in `except_networks`, and must
-    pass each check that is set."""
+    """Describes the clients that are admitted. A client must come from one of `networks` or be a private device, must
+    not be in `except_networks`, and must pass each check that is set."""
 
     networks: tuple[str, ...] = ALL
     devices: bool = False
@@ -55,7 +55,7 @@ class Audience:
         return _kind(self)
 
     def __str__(self) -> str:
-        """Follows "open to"."""
+        """Describes the audience in words that can follow "open to"."""
         if (kind := self.kind) == NOBODY:
             return NOBODY
         places = listed(self.except_networks, _NAMED_MAX)
@@ -78,7 +78,7 @@ class Audience:
         )
 
     def is_within(self, other: Audience) -> bool:
-        """Whether `other` admits everybody whom this one does. In doubt it does not."""
+        """Returns whether `other` admits everybody whom this one does. In doubt it returns False."""
         if self.kind == NOBODY:
             return True
         if networks.minus(self._addresses, other._addresses):
@@ -90,7 +90,7 @@ class Audience:
                 networks.spans(other.except_networks), networks.spans(self.except_networks)
             ):
                 return False
-        is_named = self._has_login and all(other._names(each, ()) for each in self.login_users)
+        is_named = self._has_login and all(other._names(user, ()) for user in self.login_users)
         return (
             (not other._has_login or (is_named and {*self.login_groups} <= {*other.login_groups}))
             and other.password_secret in ("", self.password_secret)
@@ -99,7 +99,8 @@ class Audience:
         )
 
     def drops_a_restriction(self, earlier: Audience) -> bool:
-        """As opposed to a longer list of users or networks, or one login in the place of another."""
+        """Returns whether a whole kind of restriction that `earlier` had is gone, as opposed to a longer list of users
+        or networks, or one login in the place of another."""
         if any(earlier._checks()) and not any(self._checks()):
             return True
         was_limited = not networks.is_broad(earlier._addresses) or earlier.except_networks
@@ -118,12 +119,14 @@ class Audience:
         return bool(self.login_users or self.login_groups)
 
     def _names(self, user: str, groups: Collection[str]) -> bool:
+        """Returns whether the login list names the user, the user's mail domain, or one of the groups."""
         domain = f"*@{user.rpartition('@')[2]}" if "@" in user else user
         return bool({user, domain} & {*self.login_users} or {*groups} & {*self.login_groups})
 
     def _checks(self) -> Iterator[str]:
+        """Yields a phrase for each check that a client must pass: login, password, checker and credential."""
         if self._has_login:
-            yield listed((*self.login_users, *(f"group {each}" for each in self.login_groups)), _NAMED_MAX)
+            yield listed((*self.login_users, *(f"group {group}" for group in self.login_groups)), _NAMED_MAX)
         if self.password_secret:
             yield f"users with a password in secret {self.password_secret}"
         if self.checker:
@@ -132,9 +135,10 @@ class Audience:
             yield f"users with {self.credential}"
 
     def _places(self) -> str:
+        """Describes in words where clients may come from: private devices, networks, or both."""
         named = {LOOPBACK: "its own node", PRIVATE: "private networks"}.get(self.networks)
         limit = f" in {listed(self.device_networks, _NAMED_MAX)}" if self.device_networks else ""
-        places = [f"private devices{limit}"] * self.devices + [named or listed(self.networks, _NAMED_MAX)]
+        places = [f"private devices{limit}" if self.devices else "", named or listed(self.networks, _NAMED_MAX)]
         return " and ".join(filter(None, places))
 
 
@@ -154,7 +158,7 @@ ACCESS_KEY: Final = "an access key"
 
 
 def of_ingress(spec: IngressSpec, when: Collection[IngressCondition] = ()) -> Audience:
-    """`when`: the conditions of one rule."""
+    """Returns the audience of an ingress, narrowed by `when`, the conditions of one rule."""
     allowed = spec.allow_from or (() if spec.private else ALL)
     audience = Audience(
         networks=allowed,
@@ -167,7 +171,7 @@ def of_ingress(spec: IngressSpec, when: Collection[IngressCondition] = ()) -> Au
         checker=spec.forward_auth.url if spec.forward_auth else "",
         credential="a role in the fabric" if spec.console else "the webhook's secret" if spec.git_webhook else "",
     )
-    for test in (each for each in when if each.type == "client"):
+    for test in (condition for condition in when if condition.type == "client"):
         if test.negate:
             audience = replace(audience, except_networks=(*audience.except_networks, *test.values))
         else:
@@ -179,12 +183,12 @@ def of_ingress(spec: IngressSpec, when: Collection[IngressCondition] = ()) -> Au
 
 
 def of_port(node_address: str) -> Audience:
-    """The fabric does not know the firewalls and routers in front of a node."""
+    """Returns the audience of a port bound to this address, regardless of firewalls, which the fabric cannot see."""
     if node_address and networks.contains(LOOPBACK, node_address):
         return Audience(networks=LOOPBACK)
     return Audience(networks=PRIVATE if node_address and networks.contains(PRIVATE, node_address) else ALL)
 
 
 def of_bucket(public_access: str) -> Audience:
-    """At an S3 endpoint. With `policy`, any holder of a key can publish an object, so it counts as open."""
+    """Returns a bucket's audience at an S3 endpoint. `policy` counts as open, as any key can publish an object."""
     return Audience() if public_access in ("read", "policy") else Audience(credential=ACCESS_KEY)

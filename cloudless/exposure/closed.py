@@ -1,4 +1,4 @@
-"""Why a proxy's settings keep a route closed. These are reasons of `IngressProblem`."""
+"""Defines the reasons of `IngressProblem` for which a proxy's settings keep a route closed."""
 
 from __future__ import annotations
 

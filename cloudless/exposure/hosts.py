@@ -1,4 +1,4 @@
-"""What a namespace remembers of a restricted host. Each class has the fields of its message in exposure.proto."""
+"""Defines what a namespace remembers of a restricted host, with the fields of the messages in exposure.proto."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from cloudless.resources.ingress.model import IngressSpec
 
 @quick_frozen
 class KnownBypass:
-    """A way in that admits clients whom a guard does not."""
+    """Describes a way in that admits clients whom a guard does not."""
 
     name: str = ""  # the host of a route, or the port of a container
     path: str = ""
@@ -27,7 +27,7 @@ class KnownBypass:
 
 @quick_frozen
 class HostGuard:
-    """The audience of one path of a host, and what that path has served."""
+    """Holds the audience of one path of a host, and what that path has served."""
 
     host: str = ""
     path: str = ""

@@ -27,7 +27,7 @@ _ONLY_HTTP: Final = IngressCondition("scheme", values=(HTTP,))
 
 
 def within(spec: IngressSpec, allowed: tuple[str, ...]) -> IngressSpec:
-    """Admits only the clients that `spec` admits, and whose address is in `allowed`."""
+    """Returns the spec narrowed to the clients that it admits and whose address is in `allowed`."""
     ours = networks.common(spec.allow_from, allowed) if spec.allow_from or spec.private else allowed
     devices = networks.common(spec.devices_from or ALL, allowed) if spec.private else ()
     if not ours and not devices:
@@ -36,7 +36,7 @@ def within(spec: IngressSpec, allowed: tuple[str, ...]) -> IngressSpec:
 
 
 def made_private(spec: IngressSpec) -> IngressSpec:
-    """Admits only private devices, and of those only the ones that `spec` admits."""
+    """Returns the spec narrowed to private devices, and of those only the ones that it admits."""
     return spec if spec.private else replace(spec, private=True, allow_from=(), devices_from=spec.allow_from)
 
 
@@ -48,7 +48,7 @@ def with_middlewares(
     inherited = [IngressMiddleware(use=name) for name in dict.fromkeys(first)]
     if not inherited and not any(step.use for step in spec.middlewares):
         return spec, False
-    stripped = [IngressMiddleware(rewrite=IngressRewrite((each.strip_prefix,))) for each in spec.rules[:1]]
+    stripped = [IngressMiddleware(rewrite=IngressRewrite((rule.strip_prefix,))) for rule in spec.rules[:1]]
     own = _with_checks(spec, spec.middlewares)
     steps: list[IngressMiddleware] = []
     https_only, uses = False, 0
@@ -70,22 +70,24 @@ def with_middlewares(
 
 
 def _reads_path(steps: Sequence[IngressMiddleware]) -> bool:
+    """Returns whether a step depends on the path: a rewrite, a redirect, or a credentials check after other steps."""
     placed = dropwhile(lambda step: step.check, steps)
     return any(step.rewrite or step.redirect or step.check == CREDENTIALS for step in placed)
 
 
 def _with_checks(owner: IngressSpec | ProxyMiddleware, steps: Sequence[IngressMiddleware]) -> list[IngressMiddleware]:
-    """A check without a place comes first."""
+    """Returns the steps, preceded by the checks that `owner` needs and that have no place among them."""
     has_login = isinstance(owner, IngressSpec) and owner.login is not None
     needed = {
         ADDRESSES: bool(owner.allow_from or owner.deny_from) or (isinstance(owner, IngressSpec) and owner.private),
         CREDENTIALS: bool(owner.basic_auth or owner.forward_auth) or has_login,
     }
     checks = (IngressMiddleware(check=name) for name, is_needed in needed.items() if is_needed)
-    return [*(each for each in checks if each not in steps), *steps]
+    return [*(check for check in checks if check not in steps), *steps]
 
 
 def _restricted(spec: IngressSpec, by: ProxyMiddleware) -> IngressSpec:
+    """Returns the spec with a middleware's restrictions added. Raises Closed for a second login of one kind."""
     if by.basic_auth and spec.basic_auth and by.basic_auth.secret != spec.basic_auth.secret:
         what = f"the middleware {by.name} asks for a second password, and a request can carry only one"
         raise Closed(UNSUPPORTED, what, "keep one list of users")
@@ -102,15 +104,15 @@ def _restricted(spec: IngressSpec, by: ProxyMiddleware) -> IngressSpec:
 
 
 def with_schemes(spec: IngressSpec, schemes: Collection[str]) -> IngressSpec:
-    """Serves only these schemes, and redirects HTTP if it is not among them. Raises Closed."""
+    """Returns the spec changed to serve only these schemes, and to redirect HTTP if it is none. Raises Closed."""
     host = next(iter(hosts_of(spec)), "")
     is_certified = tls_of(spec)[host].issuer != NONE
     if HTTPS in schemes and not is_certified and host:
         is_public_wildcard = host.startswith("*.") and not is_private(host)
-        spec = replace(spec, tls=(IngressTls(issuer=ACME),) * is_public_wildcard, redirect_to_https=False)
+        spec = replace(spec, tls=(IngressTls(issuer=ACME),) if is_public_wildcard else (), redirect_to_https=False)
     elif HTTPS not in schemes and is_certified:  # another route has brought the certificate
         rules = (
-            replace(each, when=(*each.when, _ONLY_HTTP)) if _ONLY_HTTP not in each.when else each for each in spec.rules
+            replace(rule, when=(*rule.when, _ONLY_HTTP)) if _ONLY_HTTP not in rule.when else rule for rule in spec.rules
         )
         spec = replace(spec, rules=tuple(rules))
     elif not schemes:

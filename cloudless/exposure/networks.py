@@ -1,4 +1,4 @@
-"""Sets of client addresses, as the lists of networks that a manifest has."""
+"""Computes with sets of client addresses, given as the lists of networks that a manifest has."""
 
 from __future__ import annotations
 
@@ -28,9 +28,9 @@ def _span(network: IPv4Network | IPv6Network) -> Span:
 
 @lru_cache(maxsize=256)
 def spans(networks: tuple[str, ...], without: tuple[str, ...] = ()) -> tuple[Span, ...]:
-    """Sorted and disjoint. A text that is no network has no address."""
+    """Returns the addresses of `networks` minus `without`, as sorted, disjoint spans. Invalid texts are ignored."""
     merged: list[Span] = []
-    for start, end in sorted(_span(each) for text in networks if (each := parse_network(text)) is not None):
+    for start, end in sorted(_span(network) for text in networks if (network := parse_network(text)) is not None):
         if merged and start <= merged[-1][1]:
             merged[-1] = merged[-1][0], max(end, merged[-1][1])
         else:
@@ -42,7 +42,7 @@ def minus(whole: Iterable[Span], removed: Sequence[Span]) -> tuple[Span, ...]:
     left: list[Span] = []
     for first, end in whole:
         start = first
-        for low, high in (each for each in removed if each[0] < end and each[1] > first):
+        for low, high in (span for span in removed if span[0] < end and span[1] > first):
             left += [(start, low)] if start < low else []
             start = high
         left += [(start, end)] if start < end else []
@@ -54,13 +54,13 @@ def contains(networks: tuple[str, ...], address: str) -> bool:
 
 
 def common(one: tuple[str, ...], other: tuple[str, ...]) -> tuple[str, ...]:
-    """The networks of the addresses that are in both lists."""
-    ours = [each for each in one if not minus(spans((each,)), spans(other))]
-    theirs = [each for each in other if not minus(spans((each,)), spans(one))]
-    return tuple(dict.fromkeys(each for each in (*ours, *theirs) if spans((each,))))
+    """Returns the networks of the addresses that are in both lists."""
+    ours = [network for network in one if not minus(spans((network,)), spans(other))]
+    theirs = [network for network in other if not minus(spans((network,)), spans(one))]
+    return tuple(dict.fromkeys(network for network in (*ours, *theirs) if spans((network,))))
 
 
 def is_broad(addresses: Sequence[Span]) -> bool:
-    """Whether they are most of the internet, as `0.0.0.0/0` is without a few networks."""
+    """Returns whether the addresses are most of the internet, as `0.0.0.0/0` is without a few networks."""
     ipv4 = sum(min(end, _IPV6_START) - start for start, end in addresses if start < _IPV6_START)
     return ipv4 >= _BROAD[4] or sum(end - start for start, end in addresses) - ipv4 >= _BROAD[6]

@@ -50,7 +50,7 @@ _USUAL: Final = tuple(
 
 
 class Config(Protocol):
-    """A ProxyConfig, as a record, a document or a resource of the planner."""
+    """Describes a ProxyConfig, as a record, a document or a resource of the planner."""
 
     @property
     def metadata(self) -> Metadata: ...
@@ -65,15 +65,16 @@ class Effective(NamedTuple):
 
 
 def effective(metadata: Metadata, spec: IngressSpec, configs: Iterable[Config]) -> Effective:
-    """`configs`: all those of the ingress's namespace. No other namespace has a say."""
+    """Returns the route's spec as its proxy serves it, or a closed one with the reason. `configs` are all those of the
+    ingress's namespace; no other namespace has a say."""
     if spec.proxy is None:
         return Effective(spec)
-    ordered, config = sorted(configs, key=lambda each: each.metadata.name), None
+    ordered, config = sorted(configs, key=lambda candidate: candidate.metadata.name), None
     try:
         config = chosen(metadata, spec.proxy, ordered)
         served = _Route(spec, spec.proxy, config, ordered).served()
-        for each in validate_ingress(replace(metadata, labels={}, annotations={}), served):
-            raise Closed(UNSUPPORTED, f"with the middlewares of its proxy, {each.message}", each.remedy)
+        for violation in validate_ingress(replace(metadata, labels={}, annotations={}), served):
+            raise Closed(UNSUPPORTED, f"with the middlewares of its proxy, {violation.message}", violation.remedy)
         return Effective(served, None, config.metadata.name if config else "")
     except Closed as why:
         shut = IngressSpec(spec.rules, spec.default_backend, (IngressTls(issuer=NONE),), deny_from=ALL)
@@ -83,31 +84,35 @@ def effective(metadata: Metadata, spec: IngressSpec, configs: Iterable[Config]) 
 
 
 def chosen(metadata: Metadata, proxy: IngressProxy, configs: Sequence[Config]) -> Config | None:
-    """The route's proxy; None if it has none. Raises Closed."""
+    """Returns the config of the route's proxy, or None if it has none. Raises Closed."""
     if proxy.config == NO_PROXY:
         return None
-    same = [each for each in configs if each.spec.program == proxy.program]
-    live, project = [each for each in same if not each.spec.removed], metadata.labels.get(COMPOSE_PROJECT, "")
+    same = [config for config in configs if config.spec.program == proxy.program]
+    live, project = [config for config in same if not config.spec.removed], metadata.labels.get(COMPOSE_PROJECT, "")
     if proxy.config:
-        for each in (each for each in live if each.metadata.name == proxy.config):
-            return each
+        for config in (candidate for candidate in live if candidate.metadata.name == proxy.config):
+            return config
         remedy = f"run `cloudlessctl compose up -d` in the project {proxy.config}"
         raise Closed(NO_PROXY_CONFIG, f"its proxy, that of project {proxy.config}, is not deployed", remedy)
-    for each in (each for each in live if project and each.metadata.labels.get(COMPOSE_PROJECT) == project):
-        return each
-    near = [each for each in live if {*each.spec.networks} & {*proxy.networks}]
-    for each in (each for each in same if each.spec.removed not in ("", dns_label(project))):
-        if project in each.spec.used_by or (not near and {*each.spec.networks} & {*proxy.networks}):
+    for config in (
+        candidate for candidate in live if project and candidate.metadata.labels.get(COMPOSE_PROJECT) == project
+    ):
+        return config
+    near = [config for config in live if {*config.spec.networks} & {*proxy.networks}]
+    for config in (candidate for candidate in same if candidate.spec.removed not in ("", dns_label(project))):
+        if project in config.spec.used_by or (not near and {*config.spec.networks} & {*proxy.networks}):
             remedy = f"deploy that project again; or, {_WITHOUT}"
-            raise Closed(REMOVED, f"its proxy, that of project {each.spec.removed}, was removed", remedy)
+            raise Closed(REMOVED, f"its proxy, that of project {config.spec.removed}, was removed", remedy)
     found = near or live
     if found[1:]:
-        found = [each for each in found if not any(_refusal(each, service) for service in proxy.services)] or found
+        found = [
+            config for config in found if not any(_refusal(config, service) for service in proxy.services)
+        ] or found
     if found[1:]:
         named = {*proxy.routers[0].entry_points}
-        found = [each for each in found if named & {entry.name for entry in each.spec.entry_points}] or found
+        found = [config for config in found if named & {entry.name for entry in config.spec.entry_points}] or found
     if found[1:]:
-        what = f"the proxies of {listed([each.metadata.name for each in found])} could each serve it"
+        what = f"the proxies of {listed([config.metadata.name for config in found])} could each serve it"
         raise Closed(AMBIGUOUS, what, f"name one, or {NO_PROXY}, in the label {PROXY_LABEL}")
     if not found and proxy.required:
         what = "its proxy is in a profile that is not enabled, and no other is deployed"
@@ -116,7 +121,7 @@ def chosen(metadata: Metadata, proxy: IngressProxy, configs: Sequence[Config]) -
 
 
 def _refusal(config: Config, service: LabelledService) -> Closed | None:
-    """Why the proxy ignores the labels of a service."""
+    """Returns why the proxy ignores the labels of a service, or None if it reads them."""
     spec, owner = config.spec, f"the proxy of project {config.metadata.name}"
     if spec.must_enable and ENABLE_LABEL not in map(str.lower, service.labels):
         what = f"{owner} has exposedByDefault=false, and the service {service.name} lacks {ENABLE_LABEL}"
@@ -138,11 +143,13 @@ class _Route:
         self._spec, self._proxy, self._config, self._all = spec, proxy, config, all_
         self._settings: ProxyConfigSpec = config.spec if config else ProxyConfigSpec(entry_points=_USUAL)
         self._owner = f"the proxy of project {config.metadata.name}" if config else ""
-        opted_out = any(each.labels.get(PRIVATE_LABEL, "").strip().lower() == "false" for each in proxy.services[:1])
+        opted_out = any(
+            service.labels.get(PRIVATE_LABEL, "").strip().lower() == "false" for service in proxy.services[:1]
+        )
         self._inherits_privacy = self._settings.private and not opted_out
 
     def served(self) -> IngressSpec:
-        """Raises Closed."""
+        """Returns the route's spec with its proxy's entry points, middlewares and privacy applied. Raises Closed."""
         spec, (main, *twins) = replace(self._spec, proxy=None), self._proxy.routers
         for service in self._proxy.services:
             if self._config is not None and (refusal := _refusal(self._config, service)):
@@ -157,7 +164,7 @@ class _Route:
             entries, schemes = entries + more, schemes | (schemes_of(twin, more) & {HTTP})
         if any(rule.protocol == PASSTHROUGH for rule in spec.rules):
             return layers.made_private(spec) if self._inherits_privacy else spec
-        first = [name for each in entries if not each.redirects for name in each.middlewares]
+        first = [name for entry in entries if not entry.redirects for name in entry.middlewares]
         spec, https_only = layers.with_middlewares(spec, first, self._middleware)
         spec = layers.made_private(spec) if self._inherits_privacy else spec
         spec = replace(spec, trusted_proxies=spec.trusted_proxies or self._settings.trusted_proxies)
@@ -166,24 +173,26 @@ class _Route:
         return layers.with_schemes(spec, schemes - {HTTP} if https_only else schemes)
 
     def _entry_points(self, router: IngressRouter) -> list[ProxyEntryPoint]:
+        """Returns the entry points through which the router is served. Raises Closed if none is usable."""
         is_private = self._spec.private or self._inherits_privacy
         if not (found := entry_points_of(router, self._settings.entry_points)):
             if is_private and self._config is None:
                 return [ProxyEntryPoint()]
             raise self._unknown(router)
-        serving = [each for each in found if not each.redirects] or found
+        serving = [entry for entry in found if not entry.redirects] or found
         if not (usable := usable_among(serving, is_private=is_private)):
             what = f"the entry point {serving[0].name} of {self._owner} is not published on all addresses"
             remedy = f"for private devices, add the label {PRIVATE_LABEL}=true; for anyone, use a public entry point"
             raise Closed(NOT_PUBLIC, what, remedy)
-        for each in (each for each in usable if each.unsupported):
-            raise Closed(UNSUPPORTED, f"the entry point {each.name} of {self._owner} has {each.unsupported}")
+        for entry in (candidate for candidate in usable if candidate.unsupported):
+            raise Closed(UNSUPPORTED, f"the entry point {entry.name} of {self._owner} has {entry.unsupported}")
         return usable
 
     def _unknown(self, router: IngressRouter) -> Closed:
+        """Returns the error for a router whose entry points no proxy defines."""
         named = f"the entry point {listed(router.entry_points)}" if router.entry_points else "a default entry point"
         if self._config is not None:
-            known = listed([each.name for each in self._settings.entry_points])
+            known = listed([entry.name for entry in self._settings.entry_points])
             return Closed(NO_ENTRY_POINT, f"{self._owner} does not have {named}", f"use one of its own: {known}")
         remedy = (
             f"{_DEPLOY}; without one, add the label {PRIVATE_LABEL}=true for private devices, or use the entry point "
@@ -192,27 +201,28 @@ class _Route:
         return Closed(NO_ENTRY_POINT, f"no proxy of this namespace defines {named}, which may be private", remedy)
 
     def _middleware(self, name: str) -> ProxyMiddleware:
-        """Those in labels belong to all projects, and those in files to one proxy."""
-        own = [each for each in self._settings.middlewares if each.name == name]
+        """Finds a middleware by name, or raises Closed. Those in labels belong to all projects, those in files to
+        one."""
+        own = [middleware for middleware in self._settings.middlewares if middleware.name == name]
         others = [
-            each
+            middleware
             for config in self._all
             if not config.spec.removed and "@" not in name
-            for each in config.spec.middlewares
-            if each.name == name
+            for middleware in config.spec.middlewares
+            if middleware.name == name
         ]
         found, refusals = [], []
-        for each in own or others:
-            refusal = _refusal(self._config, each.defined_by) if self._config and each.defined_by else None
+        for middleware in own or others:
+            refusal = _refusal(self._config, middleware.defined_by) if self._config and middleware.defined_by else None
             refusals += [refusal] if refusal else []
-            found += [] if refusal else [each]
+            found += [] if refusal else [middleware]
         if not found and refusals:
             why = refusals[0].problem
             raise Closed(NO_MIDDLEWARE, f"the middleware {name} does not count: {refusals[0].cause}", why.remedy)
         if not found:
             remedy = "deploy the project that defines it in this namespace, define it in your own labels, or remove it"
             raise Closed(NO_MIDDLEWARE, f"no project of this namespace defines the middleware {name}", remedy)
-        if any(replace(each, defined_by=None) != replace(found[0], defined_by=None) for each in found):
+        if any(replace(middleware, defined_by=None) != replace(found[0], defined_by=None) for middleware in found):
             raise Closed(AMBIGUOUS, f"several projects define the middleware {name} differently", "rename one")
         if found[0].unsupported:
             raise Closed(UNSUPPORTED, f"the middleware {name} has {found[0].unsupported}")
@@ -220,21 +230,25 @@ class _Route:
 
 
 def entry_points_of(router: IngressRouter, defined: Sequence[ProxyEntryPoint]) -> list[ProxyEntryPoint]:
-    """As in Traefik, unknown names are skipped."""
-    return [each for each in defined if (each.name in router.entry_points if router.entry_points else each.as_default)]
+    """Returns the entry points that the router names, or else the defaults. As in Traefik, unknown ones are skipped."""
+    return [
+        entry for entry in defined if (entry.name in router.entry_points if router.entry_points else entry.as_default)
+    ]
 
 
 def usable_among(entries: Sequence[ProxyEntryPoint], *, is_private: bool) -> list[ProxyEntryPoint]:
-    """Those that stand for the two ports of an ingress node."""
-    allowed = [each for each in entries if each.public or is_private]
-    return [each for each in allowed if each.port in (80, 443) or is_private] or allowed
+    """Returns the entry points that the route may use, preferring those on an ingress node's ports 80 and 443."""
+    allowed = [entry for entry in entries if entry.public or is_private]
+    return [entry for entry in allowed if entry.port in (80, 443) or is_private] or allowed
 
 
 def schemes_of(router: IngressRouter, entries: Iterable[ProxyEntryPoint]) -> set[str]:
-    serving = (each for each in entries if not each.redirects)
-    return {HTTPS if router.tls or each.tls or each.port == 443 else HTTP for each in serving}
+    serving = (entry for entry in entries if not entry.redirects)
+    return {HTTPS if router.tls or entry.tls or entry.port == 443 else HTTP for entry in serving}
 
 
 def revived(configs: Iterable[Config]) -> Mapping[str, ProxyConfigSpec]:
-    """The settings of the removed ones, by their former names."""
-    return {each.spec.removed: replace(each.spec, removed="", used_by=()) for each in configs if each.spec.removed}
+    """Returns the settings of the removed proxy configs, by their former names."""
+    return {
+        config.spec.removed: replace(config.spec, removed="", used_by=()) for config in configs if config.spec.removed
+    }

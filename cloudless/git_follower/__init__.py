@@ -1,4 +1,4 @@
-"""The programs that make an app follow a git repository. They run on a node, because coordinators call no address.
+"""Contains the programs that make an app follow a git repository. They run on a node: coordinators call no address.
 
 follower    the workload of a namespace: polls each repository, and starts `deploy` for a new commit
 deploy      fetches and renders one commit, and applies it or asks for a build

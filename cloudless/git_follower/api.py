@@ -1,4 +1,4 @@
-"""The connection to the API, through the relay of the replica's agent."""
+"""Connects to the API, through the relay of the replica's agent."""
 
 from __future__ import annotations
 
@@ -24,15 +24,15 @@ _UPLOAD_S: Final = 1800.0
 
 
 class Api:
-    """Each call has its own connection, which reaches the coordinator that the agent uses at that time. Methods raise
-    CloudlessError."""
+    """Calls GitFollowerService. Each call has its own connection, which reaches the coordinator that the agent uses at
+    that time. Methods raise CloudlessError."""
 
     def call(self, method: str, request: Message) -> Any:
         with _connected() as (stub, metadata):
             return getattr(stub, method)(request, timeout=TIMEOUT_S, metadata=metadata)
 
     def upload(self, requests: Iterator[app_follower_pb2.ImportBuiltImageRequest]) -> list[Any]:
-        """The images that a node imported."""
+        """Uploads an image archive to a node, and returns the images that it imported."""
         with _connected() as (stub, metadata):
             responses = stub.ImportBuiltImage(requests, timeout=_UPLOAD_S, metadata=metadata)
             return [image for response in responses for image in response.images]

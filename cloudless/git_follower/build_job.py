@@ -1,4 +1,4 @@
-"""The containers before and after a build. They have the job's credential, and trust nothing that the build wrote."""
+"""Implements the containers before and after a build. They have the job's credential, and trust none of its output."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ _RETRY_S: Final = 5.0
 
 
 def fetch(api: Api, directory: Path, private: Path) -> None:
-    """Checks out the commit, and writes the script."""
+    """Checks out the commit, and writes the build script, the apply request and the secrets to mask."""
 
     def attempt() -> None:
         assigned = api.call("WaitForGitWork", pb.WaitForGitWorkRequest()).work
@@ -47,19 +47,22 @@ def fetch(api: Api, directory: Path, private: Path) -> None:
         request, unbuilt, _ = prepare(api, work, secrets, work.state.commit, directory / "commit")
         (directory / SCRIPT).write_text(build_script.script(unbuilt, directory))
         (private / _PLAN).write_bytes(request.SerializeToString())
-        (private / _MASKED).write_text(json.dumps([each.hex() for each in _secrets_of(unbuilt.values(), secrets.env)]))
+        (private / _MASKED).write_text(
+            json.dumps([secret.hex() for secret in _secrets_of(unbuilt.values(), secrets.env)])
+        )
 
     _insisting(attempt)
 
 
 def _secrets_of(builds: Iterable[ImageBuild], env: bytes) -> Iterator[bytes]:
-    """What a build may print and a status must not show. Read before the build, which can change the files."""
+    """Yields the secrets that a build may print and a status must mask. Call before the build, which can change
+    files."""
     with suppress(DotenvError):  # then no build has got any of them
         yield from (value.encode(errors="replace") for value, _ in parse_dotenv(env, lambda _: None).values())
     for build in builds:
         yield from (value.encode(errors="replace") for value in build.args.values())
-        files = (each.partition(",src=")[2] for each in build.options if each.startswith("--secret="))
-        for path in (Path(each) for each in files if each and Path(each).is_file()):
+        files = (option.partition(",src=")[2] for option in build.options if option.startswith("--secret="))
+        for path in (Path(name) for name in files if name and Path(name).is_file()):
             with path.open("rb") as file:
                 data = file.read(_READ_BYTES)
             yield data
@@ -85,10 +88,12 @@ def apply(api: Api, directory: Path, private: Path, *, namespace: str) -> None:
 
 
 def _distribute(api: Api, request: pb.ApplyGitCommitRequest, key: str, archive: Path) -> None:
-    """Pins the image in the request. The job's own node must get it; the others can fetch it from that one."""
+    """Sends a built image to the app's nodes, and pins its digest in the request. The job's own node must get it; the
+    others can fetch it from that one."""
     own, *others = api.call("GetGitDeployment", pb.GetGitDeploymentRequest(app=request.app)).nodes
 
     def send(node: str) -> str:
+        """Uploads the archive to a node, and returns the image's digest."""
         with _regular(archive) as file:
             (image,) = api.upload(_chunks(file, node, f"{request.app}:{key}"))
         log.info("node %s has image %s", node, image.digest)
@@ -103,7 +108,7 @@ def _distribute(api: Api, request: pb.ApplyGitCommitRequest, key: str, archive: 
     architecture, tagged = request.images[key].split()
     pinned = f"{tagged.rpartition(':')[0]}@{digest}"
     request.images[key] = f"{architecture} {pinned}"
-    for container in (each for resource in request.content.resources for each in resource.workload.spec.containers):
+    for container in (item for resource in request.content.resources for item in resource.workload.spec.containers):
         container.image = pinned if container.image == tagged else container.image
     with suppress(OSError):  # the finished job stays for its log
         archive.unlink()
@@ -117,7 +122,8 @@ def _chunks(file: IO[bytes], node: str, reference: str) -> Iterator[pb.ImportBui
 
 
 def _regular(path: Path) -> IO[bytes]:
-    """A link could lead to this container's credential."""
+    """Opens a regular file, never a link, which could lead to this container's credential. Raises
+    FailedPrecondition."""
     with suppress(OSError):
         if stat.S_ISREG(path.lstat().st_mode):
             return os.fdopen(os.open(path, os.O_RDONLY | os.O_NOFOLLOW), "rb")
@@ -125,7 +131,7 @@ def _regular(path: Path) -> IO[bytes]:
 
 
 def _tail(path: Path, mask: ReplicaMask) -> str:
-    """It masks before it cuts."""
+    """Returns the last lines of a log, with secrets masked before the text is cut."""
     with _regular(path) as file:
         file.seek(max(0, os.fstat(file.fileno()).st_size - _READ_BYTES))
         masked = mask.ending(file.read(_READ_BYTES).decode(errors="replace"))
@@ -133,7 +139,8 @@ def _tail(path: Path, mask: ReplicaMask) -> str:
 
 
 def _insisting(step: Callable[[], object]) -> None:
-    """Retries while a server is away. The job's deadline bounds it."""
+    """Runs `step`, and retries while a server is unreachable. Exits with status 0 if the work is outdated. The job's
+    deadline bounds it."""
     delay_s = _RETRY_S
     while True:
         try:

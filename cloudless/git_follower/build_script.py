@@ -1,4 +1,4 @@
-"""The shell script that builds a commit's images with buildah, and the hash of each image's inputs."""
+"""Generates the shell script that builds a commit's images with buildah, and hashes each image's inputs."""
 
 from __future__ import annotations
 
@@ -30,22 +30,24 @@ _END: Final = 'rm -rf "$own" commit\nexit 0\n'  # the finished job stays for its
 
 
 def input_hash(build: ImageBuild, root: Path, builder_image: str) -> str:
-    """Equal for two commits if their builds read the same files and settings. Raises FailedPrecondition."""
+    """Returns a hash of the files and settings that a build reads. Raises FailedPrecondition."""
     from cloudless.git_follower.checkout import Checkout  # cloudlessctl uses `script`, also without dulwich
 
-    if not build.context.startswith("/") or any(each.startswith("--ssh") for each in build.options):
+    if not build.context.startswith("/") or any(option.startswith("--ssh") for option in build.options):
         what = "only a directory of the repository can be built, and without `ssh`"
         raise FailedPrecondition(f"{build.at}: {what}", remedy="push the image to a registry, and name it in `image:`")
-    named = (each.partition("src=")[2] or each.split("=", 2)[-1] for each in build.options if _names_a_path(each))
-    paths = [Path(each) for each in (build.context, build.dockerfile, *named) if each.startswith("/")]
+    named = (
+        option.partition("src=")[2] or option.split("=", 2)[-1] for option in build.options if _names_a_path(option)
+    )
+    paths = [Path(name) for name in (build.context, build.dockerfile, *named) if name.startswith("/")]
     settings = (builder_image, build.dockerfile_inline, sorted(build.args.items()), build.options)
     digest = hashlib.sha256(repr(settings).encode())
     for path in paths:
         if not Checkout(root, root=root).contains(path) or not path.exists():
             raise FailedPrecondition(f"{build.at}: the repository has no {os.path.relpath(path, root)}")
-        for each in _entries(path.resolve()):
-            data = os.fsencode(os.readlink(each)) if each.is_symlink() else each.read_bytes() if each.is_file() else b""
-            digest.update(repr((str(each.relative_to(root)), each.lstat().st_mode, len(data))).encode() + data)
+        for item in _entries(path.resolve()):
+            data = os.fsencode(os.readlink(item)) if item.is_symlink() else item.read_bytes() if item.is_file() else b""
+            digest.update(repr((str(item.relative_to(root)), item.lstat().st_mode, len(data))).encode() + data)
     return digest.hexdigest()[:32]
 
 
@@ -54,6 +56,7 @@ def _names_a_path(option: str) -> bool:
 
 
 def _entries(path: Path) -> Iterator[Path]:
+    """Yields the path and everything below it in a stable order, without following links."""
     waiting = [path]
     while waiting:
         yield (entry := waiting.pop())
@@ -61,8 +64,8 @@ def _entries(path: Path) -> Iterator[Path]:
 
 
 def script(builds: Mapping[str, ImageBuild], work: PurePath) -> str:
-    """Writes HASH.tar for each build, their output to LOG, and at last DONE. It succeeds even if a build fails, so that
-    the next container can report that."""
+    """Returns a script that writes HASH.tar for each build, their output to LOG, and at last DONE. It succeeds even if
+    a build fails, so that the next container can report that."""
     steps = []
     for key, build in builds.items():
         options = [f"--file={build.dockerfile}"] if build.dockerfile else []

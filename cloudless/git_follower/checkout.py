@@ -21,8 +21,8 @@ BYTES_MAX: Final = 2**30
 
 
 def write_tree(repository: Repo, tree_id: Any, root: Path) -> tuple[Path, ...]:
-    """Creates `root`. Each entry is created exclusively, so none is written through a link. As after `git clone`, a
-    submodule is an empty directory. Returns the submodules. Raises FailedPrecondition."""
+    """Writes a git tree into the new directory `root`, and returns its submodules, which are empty directories as after
+    `git clone`. Each entry is created exclusively, so none is written through a link. Raises FailedPrecondition."""
     root.mkdir(parents=True)
     entries = size_bytes = 0
     waiting, submodules = [(root, tree_id)], list[Path]()
@@ -77,16 +77,19 @@ class Checkout(Workstation):
         return (self.read_entry(path) + b"\n" if self.is_entry(path) else b"") + self.variables
 
     def is_entry(self, path: Path) -> bool:
+        """Returns whether the path is a file of the commit itself, regardless of `variables`."""
         return self.contains(path) and Workstation.is_file(self, path)
 
     def read_entry(self, path: Path) -> bytes:
+        """Reads a file as it is in the commit, without `variables`."""
         return Workstation.read(self, self._within(path))
 
     def how_to_fetch(self, command: str) -> str:
         return "following fetches neither LFS nor submodules: commit the files, or run `compose up` in a full clone"
 
     def _has_variables(self, path: Path) -> bool:
-        """Whether it is .env or a link to it. The file to which a committed .env links has none."""
+        """Returns whether `variables` extend the path: .env or a link to it, but not the target of a committed .env
+        link."""
         named = os.path.normpath(path.parent / os.readlink(path)) if os.path.islink(path) else path
         return bool(self.variables) and self.directory / ".env" in (path, Path(named))
 
@@ -94,6 +97,7 @@ class Checkout(Workstation):
         return Workstation.files_below(self, self._within(directory))
 
     def _within(self, path: Path) -> Path:
+        """Returns the path. Raises OSError if it resolves to outside the repository."""
         if not self.contains(path):
             raise OSError(errno.EXDEV, "it is outside the repository")
         return path

@@ -28,11 +28,12 @@ from cloudless.request_size import check_request_size
 def prepare(
     api: Api, work: pb.GitWork, secrets: pb.GetGitSecretsResponse, commit: app_git_pb2.AppCommit, directory: Path
 ) -> tuple[pb.ApplyGitCommitRequest, dict[str, ImageBuild], dict[str, str]]:
-    """The request that applies the commit, the builds that it still needs by the hash of their inputs, and the node
-    selector of their services. The request names such an image by that hash as a tag. Completes `commit`, and leaves
-    the checkout in `directory`.
+    """Fetches and renders a commit. Returns the request that applies it, the builds that it still needs by the hash of
+    their inputs, and the node selector of their services. The request names such an image by that hash as a tag.
+    Completes `commit`, and leaves the checkout in `directory`.
 
-    Raises Unavailable to be retried, and any other CloudlessError if the commit is at fault."""
+    Raises Unavailable to be retried, and any other CloudlessError if the commit is at fault.
+    """
     root = directory / "source" / work.app
     shutil.rmtree(directory, ignore_errors=True)
     directory.mkdir()
@@ -47,7 +48,8 @@ def prepare(
     deployed = pb.GetGitDeploymentResponse()
 
     def app_names(model: ComposeModel) -> Mapping[str, str]:
-        services = {name: str(each.get("image", "")) for name, each in model.services.items()}
+        """Fetches the app's deployment into `deployed`, and returns the names of its adopted services."""
+        services = {name: str(service.get("image", "")) for name, service in model.services.items()}
         deployed.CopyFrom(call(api, "GetGitDeployment", pb.GetGitDeploymentRequest(app=work.app, services=services)))
         return dict(deployed.adopted)
 
@@ -64,10 +66,14 @@ def prepare(
         request.images[key] = deployed.images.get(key, tagged)
         architecture, reference = request.images[key].split()
         pinned[build.image] = PinnedImage(reference, architecture)
-    names = {each.image for each in unbuilt.values()}
-    users = (each.spec for each in parsed.manifests if names.intersection(one.image for one in each.spec.containers))
+    names = {build.image for build in unbuilt.values()}
+    users = (
+        manifest.spec
+        for manifest in parsed.manifests
+        if names.intersection(container.image for container in manifest.spec.containers)
+    )
     selector = {key: value for spec in users for key, value in spec.placement.node_selector.items()}
-    parsed = replace(parsed, manifests=tuple(using(each, pinned) for each in parsed.manifests))
+    parsed = replace(parsed, manifests=tuple(using(manifest, pinned) for manifest in parsed.manifests))
     whole, uploads = app_request(work.app, work.namespace, parsed.documents, source)
     request.content.CopyFrom(whole.content)
     request.uploads.extend(uploads)
@@ -76,7 +82,8 @@ def prepare(
 
 
 def call(api: Api, method: str, request: Any) -> Any:
-    """Raises only Unavailable. The coordinators record a commit's faults, so their errors are never the commit's."""
+    """Calls the API, and turns every error into Unavailable. The coordinators record a commit's faults, so their errors
+    are never the commit's."""
     try:
         return api.call(method, request)
     except CloudlessError as error:
@@ -84,7 +91,7 @@ def call(api: Api, method: str, request: Any) -> Any:
 
 
 def deploy(api: Api, work: pb.GitWork, secrets: pb.GetGitSecretsResponse, directory: Path) -> None:
-    """Settles the commit, or hands it to a build job. Raises Unavailable to be retried."""
+    """Applies the commit, or reports its failure or its need for a build. Raises Unavailable to be retried."""
     report = pb.ReportGitProgressRequest(app=work.app, epoch=work.state.epoch, commit={"id": work.state.commit.id})
     try:
         request, unbuilt, selector = prepare(api, work, secrets, report.commit, directory)

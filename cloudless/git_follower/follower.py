@@ -30,7 +30,7 @@ Deploy = Callable[[pb.GitWork, pb.GetGitSecretsResponse], None]
 
 
 def run(api: Api) -> None:
-    """Keeps one thread for each app, so that a slow server delays no other."""
+    """Follows the assigned apps forever, with one thread for each, so that a slow server delays no other."""
     pollers: dict[str, Poller] = {}
     version = ""
     while True:
@@ -52,8 +52,8 @@ def run(api: Api) -> None:
 
 
 class Poller:
-    """`deploy` settles the commit of its work. It raises Unavailable to be retried, and FailedPrecondition if the
-    commit is at fault."""
+    """Polls one app's repository. `deploy` settles the commit of its work. It raises Unavailable to be retried, and
+    FailedPrecondition if the commit is at fault."""
 
     def __init__(self, api: Api, work: pb.GitWork, deploy: Deploy) -> None:
         self._api, self._deploy = api, deploy
@@ -79,7 +79,7 @@ class Poller:
             self._woken.clear()
 
     def poll(self, work: pb.GitWork) -> float:
-        """Returns the seconds until the next poll."""
+        """Polls the repository once, and returns the seconds until the next poll."""
         interval_s = (work.source.interval_ms or INTERVAL_MS) / 1000
         try:
             self._follow(work)
@@ -94,6 +94,7 @@ class Poller:
         return min(interval_s, NOTIFY_GAP_MS / 1000) if notified else interval_s
 
     def _follow(self, work: pb.GitWork) -> None:
+        """Reports a new head or host key, and deploys the commit if it is in the fetching phase."""
         state, secrets = work.state, self._read_secrets(work)
         remote = Remote(work.source, secrets.credentials, state.host_key)
         try:
@@ -113,7 +114,7 @@ class Poller:
             self._report(work, fetch_error="")
 
     def _read_secrets(self, work: pb.GitWork) -> Any:
-        """Once for each version, even if they are unusable, because each attempt is audited."""
+        """Returns the app's secrets, fetched once per version even if unusable, because each attempt is audited."""
         if self._secrets is None or self._secrets[0] != work.secrets_version:
             try:
                 found = self._api.call("GetGitSecrets", pb.GetGitSecretsRequest(app=work.app))
@@ -127,6 +128,7 @@ class Poller:
         return found
 
     def _failed(self, work: pb.GitWork, error: CloudlessError) -> None:
+        """Counts a failed poll, and reports it once several have failed in a row or a user is waiting."""
         self._failures += 1
         if self._failures <= FAILURES_REPORTED:
             log.warning("%s: %s", work.app, error)
@@ -139,17 +141,18 @@ class Poller:
                 log.debug("%s: %s", work.app, unreported)
 
     def _report(self, work: pb.GitWork, **news: Any) -> None:
-        """Also updates `work`, because the next poll may begin before the coordinators send the new state."""
+        """Reports progress and updates `work`, because the next poll may begin before the new state arrives."""
         request = pb.ReportGitProgressRequest(app=work.app, epoch=work.state.epoch, commit=work.state.commit, **news)
         work.state.CopyFrom(self._api.call("ReportGitProgress", request).state)
 
 
 def _trigger(work: pb.GitWork) -> tuple[object, ...]:
+    """Returns the values whose change triggers an immediate poll."""
     return work.state.epoch, work.state.notified_at_ms, work.secrets_version
 
 
 def deploy_in_subprocess(work: pb.GitWork, secrets: pb.GetGitSecretsResponse) -> None:
-    """That bounds the time and the memory that a commit can take, and keeps the parser out of an idle follower."""
+    """Runs `deploy` in a subprocess, which bounds its time and memory and keeps the parser out of an idle follower."""
     command = [sys.executable, *(["-S"] if sys.flags.no_site else []), "-B", "-m", __package__, "deploy"]
     given = pb.GitDeployInput(work=work, secrets=secrets).SerializeToString()
     try:

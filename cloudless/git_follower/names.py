@@ -1,4 +1,4 @@
-"""The names by which coordinators and agents know the follower and its build jobs."""
+"""Defines the names by which coordinators and agents know the follower and its build jobs."""
 
 from __future__ import annotations
 
@@ -16,10 +16,10 @@ SCRIPT: Final = "build.sh"  # in WORK
 
 
 def build_name(app: str) -> str:
-    """The name of the app's build job."""
+    """Returns the name of the app's build job."""
     return dns_label(f"cloudless-build-{app}")
 
 
 def may_have_token(service_account: str, image: str) -> bool:
-    """The container that runs a repository's Dockerfile gets no credential."""
+    """Returns whether a container may get its account's token. One that runs a repository's Dockerfile may not."""
     return service_account != NAME or image == IMAGE

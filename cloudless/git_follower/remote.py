@@ -26,9 +26,11 @@ _MESSAGE_MAX: Final = 400
 
 
 class Remote:
-    """Methods raise Unavailable for anything that may pass without a new commit, such as a refused credential.
+    """Reads a remote repository. Methods raise Unavailable for anything that may pass without a new commit, such as a
+    refused credential.
 
-    `host_key` is the pinned fingerprint. If there is none, the first SSH connection sets it."""
+    `host_key` is the pinned fingerprint. If there is none, the first SSH connection sets it.
+    """
 
     def __init__(self, source: app_git_pb2.AppGitSource, credentials: Mapping[str, bytes], host_key: str) -> None:
         self._source, self.host_key = source, host_key
@@ -37,7 +39,7 @@ class Remote:
         self._ref: Any = name.encode()
 
     def head(self) -> str:
-        """The id of the commit that the branch or tag names."""
+        """Returns the id of the commit that the branch or tag names."""
         with self._connected() as (client, path):
             refs = client.get_refs(path, ref_prefix=[self._ref]).refs
             self._target(refs)
@@ -63,6 +65,7 @@ class Remote:
         return repository, found
 
     def _target(self, refs: Mapping[Any, Any]) -> Any:
+        """Returns the object id of the followed ref. Raises InvalidArgument if `refs` lacks it."""
         if not refs.get(self._ref):
             what = f"tag {self._source.tag}" if self._source.tag else f"branch {self._source.branch}"
             raise InvalidArgument(f"the repository has no {what if self._ref != b'HEAD' else 'default branch'}")
@@ -70,6 +73,7 @@ class Remote:
 
     @contextmanager
     def _connected(self) -> Iterator[tuple[Any, bytes]]:
+        """Yields a git client and the repository's path, and translates their errors."""
         try:
             with ExitStack() as stack:
                 address = parse_url(self._source.url)
@@ -98,6 +102,7 @@ class Remote:
         )
 
     def _check_host(self, fingerprint: str) -> None:
+        """Pins the server's host key. Raises InvalidArgument if another key is pinned."""
         pinned = list(self._source.host_keys) or [self.host_key or fingerprint]
         if fingerprint not in pinned:
             remedy = "if the server's key was replaced, give the new fingerprint with --host-key"
@@ -105,6 +110,7 @@ class Remote:
         self.host_key = fingerprint
 
     def _explained(self, error: Exception) -> str:
+        """Returns a short message for a fetch error, with credentials redacted."""
         if isinstance(error, git.HTTPUnauthorized):
             return "the server refused the token" if TOKEN in self._credentials else "it needs a token (--token-file)"
         if isinstance(error, NotGitRepository):

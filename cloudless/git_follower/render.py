@@ -31,7 +31,7 @@ def render(
     app_names: Callable[[ComposeModel], Mapping[str, str]],
     submodules: tuple[Path, ...] = (),
 ) -> tuple[Parsed, app_pb2.AppSource]:
-    """The files get no variable of this process. Raises FailedPrecondition."""
+    """Parses a checkout's files, which get no variable of this process. Raises FailedPrecondition."""
     source = work.source
     directory = Path(os.path.realpath(root / source.path))
     settings = ComposeSettings(tuple(source.profiles), project_name=work.project, project_directory=str(directory))
@@ -45,31 +45,36 @@ def render(
         lines = [*map(str, parsed.problems[:_PROBLEMS_SHOWN]), *([f"... and {more} more"] if more > 0 else [])]
         raise FailedPrecondition("\n".join(lines))
     if not parsed.every:  # it would remove the whole app
-        raise FailedPrecondition(f"there is no service or manifest in {', '.join(each.name for each in sources)}")
+        raise FailedPrecondition(f"there is no service or manifest in {', '.join(file.name for file in sources)}")
     for upload in parsed.uploads:
-        if upload.directory.is_dir() and all(p.name in PLACEHOLDERS for p, _ in checkout.files_below(upload.directory)):
+        if upload.directory.is_dir() and all(
+            path.name in PLACEHOLDERS for path, _ in checkout.files_below(upload.directory)
+        ):
             continue
         what = f"{upload.at}: {checkout.shown(upload.directory)} is too large to be mounted from a repository"
         what += ", or is listed as data, which a commit cannot import"
         raise FailedPrecondition(what, remedy="copy it into the image, or import it into a named volume")
-    files = {each.name: each.data for each in sources}
-    files |= {os.path.relpath(path, directory): data for each in parsed.projects for path, data in each.files.items()}
+    files = {file.name: file.data for file in sources}
+    files |= {
+        os.path.relpath(path, directory): data for project in parsed.projects for path, data in project.files.items()
+    }
     files |= {git.ENV_FILE: env} if env and parsed.projects else {}
-    flags = [*(("-f", each.name) for each in sources), *(("--profile", each) for each in source.profiles)]
+    flags = [*(("-f", file.name) for file in sources), *(("--profile", profile) for profile in source.profiles)]
     return parsed, app_pb2.AppSource(
         type="compose" if parsed.projects else "manifests",
         origin=source.url,
         files=files,  # type: ignore[arg-type]
-        variables={name: value for each in parsed.projects for name, value in each.variables.items()},
+        variables={name: value for project in parsed.projects for name, value in project.variables.items()},
         arguments=[word for flag in flags for word in flag],
     )
 
 
 def _sources(checkout: Checkout, named: Sequence[str]) -> Iterator[Source]:
+    """Yields the named files, else the Compose project's files, else the directory's manifests."""
     home = checkout.directory
     dotenv = _read(checkout, home / ".env") if checkout.is_file(home / ".env") else b""
     paths = [home / name for name in named] or project_files({}, home, dotenv)
-    paths = paths or sorted(each for each in home.iterdir() if each.suffix in _SUFFIXES and each.name[0] != ".")
+    paths = paths or sorted(entry for entry in home.iterdir() if entry.suffix in _SUFFIXES and entry.name[0] != ".")
     if not paths:
         raise FailedPrecondition("the commit has no compose.yaml and no manifest", remedy="check --path, or give -f")
     for path in paths:
@@ -84,12 +89,13 @@ def _read(checkout: Checkout, path: Path) -> bytes:
 
 
 def unset_variables(parsed: Parsed) -> list[str]:
-    """A message for each variable that the files use, and that has no value here."""
-    return [each.message for each in parsed.warnings if each.reason == origins.UNSET][:_PROBLEMS_SHOWN]
+    """Returns a message for each of the first few variables that the files use and that have no value here."""
+    return [warning.message for warning in parsed.warnings if warning.reason == origins.UNSET][:_PROBLEMS_SHOWN]
 
 
 def commit_warnings(parsed: Parsed) -> list[str]:
-    """Those that depend on the repository's files or the app's variables. The others would repeat with every commit."""
+    """Returns the first warnings about the repository's files or the app's variables. Others would repeat each
+    commit."""
     reasons = (unfetched.REASON, private_files.REASON, binds.EMPTY, origins.UNSET)
-    shown = [str(each) for reason in reasons for each in parsed.warnings if each.reason == reason]
-    return [each.encode(errors="replace").decode() for each in shown[:_PROBLEMS_SHOWN]]  # a name may be any bytes
+    shown = [str(warning) for reason in reasons for warning in parsed.warnings if warning.reason == reason]
+    return [text.encode(errors="replace").decode() for text in shown[:_PROBLEMS_SHOWN]]  # a name may be any bytes

@@ -1,4 +1,4 @@
-"""The settings and secrets with which an app follows a repository, for the CLI and the console."""
+"""Builds the settings and secrets with which an app follows a repository, for the CLI and the console."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ Secrets = dict[str, dict[str, bytes]]
 
 
 def move(source: app_git_pb2.AppGitSource, url: str) -> git.Address:
-    """Sets the URL of an AppGitSource. Raises InvalidArgument."""
+    """Sets the URL of an AppGitSource, and drops its credentials if the server changes. Raises InvalidArgument."""
     address = git.parse_url(url)
     if source.url and git.parse_url(source.url).origin != address.origin:  # a credential is for one server
         source.credentials_secret, source.host_keys[:] = "", []
@@ -42,12 +42,13 @@ def secrets_for(
 
 
 def secret_request(app: spec_pb2.Metadata, name: str, data: dict[str, bytes]) -> secret_pb2.PutSecretRequest:
-    """`app` is the app's metadata."""
+    """Returns the request that stores a secret for the follower of the app with the metadata `app`."""
     metadata = {"namespace": app.namespace, "name": name, "labels": {GIT_OF: app.name}}
     return secret_pb2.PutSecretRequest(metadata=metadata, type="Opaque", data=data, audiences=[NAME])
 
 
 def _new_key() -> tuple[dict[str, bytes], str]:
+    """Generates a deploy key, and returns it as credentials, with its public half."""
     from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
     from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 

@@ -1,4 +1,4 @@
-"""SSH for dulwich, with a deploy key from memory and a pinned host key."""
+"""Provides SSH for dulwich, with a deploy key from memory and a pinned host key."""
 
 from __future__ import annotations
 
@@ -17,7 +17,8 @@ _KEY_TYPES: Final = (paramiko.Ed25519Key, paramiko.ECDSAKey, paramiko.RSAKey)
 
 
 class PinnedSsh(SSHVendor):
-    """`check_host` gets the server's fingerprint before any authentication, and raises to refuse it."""
+    """Runs git commands over SSH. `check_host` gets the server's fingerprint before any authentication, and raises to
+    refuse it."""
 
     def __init__(self, private_key: str, check_host: Callable[[str], None], *, timeout_s: float) -> None:
         self._private_key, self._check_host, self._timeout_s = private_key, check_host, timeout_s

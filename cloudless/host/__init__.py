@@ -1,1 +1,1 @@
-"""The machine that a program runs on: Linux calls, system tools, files, disk space and installed packages."""
+"""Gives access to the local machine: Linux calls, system tools, files, disk space and installed packages."""

@@ -18,7 +18,7 @@ _replacing: Final = threading.Lock()
 
 class _Deferred(ModuleType):
     def __getattr__(self, attribute: str) -> object:
-        _withdraw(self.__name__)
+        _remove_proxy(self.__name__)
         return getattr(importlib.import_module(self.__name__), attribute)
 
 
@@ -34,10 +34,10 @@ def deferred(*names: str) -> Iterator[None]:
         yield
     finally:
         for name in names:
-            _withdraw(name)
+            _remove_proxy(name)
 
 
-def _withdraw(name: str) -> None:
+def _remove_proxy(name: str) -> None:
     with _replacing:
         if isinstance(sys.modules.get(name), _Deferred):
             del sys.modules[name]

@@ -1,4 +1,4 @@
-"""The threshold at which a coordinator's disk counts as nearly full: other writers stop, and users are warned."""
+"""Defines when a coordinator's disk counts as nearly full: other writers stop, and users are warned."""
 
 from __future__ import annotations
 
@@ -13,5 +13,5 @@ def reserve_bytes(total_bytes: int) -> int:
 
 
 def nearly_full(*, free_bytes: int, total_bytes: int) -> bool:
-    """Whether the remaining space must be reserved for the log, which accepts no writes on a full disk."""
+    """Returns whether the remaining space must be reserved for the log, which accepts no writes on a full disk."""
     return free_bytes < reserve_bytes(total_bytes)

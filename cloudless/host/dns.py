@@ -28,7 +28,8 @@ def misdirected(hosts: Iterable[str], addresses: Collection[str]) -> dict[str, s
 
 
 def verdicts(hosts: Iterable[str], addresses: Collection[str], *, where: str = "this machine") -> dict[str, str]:
-    """As `misdirected`, with an empty text for each host that is known to be correct."""
+    """Returns the DNS problem of each host like `misdirected`, and an empty text for each that is known to be
+    correct."""
     # RFC 6761 lets clients resolve .localhost without asking.
     names = [host for host in hosts if "*" not in host and not host.endswith(".localhost")][:HOSTS_MAX]
     if not names or not addresses:
@@ -37,12 +38,12 @@ def verdicts(hosts: Iterable[str], addresses: Collection[str], *, where: str = "
     answers = _resolve_all({*names, *nodes})
     if not nodes <= answers.keys():
         return {}
-    ours = {each for node in nodes for each in answers[node]}
+    ours = {address for node in nodes for address in answers[node]}
     wrong = dict.fromkeys(filter(answers.__contains__, names), "")
     for name in wrong:
         # One stray record breaks some clients. A node reports one address family, so records of the other cannot be
         # judged.
-        stray = {each for each in answers[name] - ours if any(_family(each) == _family(own) for own in ours)}
+        stray = {address for address in answers[name] - ours if any(_family(address) == _family(own) for own in ours)}
         if not answers[name]:
             wrong[name] = f"{name} does not resolve on {where}"
         elif stray or not answers[name] & ours:
@@ -56,7 +57,8 @@ def _family(address: str) -> int:
 
 
 def _resolve_all(names: Iterable[str]) -> dict[str, set[str]]:
-    """getaddrinfo has no timeout, and an executor would wait for it at exit."""
+    """Resolves the names in parallel, and leaves out those that take over `TIMEOUT_S`. It uses daemon threads, because
+    getaddrinfo has no timeout and an executor would wait for it at exit."""
     answers: dict[str, set[str]] = {}
 
     def resolve(name: str) -> None:

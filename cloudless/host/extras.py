@@ -38,7 +38,7 @@ def hidden(*packages: str) -> Iterator[None]:
 
 
 def install_command(*names: str) -> str:
-    """The shell command that adds extras to this installation, with the program that installed it.
+    """Returns the shell command that adds extras to this installation, with the program that installed it.
 
     It always names the source of the package: on PyPI, `cloudless` is an unrelated project.
     """
@@ -53,7 +53,7 @@ def install_command(*names: str) -> str:
 
 
 def _source() -> tuple[str, bool]:
-    """The URL from which this program was installed (PEP 610), or its checkout, and whether it is that."""
+    """Returns this program's checkout or the URL of its installation (PEP 610), and whether it is a checkout."""
     import json
     from importlib import metadata
 

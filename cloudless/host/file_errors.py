@@ -32,7 +32,7 @@ _SAME: Final = {errno.EPERM: errno.EACCES, errno.EDQUOT: errno.ENOSPC, errno.EFB
 
 
 def explained(error: OSError) -> CloudlessError | None:
-    """Returns None if the error is not about a file, such as a network or subprocess error."""
+    """Returns the error with its path and a remedy, or None if it is not about a file, such as a network error."""
     number = error.errno or 0
     known = _KNOWN.get(_SAME.get(number, number))
     path = error.filename if error.filename is not None else error.filename2

@@ -49,7 +49,7 @@ def _sync(path: Path, flags: int = 0) -> None:
 
 
 def _replace(source: Path, target: Path) -> None:
-    """Windows refuses while a reader, such as another command or a virus scanner, has the target open."""
+    """Renames `source` over `target`. Retries on Windows, which refuses while a reader has the target open."""
     for _ in range(0 if portable.POSIX else _REPLACE_ATTEMPTS):
         with contextlib.suppress(PermissionError):
             os.replace(source, target)
@@ -60,7 +60,8 @@ def _replace(source: Path, target: Path) -> None:
 
 @contextlib.contextmanager
 def temporary_file(data: bytes) -> Iterator[str]:
-    """The path of a private file, for a library that accepts only a path. It is closed, as Windows requires."""
+    """Yields the path of a private file with `data`, for a library that accepts only a path. The file is closed, as
+    Windows requires."""
     import tempfile
 
     descriptor, path = tempfile.mkstemp(prefix="cloudless-")
@@ -74,7 +75,7 @@ def temporary_file(data: bytes) -> Iterator[str]:
 
 @contextlib.contextmanager
 def opened(path: Path, flags: int = os.O_RDONLY) -> Iterator[int]:
-    """A descriptor that is closed when the block ends. Raises OSError."""
+    """Opens the path, and yields a descriptor that is closed when the block ends. Raises OSError."""
     descriptor = os.open(path, flags)
     try:
         yield descriptor

@@ -19,7 +19,7 @@ _PACKAGES: Final = frozenset({"cloudless", "aiohttp", "cryptography", "grpc", "p
 
 @contextlib.contextmanager
 def dropped() -> Iterator[None]:
-    """The functions of the modules that the block imports lose their annotations. Classes keep theirs.
+    """Drops the annotations of the functions in the modules that the block imports. Classes keep theirs.
 
     Each module is handled as soon as it has run, so that the next one reuses the memory. Freeing it all at the end
     would only leave gaps between live objects.
@@ -44,8 +44,8 @@ def _functions(module: ModuleType) -> Iterator[FunctionType]:
     """Yields the functions and methods that the module defines."""
     # `isinstance` would read an attribute of a lazy proxy, and so load it.
     members = list(vars(module).values())
-    classes = [each for each in members if issubclass(type(each), type) and each.__module__ == module.__name__]
-    for member in members + [each for cls in classes for each in vars(cls).values()]:
+    classes = [member for member in members if issubclass(type(member), type) and member.__module__ == module.__name__]
+    for member in members + [attribute for cls in classes for attribute in vars(cls).values()]:
         function = member.fget if type(member) is property else member
         if type(function) is FunctionType and function.__module__ == module.__name__:
             yield function

@@ -31,7 +31,8 @@ _QUERIES: Final = (
 
 
 class IdleTime:
-    """Call it every few seconds, from one thread at a time: some sources tell only of changes since the last call."""
+    """Measures the time since the last user input. Call it every few seconds, from one thread at a time: some sources
+    report only changes since the last call."""
 
     def __init__(self, logins: Logins, clock: Clock) -> None:
         self._logins = logins
@@ -47,19 +48,20 @@ class IdleTime:
             login: self._away_since_ms.get(login, now_ms) for login in sessions or () if login.is_away
         }
         if sessions is None:
-            times = [self._of_input_devices()]
+            times = [self._input_idle_ms()]
         else:
             times = [self._of_desktop(login) for login in sessions if login.is_graphical and not login.is_greeter]
         known = [time_ms for time_ms in times if time_ms is not None]
         if len(known) < len(times):
             return None
-        return min((*known, *self._of_terminals(sessions or [])), default=math.inf)
+        return min((*known, *self._terminal_idle_times_ms(sessions or [])), default=math.inf)
 
     def close(self) -> None:
         while self._inputs:
             os.close(self._inputs.popitem()[1])
 
     def _of_desktop(self, login: Login) -> float | None:
+        """Returns the idle time of this session's desktop from the first source that answers, or None."""
         for query in _QUERIES:
             if found := re.fullmatch(r"[tu] (\d{1,20})\s*", self._logins.call(login, *query) or ""):
                 self.close()
@@ -68,12 +70,13 @@ class IdleTime:
             answer = self._logins.ask(self._logins.on_desktop(login, "xprintidle")) or ""
             if found := re.fullmatch(r"(\d{1,20})\s*", answer):
                 return int(found[1])
-        if login.has_seat and (time_ms := self._of_input_devices()) is not None:
+        if login.has_seat and (time_ms := self._input_idle_ms()) is not None:
             return time_ms
         return self._clock.monotonic_ms() - self._away_since_ms[login] if login.is_away else None
 
-    def _of_input_devices(self) -> float | None:
-        """Notes whether a keyboard or pointer has events waiting. It never reads one: reopening discards them."""
+    def _input_idle_ms(self) -> float | None:
+        """Returns the time since a keyboard or pointer had events waiting, or None if none can be opened. It never
+        reads an event: reopening discards them."""
         waiting = select.poll()
         for descriptor in self._inputs.values():
             waiting.register(descriptor, select.POLLIN)
@@ -89,7 +92,7 @@ class IdleTime:
         return self._clock.monotonic_ms() - self._input_at_ms if self._inputs else None
 
     def _input_devices(self) -> set[Path]:
-        """Sensors are input devices too, and never rest. They have neither of these handlers."""
+        """Returns the device files of keyboards and pointers. Sensors are left out, because they never rest."""
         try:
             listed = (self._logins.root / "proc/bus/input/devices").read_text(errors="replace")
         except OSError:
@@ -98,8 +101,8 @@ class IdleTime:
         used = [line for line in handlers if re.search(r"\b(kbd|mouse\d+)\b", line)]
         return {self._logins.root / "dev/input" / name for line in used for name in re.findall(r"event\d+", line)}
 
-    def _of_terminals(self, sessions: list[Login]) -> Iterator[float]:
-        """The kernel notes input as a terminal's access time. Only those of logins count, as replicas have some too."""
+    def _terminal_idle_times_ms(self, sessions: list[Login]) -> Iterator[float]:
+        """Yields the idle time of each login's terminal, from its access time. Replicas' terminals do not count."""
         names = {login.terminal for login in sessions if login.kind == "tty"}
         with contextlib.suppress(OSError):
             names |= {user.terminal or "" for user in psutil.users()}

@@ -30,7 +30,7 @@ class Inotify:
         return cls(libc, file) if file >= 0 else None
 
     def add(self, path: Path, mask: int = MODIFIED) -> int:
-        """Returns the watch, which is negative if the path cannot be watched. Idempotent."""
+        """Watches a path, and returns the watch, which is negative if the path cannot be watched. Idempotent."""
         return int(self._libc.inotify_add_watch(self.file, os.fsencode(path), mask))
 
     def remove(self, watch: int) -> None:

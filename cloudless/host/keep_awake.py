@@ -50,7 +50,7 @@ def inhibitors(logins: Logins) -> tuple[list[Command], str]:
     is_closed, desktop_handles_lid = logins.lid()
     if is_closed:
         return [], ""
-    own = [_of_desktop(logins, login) for login in sessions if login.is_graphical]
+    own = [_desktop_inhibitor(logins, login) for login in sessions if login.is_graphical]
     commands = [(*_WHILE_HELD, *command) for command in own if command]
     if own and all(own):
         return commands, ""
@@ -61,7 +61,8 @@ def inhibitors(logins: Logins) -> tuple[list[Command], str]:
     return [*commands, (*_WHILE_HELD, *logins.as_self(of_logind))], ""
 
 
-def _of_desktop(logins: Logins, login: Login) -> list[str] | None:
+def _desktop_inhibitor(logins: Logins, login: Login) -> list[str] | None:
+    """Returns the inhibitor command of this session's desktop, or None if none is usable."""
     services = logins.services(login)
     for service, command in _OF_DESKTOPS.items():
         if service in services and shutil.which(command[0]):

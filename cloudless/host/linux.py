@@ -1,4 +1,4 @@
-"""Linux interfaces that are missing from Python builds made against old headers, such as conda's."""
+"""Wraps the Linux interfaces that are missing from Python builds made against old headers, such as conda's."""
 
 from __future__ import annotations
 
@@ -44,16 +44,16 @@ def send_signal(process: int, number: int) -> None:
 
 
 def io_priority(thread: int) -> int:
-    """ioprio_get(2) for one thread. Raises OSError."""
-    return checked(libc.syscall(_ioprio_set() + 1, _IOPRIO_WHO_PROCESS, thread))
+    """Returns one thread's I/O priority (ioprio_get(2)). Raises OSError."""
+    return checked(libc.syscall(_ioprio_set_number() + 1, _IOPRIO_WHO_PROCESS, thread))
 
 
 def set_io_priority(thread: int, value: int) -> None:
-    """ioprio_set(2) for one thread. Raises OSError."""
-    checked(libc.syscall(_ioprio_set(), _IOPRIO_WHO_PROCESS, thread, value))
+    """Sets one thread's I/O priority (ioprio_set(2)). Raises OSError."""
+    checked(libc.syscall(_ioprio_set_number(), _IOPRIO_WHO_PROCESS, thread, value))
 
 
-def _ioprio_set() -> int:
+def _ioprio_set_number() -> int:
     machine = os.uname().machine
     key = ("arm" if machine.startswith(("arm", "aarch")) else machine, ctypes.sizeof(ctypes.c_void_p))
     if key not in _IOPRIO_SET:
@@ -83,18 +83,18 @@ def sync_filesystem(folder: str) -> None:
 def mount(
     source: str, target: os.PathLike[str], kind: str = "none", *, flags: int, options: bytes | None = None
 ) -> None:
-    """mount(2). Raises OSError."""
+    """Calls mount(2). Raises OSError."""
     checked(libc.mount(os.fsencode(source), os.fsencode(target), kind.encode(), ctypes.c_ulong(flags), options))
 
 
 def allocate(descriptor: int, start: int, end: int, *, mode: int = 0) -> None:
-    """fallocate(2). Unlike `os.posix_fallocate`, it never falls back to writing the file. Raises OSError."""
+    """Calls fallocate(2). Unlike `os.posix_fallocate`, it never falls back to writing the file. Raises OSError."""
     call = getattr(libc, "fallocate64", None) or libc.fallocate
     checked(call(descriptor, mode, ctypes.c_int64(start), ctypes.c_int64(end - start)))
 
 
 def extents(descriptor: int, start: int = 0) -> Iterator[tuple[int, int, int, int]]:
-    """The offset, position on the device, length and flags of each extent that ends after `start`. Raises OSError."""
+    """Yields the offset, device position, length and flags of each extent that ends after `start`. Raises OSError."""
     while True:
         request = _FIEMAP_REQUEST.pack(start, 2**63 - 1 - start, 0, 0, _EXTENTS, 0)
         buffer = bytearray(request + bytes(_EXTENTS * _EXTENT.size))

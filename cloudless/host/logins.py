@@ -23,7 +23,7 @@ _SESSIONS_MAX: Final = 256
 
 @dataclass(frozen=True, slots=True)
 class Login:
-    """A session of logind. `is_away`: its desktop says that it is locked or idle; many desktops never say either."""
+    """Describes a logind session. `is_away`: its desktop reports that it is locked or idle; many never do."""
 
     uid: int
     kind: str  # tty, x11, wayland, mir or unspecified
@@ -40,8 +40,8 @@ class Login:
 
 
 class Logins:
-    """`as_self` turns a command into one that runs with the user's id on the device, which differs in a user namespace.
-    `root` holds /dev, /proc, /run and /tmp."""
+    """Queries logind's sessions, and runs commands in their desktops. `as_self` turns a command into one that runs with
+    the user's id on the device, which differs in a user namespace. `root` holds /dev, /proc, /run and /tmp."""
 
     def __init__(self, root: Path = Path("/"), as_self: Callable[[Sequence[str]], list[str]] = list) -> None:
         self.root = root
@@ -60,9 +60,9 @@ class Logins:
         if shown is None:
             return None
         blocks = [dict(line.partition("=")[::2] for line in block.splitlines()) for block in shown.split("\n\n")]
-        return [self._login(block) for block in blocks if "User" in block and block.get("State") != "closing"]
+        return [self._parse_login(block) for block in blocks if "User" in block and block.get("State") != "closing"]
 
-    def _login(self, properties: dict[str, str]) -> Login:
+    def _parse_login(self, properties: dict[str, str]) -> Login:
         uid, kind, has_seat = int(properties["User"]), properties.get("Type", ""), bool(properties.get("Seat"))
         is_away = properties.get("LockedHint") == "yes" or (kind != "tty" and properties.get("IdleHint") == "yes")
         if kind == "tty" and has_seat and uid in map(owner_of, self.files("tmp/.X11-unix/X*")):
@@ -107,6 +107,7 @@ class Logins:
         return self.ask(self.on_desktop(login, "busctl", "--user", "--auto-start=no", "call", *method))
 
     def services(self, login: Login) -> list[str]:
+        """Returns the names on the D-Bus of this session's desktop."""
         return (self.call(login, *_BUS, "ListNames") or "").replace('"', "").split()
 
     def ask(self, command: Sequence[str] | None) -> str | None:
@@ -117,6 +118,7 @@ class Logins:
             return None
 
     def files(self, pattern: str) -> list[Path]:
+        """Returns the sorted paths below `root` that match the pattern, or none after an error."""
         try:
             return sorted(self.root.glob(pattern))
         except OSError:

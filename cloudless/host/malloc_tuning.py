@@ -17,20 +17,21 @@ _BUSY_CPU_S: Final = 1.0  # in one interval
 
 
 def limit_arenas(count: int = 2) -> None:
-    """The default is one per thread. Call before any thread starts."""
-    _call("mallopt", _M_ARENA_MAX, count)
+    """Limits the number of malloc arenas; the default is one per thread. Call it before any thread starts."""
+    _call_libc("mallopt", _M_ARENA_MAX, count)
 
 
 def reuse_large_buffers() -> None:
-    """By default glibc maps and unmaps each buffer of a chunk's size, and the page faults cost more than hashing it."""
-    _call("mallopt", _M_MMAP_THRESHOLD, 4 * 2**20)
-    _call("mallopt", _M_TRIM_THRESHOLD, 32 * 2**20)
+    """Makes malloc reuse buffers of up to 4 MiB. By default glibc maps and unmaps each buffer of a chunk's size, and
+    the page faults cost more than hashing it."""
+    _call_libc("mallopt", _M_MMAP_THRESHOLD, 4 * 2**20)
+    _call_libc("mallopt", _M_TRIM_THRESHOLD, 32 * 2**20)
 
 
 def map_large_buffers() -> None:
     """Gives each large buffer pages of its own, which take no memory until they are written. In the heap, it would
     keep the pages resident that freed objects have used. `reuse_large_buffers` ends this."""
-    _call("mallopt", _M_MMAP_THRESHOLD, 128 * 2**10)
+    _call_libc("mallopt", _M_MMAP_THRESHOLD, 128 * 2**10)
 
 
 async def trim_when_quiet(*, collects: bool = True) -> None:
@@ -45,10 +46,10 @@ async def trim_when_quiet(*, collects: bool = True) -> None:
         if collects and quiet % _COLLECT_EVERY == 1:
             gc.collect()  # a quiet process allocates too little to trigger a full collection
         if quiet:
-            _call("malloc_trim", 0)
+            _call_libc("malloc_trim", 0)
 
 
-def _call(function: str, *arguments: int) -> None:
+def _call_libc(function: str, *arguments: int) -> None:
     with contextlib.suppress(AttributeError, OSError):  # another C library
         getattr(_libc(), function)(*arguments)
 

@@ -26,7 +26,7 @@ def cache_directory(name: str) -> Path:
 
 
 def uv() -> str:
-    """Returns the path of the program. Raises FailedPrecondition (ToolMissing)."""
+    """Returns the path of the uv program, and fetches it if necessary. Raises FailedPrecondition (ToolMissing)."""
     try:
         return str(load("uv").find_uv_bin())
     except FailedPrecondition:
@@ -36,7 +36,7 @@ def uv() -> str:
 
 
 def load(module: str) -> ModuleType:
-    """Imports a module of `PINS`. Raises FailedPrecondition (ToolMissing), and OSError."""
+    """Imports a module of `PINS`, and fetches it if necessary. Raises FailedPrecondition (ToolMissing), and OSError."""
     try:
         return importlib.import_module(module)
     except ModuleNotFoundError:

@@ -1,4 +1,4 @@
-"""The file operations that differ on Windows, where cloudlessctl also runs."""
+"""Wraps the file operations that differ on Windows, where cloudlessctl also runs."""
 
 from __future__ import annotations
 
@@ -14,17 +14,17 @@ HOME: Final = "HOME" if POSIX else "USERPROFILE"  # the variable
 
 
 def set_mode(descriptor: int, mode: int) -> None:
-    """On Windows, a file has the access rights of its directory."""
+    """Sets a file's permission bits, except on Windows, where a file has the access rights of its directory."""
     if POSIX:
         os.fchmod(descriptor, mode)
 
 
 def mode_of(status: os.stat_result) -> int:
-    """The permission bits for a copy in a container. A file from Windows may be a script, so as with Docker it is
-    executable."""
+    """Returns the permission bits for a copy in a container. A file from Windows may be a script, so as with Docker it
+    is executable."""
     return stat.S_IMODE(status.st_mode) if POSIX else 0o755
 
 
 def is_link(status: os.stat_result) -> bool:
-    """For a result of `lstat`. Includes the junctions of Windows."""
+    """Returns whether a result of `lstat` is that of a symbolic link or a Windows junction."""
     return stat.S_ISLNK(status.st_mode) or getattr(status, "st_reparse_tag", 0) == 0xA000_0003  # a mount point

@@ -9,7 +9,7 @@ from collections.abc import Iterator
 
 
 def client_context(*, ca_file: str | os.PathLike[str] | None = None, ca_pem: str | None = None) -> ssl.SSLContext:
-    """Trusts the given CAs, or else those of the system. Raises OSError and ssl.SSLError."""
+    """Returns a TLS context that trusts the given CAs, or else the system's. Raises OSError and ssl.SSLError."""
     context = ssl.create_default_context(cafile=ca_file, cadata=ca_pem)
     # On by default since Python 3.13. It refuses a CA without keyUsage. `openssl req -x509` makes such CAs, and curl,
     # Docker and browsers accept them.

@@ -13,8 +13,8 @@ class Traffic(NamedTuple):
 
 
 def of_machine(root: Path = Path("/")) -> Traffic | None:
-    """The sum of the hardware interfaces; bridges and tunnels would count packets twice. In a container, which has no
-    hardware, the interface of the default route counts instead. None: there is neither."""
+    """Returns the sum of the hardware interfaces; bridges and tunnels would count packets twice. In a container, which
+    has no hardware, the interface of the default route counts instead. Returns None if there is neither."""
     try:
         counters = _counters(root / "proc/net/dev")
         names = {name for name in counters if (root / "sys/class/net" / name / "device").exists()}
@@ -27,7 +27,7 @@ def of_machine(root: Path = Path("/")) -> Traffic | None:
 
 
 def of_process(pid: int) -> Traffic | None:
-    """The sum of the interfaces in its network namespace, except loopback. None: it shares ours, or has exited."""
+    """Returns the traffic of a process's network namespace, without loopback; None if it shares ours or has exited."""
     try:
         if Path(f"/proc/{pid}/ns/net").samefile("/proc/self/ns/net"):
             return None

@@ -39,7 +39,8 @@ def remove_tree(path: _StrPath, *, ignore_errors: bool = False, dir_fd: int | No
 
 
 def empty_tree(path: _StrPath, *, dir_fd: int | None = None) -> None:
-    """As `remove_tree`, for the contents of a directory that is the caller's own, and that may be a mount point."""
+    """Deletes a directory's contents like `remove_tree`. The directory is the caller's own, and may be a mount
+    point."""
     failure: OSError | None = None
     here, top = _enter(os.fspath(path), dir_fd)
     levels = [top]
@@ -74,7 +75,7 @@ def empty_tree(path: _StrPath, *, dir_fd: int | None = None) -> None:
 
 
 def _remove_entry(name: str, parent: int) -> bool:
-    """False for a directory that has entries."""
+    """Deletes a file or an empty directory. Returns False for a directory that has entries."""
     if stat.S_ISDIR(os.lstat(name, dir_fd=parent).st_mode):
         return _remove_if_empty(name, parent)
     os.unlink(name, dir_fd=parent)
@@ -94,6 +95,7 @@ def _remove_if_empty(name: str, parent: int | None) -> bool:
 
 
 def _enter(name: str, parent: int | None) -> tuple[int, _Level]:
+    """Opens and lists a directory, after restoring the owner's access to it if necessary."""
     if os.geteuid() and os.lstat(name, dir_fd=parent).st_mode & stat.S_IRWXU != stat.S_IRWXU:
         with contextlib.suppress(OSError, NotImplementedError, ValueError):  # a replica of this user has closed it
             os.chmod(name, stat.S_IRWXU, dir_fd=parent, follow_symlinks=False)
@@ -106,6 +108,7 @@ def _enter(name: str, parent: int | None) -> tuple[int, _Level]:
 
 
 def _leave(here: int, above: _Level, path: _StrPath) -> int:
+    """Closes `here`, and returns a descriptor of its parent. Raises OSError if the directory was moved."""
     parent = os.open("..", _DIRECTORY, dir_fd=here)
     if not os.path.samestat(os.fstat(parent), above.status):
         os.close(parent)

@@ -1,4 +1,4 @@
-"""`cloudless-host`: the program that lends a Mac or a Windows PC through a Linux guest.
+"""Implements `cloudless-host`, the program that lends a Mac or a Windows PC through a Linux guest.
 
 The agent needs Linux, so this program creates a guest (`guest`) with Lima (`lima`) or WSL (`wsl`), checks that the
 guest cannot reach into the host, and runs the join command in it (`commands`). From each login on, its service

@@ -1,4 +1,4 @@
-"""The files that a coordinator serves to a Mac or a Windows PC: the program's archive, and a script for each system.
+"""Builds the files that a coordinator serves to a Mac or a Windows PC: the program's archive, and two scripts.
 
 Neither system has a Python. The script fetches uv, which fetches one, and four small packages. The join command has
 the script's digest; the script has those of the archive, uv and the packages; and uv has that of the Python.

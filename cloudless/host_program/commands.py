@@ -1,4 +1,4 @@
-"""The commands of `cloudless-host`. Each returns its exit status, and raises CloudlessError and OSError."""
+"""Implements the commands of `cloudless-host`. Each returns its exit status, and raises CloudlessError and OSError."""
 
 from __future__ import annotations
 

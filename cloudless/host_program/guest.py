@@ -1,4 +1,4 @@
-"""The Linux guest: what Lima and WSL have in common, and the scripts that run in it as root."""
+"""Defines what the Linux guests of Lima and WSL have in common, and the scripts that run in them as root."""
 
 from __future__ import annotations
 
@@ -58,7 +58,7 @@ _OF_WSL_ITSELF: Final = re.compile(r"/init|/usr/lib/wsl/(drivers|lib)")  # its o
 
 
 class Guest(ABC):
-    """A guest of this name, which need not exist. Methods raise CloudlessError and OSError."""
+    """Manages the guest of this name, which need not exist. Methods raise CloudlessError and OSError."""
 
     seal: ClassVar[str]  # the script that runs at each boot, before the agent
     follows_host_clock: ClassVar[bool]  # also across the host's sleep
@@ -109,6 +109,7 @@ class Guest(ABC):
         """Describes the protections that this program cannot give on this system."""
 
     def output_of(self, script: str) -> str:
+        """Runs a shell script in the guest as root, and returns its output."""
         return output_of(self.command("sh", "-ec", script))
 
     def prepare(self) -> None:

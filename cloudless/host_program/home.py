@@ -1,4 +1,4 @@
-"""The program's directory on the host, and the records in it."""
+"""Manages the program's directory on the host, and the records in it."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ _RECORD_BYTES_MAX: Final = 2**16
 
 @dataclass(frozen=True, slots=True)
 class Installation:
-    """The guest that this program has created. It touches no other."""
+    """Names the guest that this program has created. It touches no other."""
 
     guest: str  # the name of the Lima instance or WSL distribution; random, and recorded before the guest exists
     node: str = ""  # empty until the guest has joined
@@ -32,7 +32,7 @@ class Home:
         self.log = directory / "service.log"
 
     def installation(self) -> Installation | None:
-        """Returns None if no guest was created. Raises Corrupt."""
+        """Returns the record of the created guest, or None if there is none. Raises Corrupt."""
         path = self.directory / "guest.json"
         try:
             record = _read(path)
@@ -65,6 +65,7 @@ def _read(path: Path) -> Any:
 
 
 def _replace(path: Path, record: dict[str, object], *, durable: bool) -> None:
+    """Writes a record as JSON, and atomically replaces the file. With `durable`, it syncs the data first."""
     unfinished = path.with_suffix(".new")
     with unfinished.open("w", encoding="utf-8") as file:
         json.dump(record, file)

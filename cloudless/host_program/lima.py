@@ -1,4 +1,4 @@
-"""The guest of a Mac: a Lima instance in plain mode, which has no mounts, port forwarding or guest agent."""
+"""Runs the guest of a Mac: a Lima instance in plain mode, without mounts, port forwarding or guest agent."""
 
 from __future__ import annotations
 
@@ -143,6 +143,7 @@ class Lima(Guest):
         return dict(json.loads(output_of(self._limactl("list", "--json", self.name))))
 
     def _limactl(self, *words: str) -> list[str]:
+        """Returns the limactl command line for these words. Raises FailedPrecondition if Lima is not installed."""
         if not (program := find("limactl")):
             raise FailedPrecondition("Lima is no longer installed", remedy="run `brew install lima`")
         return [program, "--tty=false", *words]

@@ -1,4 +1,4 @@
-"""macOS: the service is a launch agent, and the guest runs in Lima."""
+"""Supports macOS, where the service is a launch agent, and the guest runs in Lima."""
 
 from __future__ import annotations
 
@@ -88,6 +88,7 @@ class MacOs(System):
 
 @functools.cache
 def _seconds_since_event() -> Callable[[int, int], float] | None:
+    """Returns the CoreGraphics function that gives the seconds since the last input, or None without it."""
     try:
         function = ctypes.CDLL(_CORE_GRAPHICS).CGEventSourceSecondsSinceLastEventType
     except OSError:

@@ -65,4 +65,5 @@ def answer_to(question: str) -> str:
 
 
 def agrees(question: str) -> bool:
+    """Returns whether the owner answers yes at the terminal, or has agreed in advance through AGREED."""
     return os.environ.get(AGREED) == "1" or answer_to(f"{question} [y/N]") in ("y", "yes")

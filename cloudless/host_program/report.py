@@ -21,7 +21,7 @@ _ZONE_INTERVAL_S: Final = 60
 
 @dataclass(frozen=True, slots=True)
 class CpuTimes:
-    """Totals of CPU time in seconds, over all cores."""
+    """Holds totals of CPU time in seconds, over all cores."""
 
     all_s: float  # of the host, busy or idle
     busy_s: float  # of the host, with the guest's
@@ -91,6 +91,7 @@ class Reporter:
         }
 
     def _machines_s(self) -> float | None:
+        """Returns the CPU seconds that the processes of virtual machines have used, or None if that is unknown."""
         with suppress(psutil.Error, OSError):
             return sum(sum(process.cpu_times()[:2]) for process in self._machines) or None
         return None

@@ -1,4 +1,4 @@
-"""The service that runs from login: it keeps the guest running, reports to it, and keeps the host awake for it.
+"""Runs the service that keeps the guest running from login on, reports to it, and keeps the host awake for it.
 
 One shell in the guest takes a line with each report, and answers with a line. WSL keeps a distribution running only
 while such a process from Windows lasts.
@@ -131,6 +131,7 @@ class Service:
             time.sleep(_REFUSED_INTERVAL_S)
 
     def _report(self) -> NoReturn:
+        """Sends the guest a report every second, and keeps the host awake as it wishes, until an error is raised."""
         reporter, is_awake = Reporter(self._system), False
         with _relay(self._guest) as relay, _watching(self._guest) as openings, ExitStack() as wakefulness:
             while True:
@@ -152,6 +153,7 @@ class Service:
                 time.sleep(max(due_s - time.monotonic(), 0))
 
     def _enter(self, state: str) -> None:
+        """Saves and logs the service's state, if it has changed."""
         if state == self._state:
             return
         with suppress(OSError):  # the disk is full, or Windows has a reader; the next report tries again
@@ -197,6 +199,7 @@ def opening_of(guest: Guest) -> CloudlessError | None:
 
 @contextmanager
 def _relay(guest: Guest) -> Iterator[subprocess.Popen[bytes]]:
+    """Runs the shell in the guest that takes the reports, and kills it when the block ends."""
     pipe, command = subprocess.PIPE, guest.command("sh", "-ec", _RELAY)
     with subprocess.Popen(
         command, bufsize=0, stdin=pipe, stdout=pipe, stderr=subprocess.DEVNULL, creationflags=NO_WINDOW

@@ -1,4 +1,4 @@
-"""What the program needs from the host's operating system."""
+"""Defines what the program needs from the host's operating system."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ PROGRAM: Final = "cloudless-host"
 
 
 class System(ABC):
-    """macOS or Windows, for the current user. Methods that change it raise CloudlessError and OSError."""
+    """Represents macOS or Windows for the current user. Methods that change it raise CloudlessError and OSError."""
 
     name: ClassVar[str]  # in a report
     guest_processes: ClassVar[tuple[str, ...]]  # the beginnings of the names of processes that run virtual CPUs
@@ -32,7 +32,7 @@ class System(ABC):
 
     @abstractmethod
     def is_metered(self) -> bool | None:
-        """Returns None if it is unknown."""
+        """Returns whether the network connection is metered, or None if that is unknown."""
 
     @abstractmethod
     def write_launcher(self) -> None: ...

@@ -1,4 +1,5 @@
-"""Windows: the service starts from the user's Run key, which needs no administrator, and the guest runs in WSL."""
+"""Supports Windows, where the service starts from the user's Run key, without an administrator, and the guest runs in
+WSL."""
 
 from __future__ import annotations
 
@@ -73,7 +74,8 @@ class Windows(System):
             winreg.DeleteValue(key, PROGRAM)
 
     def remove_files(self) -> None:
-        """Leaves that to a process that waits 3 s, because Windows cannot delete a program that runs."""
+        """Starts a process that deletes the program's files after 3 s, because Windows cannot delete a running
+        program."""
         script = f"ping -n 4 127.0.0.1 & del {_LAUNCHER} & rmdir /s /q {PROGRAM}"
         self._start_detached([os.environ["COMSPEC"], "/d", "/c", *script.split()], NO_WINDOW)
 

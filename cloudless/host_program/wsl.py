@@ -1,4 +1,4 @@
-"""The guest of a Windows PC: a WSL 2 distribution without Windows' drives and programs."""
+"""Runs the guest of a Windows PC: a WSL 2 distribution without Windows' drives and programs."""
 
 from __future__ import annotations
 
@@ -49,7 +49,7 @@ _MIRRORED_WARNING: Final = (
 
 
 class Wsl(Guest):
-    """`disk` is the directory for the distribution's virtual disk."""
+    """Manages a WSL distribution. `disk` is the directory for its virtual disk."""
 
     seal = _SEAL
     follows_host_clock = True
@@ -60,7 +60,7 @@ class Wsl(Guest):
 
     def require_tool(self) -> None:
         try:
-            version = version_in(output_of(_wsl("--version")))
+            version = version_in(output_of(_wsl_command("--version")))
         except CloudlessError:  # without WSL, Windows has a wsl.exe that can only install it
             version = ()
         if version >= VERSION_MIN:
@@ -70,24 +70,24 @@ class Wsl(Guest):
         typed = f"`wsl {' '.join(words)}`"
         if not agrees(f"{problem}. Run {typed}? It needs an administrator, and stops running distributions."):
             raise FailedPrecondition(problem, remedy=f"run {typed}, restart Windows, then {AGAIN}")
-        run_visibly(_wsl(*words), failure=f"{typed} failed", remedy=f"run it as an administrator, then {AGAIN}")
+        run_visibly(_wsl_command(*words), failure=f"{typed} failed", remedy=f"run it as an administrator, then {AGAIN}")
         if not version:
             raise FailedPrecondition(
                 "WSL is now installed, and needs a restart", remedy=f"restart Windows, then {AGAIN}"
             )
 
     def names(self) -> list[str]:
-        return output_of(_wsl("--list", "--all", "--quiet")).split()
+        return output_of(_wsl_command("--list", "--all", "--quiet")).split()
 
     def state(self) -> str:
-        return RUNNING if self.name in output_of(_wsl("--list", "--running", "--quiet")).split() else STOPPED
+        return RUNNING if self.name in output_of(_wsl_command("--list", "--running", "--quiet")).split() else STOPPED
 
     def create(self) -> None:
         if not self.names():
             say("WSL makes its first distribution the default. After adding your own, run `wsl --set-default NAME`.")
         place = ("--name", self.name, "--location", str(self._disk))
         run_visibly(
-            _wsl("--install", "Debian", *place, "--version", "2", "--no-launch"),
+            _wsl_command("--install", "Debian", *place, "--version", "2", "--no-launch"),
             failure="WSL cannot create the guest",
             remedy=f"WSL 2 needs virtualisation to be on in the PC's firmware; then {AGAIN}",
         )
@@ -104,13 +104,13 @@ class Wsl(Guest):
         """Does nothing: each command starts the distribution, and it runs until 15 s after the last has ended."""
 
     def stop(self) -> None:
-        output_of(_wsl("--terminate", self.name))
+        output_of(_wsl_command("--terminate", self.name))
 
     def delete(self) -> None:
-        output_of(_wsl("--unregister", self.name))
+        output_of(_wsl_command("--unregister", self.name))
 
     def command(self, *words: str) -> list[str]:
-        return _wsl("--distribution", self.name, "--user", "root", "--cd", "/", "--exec", *words)
+        return _wsl_command("--distribution", self.name, "--user", "root", "--cd", "/", "--exec", *words)
 
     def openings(self) -> list[str]:
         # The entry in binfmt_misc proves nothing, because all distributions share it.
@@ -124,7 +124,7 @@ class Wsl(Guest):
         return [_ROOT_WARNING, _NETWORK_WARNING]
 
 
-def _wsl(*words: str) -> list[str]:
+def _wsl_command(*words: str) -> list[str]:
     if not (program := shutil.which("wsl.exe")):
         raise FailedPrecondition("this Windows has no wsl.exe", remedy="update to Windows 11")
     return [program, *words]

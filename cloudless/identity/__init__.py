@@ -1,4 +1,4 @@
-"""Identity: keys, certificates, join tokens and mutual TLS channels.
+"""Provides identity: keys, certificates, join tokens and mutual TLS channels.
 
 Every member of a fabric has a SPIFFE id in a short-lived certificate: `spiffe://<trust-domain>/node/<id>`,
 `/user/<name>` or `/coordinator/<id>` (`spiffe`). The coordinators' CA signs them (`ca`); it has a root that may be kept

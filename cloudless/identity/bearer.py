@@ -1,4 +1,4 @@
-"""The syntax of bearer tokens, and how a client reads and sends one."""
+"""Checks the syntax of bearer tokens, and reads one from a file."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ def well_formed(token: str) -> bool:
 
 
 def checked(text: str, source: str) -> str:
-    """The token without surrounding white space. Raises InvalidArgument (BadToken), which does not quote it."""
+    """Returns the token without surrounding white space. Raises InvalidArgument (BadToken), which does not quote it."""
     token = text.strip()
     if not well_formed(token):
         raise InvalidArgument(
@@ -28,7 +28,7 @@ def checked(text: str, source: str) -> str:
 
 
 def read_token(path: str | Path) -> str:
-    """Raises InvalidArgument (BadToken)."""
+    """Reads and checks the token in a file. Raises InvalidArgument (BadToken)."""
     try:
         with Path(path).expanduser().open("rb") as file:
             data = file.read(2 * TOKEN_LENGTH_MAX)

@@ -1,4 +1,4 @@
-"""The fabric's certificate authority (CA): a root, and an intermediate that issues members' certificates.
+"""Implements the fabric's certificate authority (CA): a root, and an intermediate that issues members' certificates.
 
 Its directory (mode 0700) holds `root.key`, `root.pem`, `issuing.key` and `issuing.pem`. `root.key` is needed only to
 renew the intermediate, once in 16 months, and may be kept offline until then. Each coordinator has a copy of the
@@ -59,7 +59,7 @@ _FILES = ("root.pem", "issuing.key", "issuing.pem")
 
 @dataclass(frozen=True, slots=True)
 class IssuedCertificate:
-    """A leaf, the intermediate that signed it, and any cross-signed roots (PEM, in this order). `serial` and
+    """Holds a leaf, the intermediate that signed it, and any cross-signed roots (PEM, in this order). `serial` and
     `public_key_sha256` are hex."""
 
     chain_pem: bytes
@@ -69,13 +69,13 @@ class IssuedCertificate:
 
 
 def backdate_ms(ttl_ms: int) -> int:
-    """How long before its issue a certificate becomes valid, for peers whose clock is behind. It is five minutes,
-    capped at a tenth of the lifetime so that renewal never falls due before the issue."""
+    """Returns how long before its issue a certificate becomes valid, for peers whose clock is behind. It is five
+    minutes, capped at a tenth of the lifetime so that renewal never falls due before the issue."""
     return min(BACKDATE_MS_MAX, ttl_ms // 10)
 
 
 def issued_at_ms(certificate: requests.CertificateInfo) -> int:
-    """When the CA signed the certificate: the inverse of `backdate_ms`."""
+    """Returns when the CA signed the certificate, by inverting `backdate_ms`."""
     life_ms = certificate.expires_at_ms - certificate.not_before_ms
     return certificate.not_before_ms + min(BACKDATE_MS_MAX, life_ms // 11)
 
@@ -102,6 +102,7 @@ class CertificateAuthority:
         self._use(root, issuing, issuing_key, rotation)
 
     def _use(self, root: x509.Certificate, issuing: x509.Certificate, key: PrivateKey, rotation: Authority) -> None:
+        """Sets the CA's certificates and key, and the hashes and bundles that derive from them."""
         self._root, self._issuing, self._issuing_key = root, issuing, key
         self.rotation: Authority = rotation
         self.root_sha256: str = sha256_of(root)
@@ -116,28 +117,29 @@ class CertificateAuthority:
 
     @property
     def public(self) -> AuthorityRoot:
-        """The certificates under which the CA signs."""
+        """Returns the certificates under which the CA signs."""
         pems = to_pem(self._root), to_pem(self._issuing), self._cross_pem
         return AuthorityRoot(self.root_sha256, *(pem.decode() for pem in pems))
 
     @property
     def first_root_sha256(self) -> str:
-        """Identifies the fabric across rotations."""
+        """Returns the hash of the fabric's first root, which identifies it across rotations."""
         return self.rotation.roots[0].sha256 if self.rotation.step else self.root_sha256
 
     @property
     def pinned_root_sha256(self) -> str:
-        """The root that new join tokens pin: the oldest trusted one, which every coordinator can present."""
+        """Returns the root that new join tokens pin: the oldest trusted one, which every coordinator can present."""
         return self.rotation.trusted[0].sha256 if self.rotation.step else self.root_sha256
 
     def with_trust(self, credentials: Credentials) -> Credentials:
-        """The credentials with the current trust bundle, and the retired roots as their former bundles."""
+        """Returns the credentials with the current trust bundle, and the retired roots as their former bundles."""
         rotation = self.rotation
         retired = tuple(root.root_pem.encode() for root in rotation.roots if not rotation.accepts(root.sha256))
         return dataclasses.replace(credentials, bundle_pem=self.trust_bundle_pem, former_bundles=retired)
 
     def root_of(self, chain_pem: bytes) -> str:
-        """The hash of the root whose issuing CA signed this certificate, which TLS has verified; "" if none did."""
+        """Returns the hash of the root whose issuing CA signed this certificate, which TLS has verified; "" if none
+        did."""
         if not self.rotation.step:
             return self.root_sha256
         leaf = x509.load_pem_x509_certificate(chain_pem)
@@ -147,7 +149,7 @@ class CertificateAuthority:
         return ""
 
     def has_signed(self, chain_pem: bytes) -> bool:
-        """Whether the current issuing key signed this untrusted certificate, at any time."""
+        """Returns whether the current issuing key signed this untrusted certificate, at any time."""
         return any(is_issued_by(leaf, self._issuing) for leaf in _certificates(chain_pem)[:1])
 
     def next_root(self, *, holder: str) -> AuthorityRoot:
@@ -181,7 +183,7 @@ class CertificateAuthority:
 
     @property
     def issuing_expires_at_ms(self) -> int:
-        """When the CA can no longer sign (wall clock ms), unless the issuing certificate is renewed first."""
+        """Returns when the CA can no longer sign (wall clock ms), unless the issuing certificate is renewed first."""
         return ends_at_ms(self._issuing)
 
     @classmethod
@@ -252,8 +254,8 @@ class CertificateAuthority:
         return authority
 
     def issuing_is_due(self) -> bool:
-        """Whether the intermediate should be renewed, because two thirds of its lifetime have passed. Never if it
-        expires with the root, as a new intermediate would last no longer, and never during a rotation."""
+        """Returns whether the intermediate should be renewed, because two thirds of its lifetime have passed. It never
+        is if it expires with the root, as a new intermediate would last no longer, nor during a rotation."""
         if self.rotation.phase != STABLE:
             return False
         end_ms = self.issuing_expires_at_ms
@@ -345,11 +347,12 @@ class CertificateAuthority:
         return self._certify(key, ttl_ms, subject="Cloudless S3 gateway", names=names, usages=usages)
 
     def sign_host(self, key: ec.EllipticCurvePublicKey, host: str, ttl_ms: int) -> IssuedCertificate:
-        """As `sign_server`, for one DNS name of an ingress and a key that the coordinator made."""
+        """Signs a leaf as `sign_server` does, for one DNS name of an ingress and a key that the coordinator made."""
         usages = [ExtendedKeyUsageOID.SERVER_AUTH]
         return self._certify(key, ttl_ms, subject="Cloudless ingress", names=[x509.DNSName(host)], usages=usages)
 
     def _requested_key(self, csr_der: bytes, expected: SpiffeId) -> ec.EllipticCurvePublicKey:
+        """Returns the key in a certificate request, after checking that the request is for `expected`."""
         if expected.trust_domain != self.trust_domain:
             raise ValueError(f"{expected} is not in the trust domain {self.trust_domain}")
         info, key = requests.open_csr(csr_der)
@@ -418,7 +421,7 @@ class CertificateAuthority:
 def _new_certificates(
     root_key: PrivateKey, issuing_key: PrivateKey, trust_domain: str, now_ms: int
 ) -> tuple[x509.Certificate, x509.Certificate]:
-    """A root and its issuing certificate."""
+    """Creates a root and its issuing certificate."""
     sign = partial(authority_certificate, trust_domain=trust_domain, begin_ms=now_ms - BACKDATE_MS_MAX)
     root = sign(root_key, root_key, None, end_ms=now_ms + ROOT_TTL_MS)
     return root, sign(issuing_key, root_key, root, end_ms=now_ms + ISSUING_TTL_MS)

@@ -1,4 +1,4 @@
-"""The files that a CA rotation adds to the CA's directory.
+"""Reads and writes the files that a CA rotation adds to the CA's directory.
 
     rotation.json       the last `Authority` that this coordinator followed; its signing root's key is always here
     next-root.key       the keys of the new root, from `rotate` until the rotation ends
@@ -30,7 +30,7 @@ _VERSION: Final = 1
 
 
 def read_rotation(directory: Path) -> Authority:
-    """Step 0 before the first rotation. Raises Corrupt with reason `CaDamaged`."""
+    """Reads `rotation.json`; without it, returns step 0. Raises Corrupt with reason `CaDamaged`."""
     path = directory / ROTATION
     try:
         document = json.loads(path.read_bytes())
@@ -49,7 +49,7 @@ def read_rotation(directory: Path) -> Authority:
 
 
 def as_stored(authority: Authority) -> Authority:
-    """The part of the replicated state that `rotation.json` holds."""
+    """Returns the part of the replicated state that `rotation.json` holds."""
     return Authority(authority.roots, authority.phase, authority.signing, authority.other, authority.step)
 
 
@@ -60,7 +60,7 @@ def write_rotation(directory: Path, authority: Authority) -> None:
 
 
 def read_key(path: Path) -> PrivateKey | None:
-    """None if there is no such file. Raises FailedPrecondition with reason `RootKeyUnreadable`, Corrupt."""
+    """Reads a private key; None if there is no such file. Raises FailedPrecondition (`RootKeyUnreadable`), Corrupt."""
     try:
         return load_key_pem(path.read_bytes(), source=str(path))
     except FileNotFoundError:
@@ -78,13 +78,13 @@ def is_key_of(key: PrivateKey | None, certificate_pem: str) -> bool:
 
 
 def holds(directory: Path, root: AuthorityRoot) -> bool:
-    """Whether the directory has the issuing key of this root."""
+    """Returns whether the directory has the issuing key of this root."""
     return any(is_key_of(read_key(directory / name), root.issuing_pem) for name in ("issuing.key", NEXT_ISSUING_KEY))
 
 
 def next_keys(directory: Path) -> tuple[PrivateKey, PrivateKey]:
-    """The root key and the issuing key for a new rotation. An earlier attempt's keys are reused, because its log
-    entry may still be committed."""
+    """Returns the root key and the issuing key for a new rotation, and creates them if necessary. An earlier attempt's
+    keys are reused, because its log entry may still be committed."""
     root, issuing = read_key(directory / NEXT_ROOT_KEY), read_key(directory / NEXT_ISSUING_KEY)
     if root is None or issuing is None:
         root, issuing = new_private_key(), new_private_key()

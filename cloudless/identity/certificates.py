@@ -25,7 +25,7 @@ def authority_certificate(
     begin_ms: int,
     end_ms: int,
 ) -> x509.Certificate:
-    """The root (issuer None: signed by itself), or an intermediate that may sign leaves only and is valid within the
+    """Creates the self-signed root (issuer None), or an intermediate that may sign leaves only and is valid within the
     life of its issuer. Times are wall clock ms."""
     title = "Cloudless root" if issuer is None else "Cloudless issuing"
     subject = x509.Name(
@@ -52,7 +52,7 @@ def authority_certificate(
 
 
 def cross_certificate(root: x509.Certificate, *, issuer: x509.Certificate, signer: PrivateKey) -> x509.Certificate:
-    """A new root's name and key, signed by the root before it. All roots have one name, so the result is self-issued
+    """Signs a new root's name and key with the root before it. All roots have one name, so the result is self-issued
     and does not count towards the old root's path length (RFC 5280, 4.2.1.9)."""
     builder = (
         x509.CertificateBuilder()
@@ -79,7 +79,7 @@ def is_issued_by(certificate: x509.Certificate, issuer: x509.Certificate) -> boo
 
 
 def sha256_of(certificate: x509.Certificate) -> str:
-    """The SHA-256 of the certificate's DER form, in hex."""
+    """Returns the SHA-256 of the certificate's DER form, in hex."""
     return hashlib.sha256(certificate.public_bytes(serialization.Encoding.DER)).hexdigest()
 
 
@@ -102,7 +102,7 @@ def authority_key_identifier(key: PrivateKey) -> x509.AuthorityKeyIdentifier:
 
 
 def trust_domain_of(root: x509.Certificate) -> str:
-    """Raises Corrupt with reason `CaDamaged` if the root names no trust domain."""
+    """Returns the trust domain that a root names. Raises Corrupt with reason `CaDamaged` if it names none."""
     try:
         names = root.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
         (uri,) = names.get_values_for_type(x509.UniformResourceIdentifier)
@@ -112,7 +112,7 @@ def trust_domain_of(root: x509.Certificate) -> str:
 
 
 def load_certificate(path: Path) -> x509.Certificate:
-    """Raises Corrupt with reason `CaDamaged`, OSError."""
+    """Reads an elliptic curve certificate from a PEM file. Raises Corrupt with reason `CaDamaged`, OSError."""
     try:
         certificate = x509.load_pem_x509_certificate(path.read_bytes())
         key = certificate.public_key()
@@ -128,15 +128,15 @@ def to_pem(certificate: x509.Certificate) -> bytes:
 
 
 def begins_at_ms(certificate: x509.Certificate) -> int:
-    """Wall clock ms."""
+    """Returns the start of the certificate's validity, in wall clock ms."""
     return int(certificate.not_valid_before_utc.timestamp() * 1000)
 
 
 def ends_at_ms(certificate: x509.Certificate) -> int:
-    """Wall clock ms."""
+    """Returns the end of the certificate's validity, in wall clock ms."""
     return int(certificate.not_valid_after_utc.timestamp() * 1000)
 
 
 def moment(ms: int) -> datetime.datetime:
-    """Wall clock ms as a certificate time, in whole seconds."""
+    """Converts wall clock ms to a certificate time, in whole seconds."""
     return datetime.datetime.fromtimestamp(ms // 1000, tz=datetime.UTC)

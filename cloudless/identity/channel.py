@@ -95,12 +95,12 @@ SERVER_OPTIONS: tuple[Option, ...] = (
 
 
 def addresses_digest(addresses: Iterable[str]) -> str:
-    """An order-independent digest of a set of addresses."""
+    """Returns an order-independent digest of a set of addresses."""
     return hashlib.sha256("\n".join(sorted(addresses)).encode()).hexdigest()[:16]
 
 
 def channel_options(trust_domain: str, options: Sequence[Option] = ()) -> list[Option]:
-    """The options of every client channel into this fabric; `options` win."""
+    """Returns the options of every client channel into this fabric; `options` override them."""
     # Deduplicate, because gRPC uses the first of two options with the same name.
     return list(dict([*CLIENT_OPTIONS, ("grpc.ssl_target_name_override", server_name(trust_domain)), *options]).items())
 
@@ -132,14 +132,14 @@ def _channel_credentials(credentials: Credentials) -> grpc.ChannelCredentials:
 
 
 class Tunnelled(str):
-    """A local gRPC target behind which the caller itself does the TLS. No configured address is of this type."""
+    """Marks a local gRPC target behind which the caller itself does the TLS. No configured address is of this type."""
 
     __slots__ = ()
 
 
 def open_channel(address: str, credentials: Credentials, *, options: Sequence[Option] = ()) -> grpc.aio.Channel:
-    """A channel to a coordinator's mTLS listener, `host:port`. Connects with the first call; a renewed certificate
-    needs a new channel. Call inside a running event loop."""
+    """Opens a channel to a coordinator's mTLS listener, `host:port`. Connects with the first call; a renewed
+    certificate needs a new channel. Call inside a running event loop."""
     if isinstance(address, Tunnelled):
         return grpc.aio.insecure_channel(address, options=channel_options(credentials.trust_domain, options))
     return grpc.aio.secure_channel(
@@ -148,7 +148,7 @@ def open_channel(address: str, credentials: Credentials, *, options: Sequence[Op
 
 
 def open_sync_channel(address: str, credentials: Credentials, *, options: Sequence[Option] = ()) -> grpc.Channel:
-    """As `open_channel`, for programs without an event loop."""
+    """Opens a channel as `open_channel` does, for programs without an event loop."""
     if isinstance(address, Tunnelled):
         return grpc.insecure_channel(address, options=channel_options(credentials.trust_domain, options))
     return grpc.secure_channel(
@@ -157,8 +157,8 @@ def open_sync_channel(address: str, credentials: Credentials, *, options: Sequen
 
 
 class ServerCertificate:
-    """The certificate that listeners present. `replace` affects new connections; existing ones continue. Written by one
-    task, read by gRPC's threads."""
+    """Holds the certificate that listeners present. `replace` affects new connections; existing ones continue. Written
+    by one task, read by gRPC's threads."""
 
     def __init__(self, credentials: Credentials) -> None:
         self.current = credentials
@@ -168,18 +168,19 @@ class ServerCertificate:
 
 
 def _pinnable_roots(credentials: Credentials) -> bytes:
-    """The roots that a join token may pin. Older agents check only the last one, so new tokens' root comes last."""
+    """Returns the roots that a join token may pin. Older agents check only the last one, so new tokens' root comes
+    last."""
     trusted = [_BEGIN + part for part in credentials.bundle_pem.split(_BEGIN)[1:]]
     return b"".join((*credentials.former_bundles[-_RETIRED_ROOTS_SENT:], *reversed(trusted)))
 
 
 def bundle_digest(bundle_pem: bytes) -> str:
-    """The digest of a trust bundle, for `TRUST_TRAILER`."""
+    """Returns the digest of a trust bundle, for `TRUST_TRAILER`."""
     return hashlib.sha256(b"".join(bundle_pem.split())).hexdigest()[:16]
 
 
 def server_credentials(certificate: ServerCertificate, *, require_client: bool) -> grpc.ServerCredentials:
-    """Credentials of a listener that follow `certificate` live.
+    """Returns listener credentials that always present the current `certificate`.
 
     With `require_client`, only holders of a valid certificate of the fabric complete the handshake (API listener).
     Without it, no client certificate is requested, and the root is included in the chain, so that a device can check it
@@ -195,6 +196,7 @@ def server_credentials(certificate: ServerCertificate, *, require_client: bool) 
     shown = certificate.current
 
     def fetch() -> grpc.ServerCertificateConfiguration | None:
+        """Returns the configuration for a replaced certificate, or None if it is unchanged."""
         nonlocal shown
         latest = certificate.current
         if latest is shown:
@@ -208,8 +210,8 @@ def server_credentials(certificate: ServerCertificate, *, require_client: bool) 
 
 
 async def write_to(call: Any, message: Any) -> None:
-    """Like `call.write(message)` on a client stream, but a call that the peer has ended fails with the peer's status:
-    AioRpcError, or asyncio.InvalidStateError if that status is OK.
+    """Writes a message to a client stream like `call.write`, but a call that the peer has ended fails with the peer's
+    status: AioRpcError, or asyncio.InvalidStateError if that status is OK.
 
     In `call.write`, grpc.aio (1.80) records its own internal error before that status arrives, and then ignores the
     status, so a caller rejected during a write would not learn why. This function bypasses `call.write`. The status
@@ -229,6 +231,7 @@ async def write_to(call: Any, message: Any) -> None:
 
 
 async def _end_of(call: Any) -> grpc.aio.AioRpcError | asyncio.InvalidStateError:
+    """Waits briefly for the status of an ended call, and returns it as an exception."""
     try:
         async with asyncio.timeout(_STATUS_TIMEOUT_S):
             code = await call.code()
@@ -284,16 +287,17 @@ def explain_handshake(credentials: Credentials, error: grpc.RpcError, now_ms: in
         and "failed to connect" in details
         and ("Socket closed" in details or "reset by peer" in details)
     ):
-        return _refused(credentials, now_ms)
+        return _explain_refusal(credentials, now_ms)
     return Unavailable(details or "the coordinator cannot be reached", reason="CoordinatorUnreachable")
 
 
 def explain_distrust(error: grpc.RpcError, trust_domain: str) -> CloudlessError | None:
-    """The part of `explain_handshake` that is about the server's certificate; None when it was not the cause."""
+    """Explains a failed handshake if the server's certificate was the cause, and returns None otherwise."""
     return _distrust(_parts(error)[1], trust_domain)
 
 
 def _distrust(details: str, trust_domain: str) -> CloudlessError | None:
+    """Returns the error for a server certificate that failed verification, or None if `details` show another cause."""
     if "CERTIFICATE_VERIFY_FAILED" not in details and "Hostname Verification" not in details:
         return None
     if "expired" in details or "not yet valid" in details:
@@ -316,7 +320,7 @@ _ONCE_EXPIRED = {
 }
 
 
-def _refused(credentials: Credentials, now_ms: int) -> Unauthenticated:
+def _explain_refusal(credentials: Credentials, now_ms: int) -> Unauthenticated:
     not_before_ms, expires_at_ms = credentials.not_before_ms, credentials.expires_at_ms
     if not expires_at_ms:
         from cloudless.identity.csr import read_certificate
@@ -346,7 +350,7 @@ def _refused(credentials: Credentials, now_ms: int) -> Unauthenticated:
 
 
 def _parts(error: grpc.RpcError) -> tuple[str, str, dict[str, str]]:
-    """Status name, details and trailers; an error without them reads as UNKNOWN."""
+    """Returns an error's status name, details and trailers; an error without them reads as UNKNOWN."""
     code = getattr(error, "code", None)
     status = code() if callable(code) else None
     details = getattr(error, "details", None)

@@ -1,4 +1,4 @@
-"""A member's credentials: its key, its certificate chain and the fabric's trust bundle.
+"""Stores and loads a member's credentials: its key, its certificate chain and the fabric's trust bundle.
 
 They are stored in one JSON file, so a crash cannot leave a key and a certificate that do not match. The validity period
 is stored next to the certificate, so reading the file needs no certificate parser.
@@ -26,16 +26,16 @@ NEW_FOR_A_PERSON = (
 
 
 def renew_at_ms(*, not_before_ms: int, expires_at_ms: int) -> int:
-    """Wall clock ms at which two thirds of a certificate's life are over."""
+    """Returns the wall clock ms at which two thirds of a certificate's life are over."""
     return not_before_ms + (expires_at_ms - not_before_ms) * 2 // 3
 
 
 @dataclass(frozen=True, slots=True)
 class Credentials:
-    """PEM texts of one member. `chain_pem` is the leaf, then the intermediate. Times are wall clock ms; both 0 when not
-    known (credentials read from a context file). A client with a `token` has no key and no chain; `token` is called for
-    each RPC, so that a renewed token file takes effect. `former_bundles` are the trust bundles from before CA
-    rotations, oldest first; they verify stored signatures, never connections."""
+    """Holds the PEM texts of one member. `chain_pem` is the leaf, then the intermediate. Times are wall clock ms; both
+    0 when not known (credentials read from a context file). A client with a `token` has no key and no chain; `token` is
+    called for each RPC, so that a renewed token file takes effect. `former_bundles` are the trust bundles from before
+    CA rotations, oldest first; they verify stored signatures, never connections."""
 
     trust_domain: str
     spiffe_id: SpiffeId
@@ -52,27 +52,27 @@ class Credentials:
 
     @property
     def renew_at_ms(self) -> int:
-        """Wall clock ms at which the certificate is due for renewal: two thirds of its life."""
+        """Returns the wall clock ms at which the certificate is due for renewal: two thirds of its life."""
         return renew_at_ms(not_before_ms=self.not_before_ms, expires_at_ms=self.expires_at_ms)
 
     @property
     def first_bundle_pem(self) -> bytes:
-        """Identifies the fabric across CA rotations."""
+        """Returns the oldest trust bundle, which identifies the fabric across CA rotations."""
         return (*self.former_bundles, self.bundle_pem)[0]
 
     @property
     def history_pem(self) -> bytes:
-        """Every root that this member has trusted."""
+        """Returns every root that this member has trusted."""
         return b"".join((*self.former_bundles, self.bundle_pem))
 
     def predates(self, expires_at_ms: int) -> bool:
-        """Whether a peer's certificate with this expiry was still valid when this one was issued. That is the latest
-        time which a device knows to have passed without a clock, and the last at which it knows that the peer could
-        have renewed."""
+        """Returns whether a peer's certificate with this expiry was still valid when this one was issued. That is the
+        latest time which a device knows to have passed without a clock, and the last at which it knows that the peer
+        could have renewed."""
         return self.not_before_ms <= expires_at_ms
 
     def trusting(self, bundle_pem: bytes) -> Credentials:
-        """A copy with this trust bundle; the same object if the bundle is unchanged."""
+        """Returns a copy with this trust bundle, or the same object if the bundle is unchanged."""
         if bundle_pem.strip() == self.bundle_pem.strip():
             return self
         former = tuple(dict.fromkeys((*self.former_bundles, self.bundle_pem)))
@@ -101,8 +101,8 @@ class Credentials:
         )
 
     def renewed(self, chain_pem: bytes) -> Credentials:
-        """The same member and key with a new certificate. Raises Unauthenticated when the certificate is for another
-        id or key."""
+        """Returns a copy with a new certificate. Raises Unauthenticated when the certificate is for another id or
+        key."""
 
         fresh = Credentials.from_pem(key_pem=self.key_pem, chain_pem=chain_pem, bundle_pem=self.bundle_pem)
         if fresh.spiffe_id != self.spiffe_id:
@@ -142,7 +142,7 @@ def load(directory: Path) -> Credentials:
 
 
 def decode(data: bytes, *, source: str) -> Credentials:
-    """The credentials in a file's bytes. Raises Corrupt with reason `CredentialsDamaged` naming `source`."""
+    """Parses the bytes of a credentials file. Raises Corrupt with reason `CredentialsDamaged` naming `source`."""
     try:
         if len(data) > _MAX_BYTES:
             raise ValueError("too long")

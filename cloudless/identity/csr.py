@@ -20,7 +20,7 @@ _CURVES = ("secp256r1", "secp384r1")  # what TLS peers accept by default
 
 @dataclass(frozen=True, slots=True)
 class CsrInfo:
-    """A request whose signature was found valid. `public_key_sha256` is hex, over the SubjectPublicKeyInfo."""
+    """Describes a request with a valid signature. `public_key_sha256` is hex, over the SubjectPublicKeyInfo."""
 
     spiffe_id: SpiffeId
     public_key_sha256: str
@@ -28,7 +28,7 @@ class CsrInfo:
 
 @dataclass(frozen=True, slots=True)
 class CertificateInfo:
-    """The fields of a member's leaf certificate. `serial` is hex; times are wall clock ms."""
+    """Holds the fields of a member's leaf certificate. `serial` is hex; times are wall clock ms."""
 
     spiffe_id: SpiffeId
     public_key_sha256: str
@@ -42,7 +42,7 @@ class CertificateInfo:
 
 
 def make_csr(key: PrivateKey, spiffe_id: SpiffeId) -> bytes:
-    """A DER request for this id, signed with the key to be certified."""
+    """Returns a DER certificate request for this id, signed with the key to be certified."""
     builder = x509.CertificateSigningRequestBuilder().subject_name(x509.Name([]))
     uri = x509.UniformResourceIdentifier(str(spiffe_id))
     builder = builder.add_extension(x509.SubjectAlternativeName([uri]), critical=True)
@@ -56,7 +56,7 @@ def read_csr(der: bytes) -> CsrInfo:
 
 
 def open_csr(der: bytes) -> tuple[CsrInfo, ec.EllipticCurvePublicKey]:
-    """As `read_csr`, with the key to be certified."""
+    """Parses a request as `read_csr` does, and also returns the key to be certified."""
     if len(der) > CSR_MAX_BYTES:
         raise InvalidArgument(f"the certificate request is longer than {CSR_MAX_BYTES} bytes", reason="CsrInvalid")
     try:

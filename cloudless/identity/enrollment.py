@@ -1,4 +1,4 @@
-"""The device's side of enrolment, which exchanges a join token for credentials.
+"""Implements the device's side of enrolment, which exchanges a join token for credentials.
 
 As in `kubeadm join` and `k3s agent`, the device connects to an address in the token without trusting it, and compares
 the SHA-256 of the presented root with the token's pin. Only then does it make the call, verified against that root. The
@@ -52,8 +52,8 @@ A = TypeVar("A")
 
 @dataclass(frozen=True, slots=True)
 class Enrollment:
-    """The result of enrollment: credentials (not yet saved) and the addresses of the coordinators' mTLS listeners.
-    `entrances`: the enrollment addresses that were used."""
+    """Holds the result of enrollment: credentials (not yet saved) and the addresses of the coordinators' mTLS
+    listeners. `entrances` are the enrollment addresses that were used."""
 
     credentials: Credentials
     coordinators: tuple[str, ...]
@@ -107,8 +107,8 @@ async def check_admission(jwt: str, node_name: str) -> None:
 
 
 async def readmit(entrances: Sequence[str], credentials: Credentials, csr_der: bytes) -> tuple[bytes, int]:
-    """A new certificate chain (PEM) and its expiry (wall clock ms) for a device whose certificate has expired, from the
-    first of these enrolment listeners that answers. Raises as `enroll` does, and PermissionDenied
+    """Returns a new certificate chain (PEM) and its expiry (wall clock ms) for a device whose certificate has expired,
+    from the first of these enrolment listeners that answers. Raises as `enroll` does, and PermissionDenied
     (ApprovalNeeded)."""
     if not entrances:
         raise InvalidArgument(
@@ -204,14 +204,14 @@ def check_pin(root_pem: bytes, claims: TokenClaims, *, address: str) -> None:
 
 
 def fetch_root(address: str, claims: TokenClaims) -> bytes:
-    """The pinned certificate (PEM) in the chain at `host:port`, or else the chain's last one. See `fetch_chain`."""
+    """Returns the pinned certificate (PEM) in the chain at `host:port`, or else its last one. See `fetch_chain`."""
     chain = fetch_chain(address, claims.trust_domain)
     return next((pem for pem in chain if _is_pinned(pem, claims)), chain[-1])
 
 
 def fetch_chain(address: str, trust_domain: str) -> list[bytes]:
-    """The certificates (PEM) presented at `host:port`, the server's own first, not yet verified. Blocks for at most
-    twice the connect timeout. Raises Unavailable."""
+    """Returns the certificates (PEM) presented at `host:port`, the server's own first, not yet verified. Blocks for at
+    most twice the connect timeout. Raises Unavailable."""
     host, port = split_address(address)
     context = SSL.Context(SSL.TLS_CLIENT_METHOD)
     context.set_min_proto_version(SSL.TLS1_2_VERSION)
@@ -242,7 +242,7 @@ def fetch_chain(address: str, trust_domain: str) -> list[bytes]:
 
 
 def split_address(address: str) -> tuple[str, int]:
-    """`host:port` or `[v6]:port`. Raises InvalidArgument with reason `BadAddress`."""
+    """Splits `host:port` or `[v6]:port`. Raises InvalidArgument with reason `BadAddress`."""
     host, separator, port = address.rpartition(":")
     if not separator or not host or not port.isascii() or not port.isdigit() or not 0 < int(port) < 65536:
         raise InvalidArgument(
@@ -259,6 +259,7 @@ async def _call(
     *,
     request_id: str,
 ) -> A:
+    """Makes one EnrollmentService call over a new channel that trusts `root_pem`, and converts its errors."""
     credentials = grpc.ssl_channel_credentials(root_certificates=root_pem)
     options = channel_options(trust_domain)
     async with grpc.aio.secure_channel(address, credentials, options=options) as channel:

@@ -1,4 +1,4 @@
-"""The command that installs the agent and joins a machine to the fabric.
+"""Builds the command that installs the agent and joins a machine to the fabric.
 
 If the fabric has a release, the command downloads a script from a coordinator, and checks it against a digest. The
 script has the digests of the release's files, and takes only the node's part of the bundle.
@@ -99,7 +99,7 @@ sh "$machine/install" "$@\""""
 
 @dataclass(frozen=True, slots=True)
 class Download:
-    """The fields of the `JoinDownload` message that the line for Linux needs, for a program without protobuf."""
+    """Holds the fields of the `JoinDownload` message that the line for Linux needs, for a program without protobuf."""
 
     addresses: tuple[str, ...]
     path: str
@@ -171,7 +171,7 @@ def _powershell_text(text: str) -> str:
 
 
 def script_for(digests: Mapping[str, str]) -> bytes:
-    """The script that the line downloads, for files with these SHA-256 digests by ARCHITECTURE/NAME. It has no
+    """Returns the script that the line downloads, for files with these SHA-256 digests by ARCHITECTURE/NAME. It has no
     final newline, which the shell would remove."""
     sums = "\n".join(f"{digest}  {name}" for name, digest in sorted(digests.items()))
     return f"sums={shlex.quote(sums)}\n{_SCRIPT}".encode()

@@ -1,4 +1,4 @@
-"""Private keys: ECDSA on P-256, kept as PKCS#8 PEM in files of mode 0600."""
+"""Creates and loads private keys: ECDSA on P-256, kept as PKCS#8 PEM in files of mode 0600."""
 
 from __future__ import annotations
 
@@ -19,14 +19,15 @@ def new_private_key() -> PrivateKey:
 
 
 def key_pem(key: PrivateKey) -> bytes:
-    """The key as unencrypted PKCS#8 PEM."""
+    """Returns the key as unencrypted PKCS#8 PEM."""
     return key.private_bytes(
         serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
     )
 
 
 def load_key_pem(pem: bytes, *, source: str = "the key") -> PrivateKey:
-    """The key in a PEM text. Raises Corrupt with reason `BadKey` naming `source` if it is not a supported key."""
+    """Parses the key in a PEM text. Raises Corrupt with reason `BadKey` naming `source` if it is not a supported
+    key."""
     try:
         key = serialization.load_pem_private_key(pem, password=None)
     except Exception as error:
@@ -49,6 +50,6 @@ def ensure_private_key(path: Path) -> PrivateKey:
 
 
 def public_key_sha256(key: ec.EllipticCurvePublicKey) -> str:
-    """Hex SHA-256 of the DER SubjectPublicKeyInfo: how the fabric names a key."""
+    """Returns the hex SHA-256 of the DER SubjectPublicKeyInfo, by which the fabric names a key."""
     der = key.public_bytes(serialization.Encoding.DER, serialization.PublicFormat.SubjectPublicKeyInfo)
     return hashlib.sha256(der).hexdigest()

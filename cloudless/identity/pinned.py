@@ -1,4 +1,4 @@
-"""TLS 1.3 between two parties whom a coordinator has introduced. Every function blocks.
+"""Sets up TLS 1.3 between two parties whom a coordinator has introduced. Every function blocks.
 
 The listener makes a certificate for the occasion. Its hash reaches the other party through the coordinator, which has
 authenticated both.
@@ -58,7 +58,7 @@ def connections(
 ) -> Generator[socket.socket]:
     """Yields a connection to each address that answers, the fastest first."""
     pool = futures.ThreadPoolExecutor(ADDRESSES_MAX)
-    attempts = [pool.submit(connect, each, CONNECT_S) for each in addresses[:ADDRESSES_MAX]]
+    attempts = [pool.submit(connect, address, CONNECT_S) for address in addresses[:ADDRESSES_MAX]]
     pool.shutdown(wait=False)
     try:
         for attempt in futures.as_completed(attempts):

@@ -17,13 +17,13 @@ _ALGORITHM: Final = ec.ECDSA(hashes.SHA256())
 
 
 def prove(key: PrivateKey, cookie: bytes) -> tuple[bytes, bytes]:
-    """The public key (DER SubjectPublicKeyInfo) and the signature."""
+    """Signs the cookie, and returns the public key (DER SubjectPublicKeyInfo) and the signature."""
     shown = key.public_key().public_bytes(serialization.Encoding.DER, serialization.PublicFormat.SubjectPublicKeyInfo)
     return shown, key.sign(_CONTEXT + cookie, _ALGORITHM)
 
 
 def is_key(shown: bytes, *, key_sha256: str) -> bool:
-    """Whether the key has this hash (hex, `keys.public_key_sha256`)."""
+    """Returns whether the key has this hash (hex, `keys.public_key_sha256`)."""
     return hmac.compare_digest(hashlib.sha256(shown).hexdigest(), key_sha256)
 
 

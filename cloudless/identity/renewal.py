@@ -60,7 +60,7 @@ class Renewer:
         self._forced = True
 
     def delay_ms(self) -> int:
-        """The time until the certificate is due by the earlier of the two clocks; 0 if it is due now."""
+        """Returns the time until the certificate is due by the earlier of the two clocks; 0 if it is due now."""
         if self._forced:
             return 0
         life_ms = self.credentials.expires_at_ms - self.credentials.not_before_ms
@@ -88,7 +88,7 @@ class Renewer:
             EXPIRES.set(self.credentials.expires_at_ms / 1000)
             delay_ms = self.delay_ms()
             if delay_ms > 0:
-                await self._save_late()
+                await self._retry_save()
                 # Sleep in steps: the wall clock may jump, and the monotonic clock stops during suspend.
                 await asyncio.sleep(min(delay_ms, LOOK_INTERVAL_MS) / 1000)
                 continue
@@ -113,8 +113,8 @@ class Renewer:
                 await asyncio.sleep(retry_ms * (0.75 + 0.5 * self.jitter()) / 1000)
 
     async def renew_now(self) -> Credentials:
-        """One renewal: request, verify, save, notify. Raises the errors of `renew` and `save`, and Unauthenticated when
-        the answer is for another id or key; the current credentials then stay."""
+        """Requests, verifies and saves a new certificate, and notifies the owner. Raises the errors of `renew` and
+        `save`, and Unauthenticated when the answer is for another id or key; the current credentials then stay."""
         key = load_key_pem(self.credentials.key_pem)
         chain_pem, _ = await self.renew(make_csr(key, self.credentials.spiffe_id))
         self._unsaved = fresh = self.credentials.renewed(chain_pem)
@@ -144,13 +144,14 @@ class Renewer:
             log.warning("certificate.not_saved", id=str(self.credentials.spiffe_id), cause=str(error))
             self._take(self._unsaved)
 
-    async def _save_late(self) -> None:
+    async def _retry_save(self) -> None:
         if self._unsaved is not None:
             with suppress(OSError):  # already logged
                 await asyncio.to_thread(self.save, self._unsaved)
                 self._unsaved = None
 
     def _take(self, fresh: Credentials) -> None:
+        """Starts to use renewed credentials, resets the renewal schedule, and notifies the owner."""
         self.credentials = fresh
         self._forced = False
         self._obtained_at_ms = self.clock.monotonic_ms()

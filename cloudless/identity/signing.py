@@ -38,7 +38,7 @@ _ALGORITHM: Final = ec.ECDSA(hashes.SHA256())
 
 @dataclass(frozen=True, slots=True)
 class Signature:
-    """`certificates` is DER: the signer's certificate, then the intermediates up to the root."""
+    """Holds a signature and its `certificates` (DER): the signer's, then the intermediates up to the root."""
 
     signature: bytes
     certificates: tuple[bytes, ...]
@@ -58,19 +58,19 @@ class Signer:
         return self._certificate.current.spiffe_id
 
     def moment(self, now_ms: int) -> int:
-        """The signing time: now, clamped to the certificate's validity period. Signatures must verify even if the
-        host's clock is set back to before that period."""
+        """Returns the signing time: now, clamped to the certificate's validity period. Signatures must verify even if
+        the host's clock is set back to before that period."""
         current = self._certificate.current
         return min(max(now_ms, current.not_before_ms), max(current.expires_at_ms, current.not_before_ms))
 
     def sign(self, context: bytes, data: bytes) -> Signature:
-        """Takes some 50 us. Raises Corrupt for credentials that cannot be used."""
+        """Signs the context and data, in some 50 us. Raises Corrupt for credentials that cannot be used."""
         current = self._certificate.current
         if current is not self._loaded:
             self._key = load_key_pem(current.key_pem)
             # Omit cross-signed roots, which `Verifier` cannot use.
-            chain = [each for each in x509.load_pem_x509_certificates(current.chain_pem) if each.subject != each.issuer]
-            self._chain = tuple(each.public_bytes(serialization.Encoding.DER) for each in chain)
+            chain = [cert for cert in x509.load_pem_x509_certificates(current.chain_pem) if cert.subject != cert.issuer]
+            self._chain = tuple(cert.public_bytes(serialization.Encoding.DER) for cert in chain)
             self._loaded = current
         return Signature(self._key.sign(context + data, _ALGORITHM), self._chain)
 
@@ -113,11 +113,12 @@ class Verifier:
         return signer.who
 
     def _trusted(self, certificates: Sequence[bytes], *, at_ms: int) -> _Trusted:
+        """Returns the signer of a certificate chain, from the cache or after verifying the chain."""
         if not certificates:
             raise Unauthenticated("the signer's certificate is missing", reason="SignerMissing")
-        if len(certificates) > CERTIFICATES_MAX or any(len(each) > CERTIFICATE_BYTES_MAX for each in certificates):
+        if len(certificates) > CERTIFICATES_MAX or any(len(der) > CERTIFICATE_BYTES_MAX for der in certificates):
             raise Unauthenticated("the signer's certificates are too long", reason="SignerNotTrusted")
-        name = hashlib.sha256(b"".join(hashlib.sha256(each).digest() for each in certificates)).digest()
+        name = hashlib.sha256(b"".join(hashlib.sha256(der).digest() for der in certificates)).digest()
         known = self._chains.get(name)
         if known is None:
             known = self._check(certificates, at_ms=at_ms)
@@ -127,12 +128,13 @@ class Verifier:
         return known
 
     def _check(self, certificates: Sequence[bytes], *, at_ms: int) -> _Trusted:
+        """Verifies a certificate chain against the roots at `at_ms`, and returns its signer. Raises Unauthenticated."""
         try:
-            chain = [x509.load_der_x509_certificate(each) for each in certificates]
+            chain = [x509.load_der_x509_certificate(der) for der in certificates]
             names = chain[0].extensions.get_extension_for_class(x509.SubjectAlternativeName).value
             (uri,) = names.get_values_for_type(x509.UniformResourceIdentifier)
             who, key = spiffe.parse(uri), chain[0].public_key()
-            in_time = all(begins_at_ms(c) <= at_ms <= ends_at_ms(c) for c in chain)
+            in_time = all(begins_at_ms(cert) <= at_ms <= ends_at_ms(cert) for cert in chain)
         except Exception as error:
             # The parsers raise a dozen exception types on hostile bytes; the caller needs no distinction.
             raise Unauthenticated(
@@ -153,8 +155,8 @@ class Verifier:
         return _Trusted(
             who,
             key,
-            not_before_ms=max(begins_at_ms(each) for each in path),
-            expires_at_ms=min(ends_at_ms(each) for each in path),
+            not_before_ms=max(begins_at_ms(cert) for cert in path),
+            expires_at_ms=min(ends_at_ms(cert) for cert in path),
         )
 
 

@@ -1,4 +1,5 @@
-"""SPIFFE ids of the fabric's members (https://github.com/spiffe/spiffe/blob/main/standards/SPIFFE-ID.md). Pure."""
+"""Parses and validates the SPIFFE ids of members (https://github.com/spiffe/spiffe/blob/main/standards/SPIFFE-ID.md).
+It is pure."""
 
 from __future__ import annotations
 
@@ -21,25 +22,25 @@ _NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,62}")
 
 
 def is_trust_domain(text: str) -> bool:
-    """Whether the text is a trust domain: lower-case DNS labels, at most 200 characters."""
+    """Returns whether the text is a trust domain: lower-case DNS labels, at most 200 characters."""
     return len(text) <= _TRUST_DOMAIN_MAX and _TRUST_DOMAIN.fullmatch(text) is not None
 
 
 def is_name(kind: str, name: str) -> bool:
-    """Whether a member of this kind may have this name. Nodes have DNS labels; users and coordinators have up to 63
-    letters, digits, dots, dashes and underscores, the first a letter or digit."""
+    """Returns whether a member of this kind may have this name. Nodes have DNS labels; users and coordinators have up
+    to 63 letters, digits, dots, dashes and underscores, the first a letter or digit."""
     return (_NODE_NAME if kind == NODE else _NAME).fullmatch(name) is not None
 
 
 def server_name(trust_domain: str) -> str:
-    """The DNS name that only coordinators' certificates carry, whatever address they are dialled at."""
+    """Returns the DNS name that only coordinators' certificates carry, whatever address they are dialled at."""
     return f"coordinator.{trust_domain}"
 
 
 @dataclass(frozen=True, slots=True)
 class SpiffeId:
-    """`spiffe://<trust_domain>/<kind>/<name>`. Constructing an invalid one raises InvalidArgument with reason
-    `BadSpiffeId`."""
+    """Identifies a member as `spiffe://<trust_domain>/<kind>/<name>`. Constructing an invalid one raises
+    InvalidArgument with reason `BadSpiffeId`."""
 
     trust_domain: str
     kind: str
@@ -67,7 +68,7 @@ class SpiffeId:
 
 
 def parse(uri: str) -> SpiffeId:
-    """Raises InvalidArgument with reason `BadSpiffeId` for anything else."""
+    """Parses a member's SPIFFE id. Raises InvalidArgument with reason `BadSpiffeId` for anything else."""
     scheme, separator, rest = uri.partition("://")
     parts = rest.split("/")
     if scheme != "spiffe" or not separator or len(parts) != 3:

@@ -1,4 +1,4 @@
-"""Mutual TLS 1.3 for connections other than gRPC's: both sides present a certificate of the fabric."""
+"""Provides mutual TLS 1.3 for connections other than gRPC's: both sides present a certificate of the fabric."""
 
 from __future__ import annotations
 
@@ -19,15 +19,15 @@ NO_CHECK_TIME: Final = 0x200000  # X509_V_FLAG_NO_CHECK_TIME
 
 @dataclass(frozen=True, slots=True)
 class MutualTls:
-    """TLS contexts for one set of credentials. A peer without a valid certificate of the same fabric fails the
-    handshake. The caller must check the peer's identity."""
+    """Holds the TLS contexts for one set of credentials. A peer without a valid certificate of the same fabric fails
+    the handshake. The caller must check the peer's identity."""
 
     accepting: ssl.SSLContext
     dialling: ssl.SSLContext
 
     @classmethod
     def of(cls, credentials: Credentials) -> MutualTls:
-        """Raises ssl.SSLError, OSError for credentials that cannot be used."""
+        """Builds the server and client contexts. Raises ssl.SSLError, OSError for credentials that cannot be used."""
         accepting = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         accepting.num_tickets = 0  # no session resumption: every connection proves its certificate
         dialling = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
@@ -44,11 +44,12 @@ class MutualTls:
 def accepting(
     credentials: Callable[[], Credentials], *, protocols: Sequence[str] = (), require_client: bool = True
 ) -> ssl.SSLContext:
-    """A context for a listener, which presents the current credentials at each handshake, and negotiates one of these
-    protocols (ALPN). Without `require_client`, a client may present no certificate, but not an invalid one. Raises as
-    `MutualTls.of`."""
+    """Returns a listener's context, which presents the current credentials at each handshake, and negotiates one of
+    these protocols (ALPN). Without `require_client`, a client may present no certificate, but not an invalid one.
+    Raises as `MutualTls.of`."""
 
     def made(current: Credentials) -> ssl.SSLContext:
+        """Builds the listener's context for these credentials."""
         context = MutualTls.of(current).accepting
         if not require_client:
             context.verify_mode = ssl.CERT_OPTIONAL
@@ -61,6 +62,7 @@ def accepting(
     with_roots: ssl.SSLContext | None = None
 
     def follow(connection: ssl.SSLSocket | ssl.SSLObject, name: str | None, _context: ssl.SSLContext) -> None:
+        """Gives a new connection the context of the current credentials, with the roots if it asks for WITH_ROOTS."""
         nonlocal shown, latest, with_roots
         if (current := credentials()) is not shown:
             shown, latest, with_roots = current, made(current), None
@@ -81,7 +83,7 @@ def load_pem(context: ssl.SSLContext, chain_and_key: bytes) -> None:
 
 
 def failure_reason(error: BaseException) -> str:
-    """The refusal reason for a failed handshake; "" if it shows nothing about the peer, as after a plain disconnect.
+    """Returns the refusal reason for a failed handshake; "" if it shows nothing about the peer, as after a disconnect.
 
     One of CertificateMissing, CertificateExpired, CertificateNotYetValid, CertificateInvalid (wrong purpose, or
     malformed), NotTrusted (another CA), HandshakeTimeout, HandshakeFailed (no TLS 1.3, or the peer refused us).

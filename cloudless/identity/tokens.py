@@ -1,4 +1,4 @@
-"""Join tokens: JWTs (RFC 7519) signed with EdDSA (RFC 8037), the only accepted algorithm.
+"""Signs and checks join tokens: JWTs (RFC 7519) signed with EdDSA (RFC 8037), the only accepted algorithm.
 
 A token specifies where to enrol (`endpoints`), which root to trust (`ca`, the hex SHA-256 of its DER form) and the new
 node's attributes (name pattern, region, zone, labels). Use counts and revocation are replicated state and are checked
@@ -30,18 +30,18 @@ TOKEN_MAX_BYTES = 16 * 1024
 
 
 def issuer_of(trust_domain: str) -> str:
-    """The `iss` of a fabric's tokens."""
+    """Returns the `iss` claim of a fabric's tokens."""
     return f"cloudless:{trust_domain}"
 
 
 def audience_of(trust_domain: str) -> str:
-    """The `aud` of a fabric's join tokens."""
+    """Returns the `aud` claim of a fabric's join tokens."""
     return f"cloudless-enroll:{trust_domain}"
 
 
 @dataclass(frozen=True, slots=True)
 class TokenClaims:
-    """A token's claims. `root_sha256` is hex; times are wall clock ms; `node_pattern` is a shell pattern."""
+    """Holds a token's claims. `root_sha256` is hex; times are wall clock ms; `node_pattern` is a shell pattern."""
 
     id: str
     issuer: str
@@ -83,7 +83,8 @@ class TokenSigner:
 
     @classmethod
     def load(cls, directory: Path) -> TokenSigner:
-        """Raises NotFound with reason `TokenKeyMissing`, Corrupt with reason `BadKey`, OSError."""
+        """Loads the signing key. Raises NotFound with reason `TokenKeyMissing`, Corrupt with reason `BadKey`,
+        OSError."""
         path = directory / KEY_FILE
         try:
             pem = path.read_bytes()
@@ -104,7 +105,7 @@ class TokenSigner:
         return HKDF(algorithm=hashes.SHA256(), length=32, salt=None, info=purpose.encode()).derive(seed)
 
     def sign(self, token: JoinToken, *, trust_domain: str, root_sha256: str, endpoints: Sequence[str]) -> str:
-        """The JWT for a token. `endpoints` are addresses (host:port) of the enrolment listener."""
+        """Returns the signed JWT for a token. `endpoints` are addresses (host:port) of the enrolment listener."""
         payload = {
             "iss": issuer_of(trust_domain),
             "aud": audience_of(trust_domain),
@@ -123,7 +124,7 @@ class TokenSigner:
         return jwt.encode(payload, jwt.Key.load(self._key, ALGORITHM), headers={"kid": self.key_id})
 
     def verify(self, token: str, *, audience: str, now_ms: int) -> TokenClaims:
-        """The claims of a token that this fabric signed, for this audience, not yet expired.
+        """Returns the claims of a token that this fabric signed, for this audience, and that has not expired.
 
         Raises TokenRefused with reason `TokenAltered` (not a token, or its signature is not ours),
         `TokenWrongIssuer`, `TokenWrongAudience` or `TokenExpired`.
@@ -162,8 +163,8 @@ _NOTHING_CHECKED: Any = {**_CLAIMS_UNCHECKED, "verify_signature": False}
 
 
 def peek(token: str) -> TokenClaims:
-    """A token's claims, without verifying its signature. A device reads where to enroll and which root to expect; the
-    coordinator verifies the rest. Raises TokenRefused with reason `TokenAltered` if it is malformed."""
+    """Returns a token's claims without verifying its signature. A device reads where to enroll and which root to
+    expect; the coordinator verifies the rest. Raises TokenRefused with reason `TokenAltered` if it is malformed."""
     return _read(token)[1]
 
 
@@ -187,6 +188,7 @@ def _numeric_date(ms: int) -> int | float:
 
 
 def _read(token: str) -> tuple[dict[str, object], TokenClaims]:
+    """Returns a token's header and claims, unverified. Raises TokenRefused if it is malformed."""
     try:
         token.encode("ascii")
         if len(token) > TOKEN_MAX_BYTES:
@@ -201,7 +203,7 @@ def _read(token: str) -> tuple[dict[str, object], TokenClaims]:
 
 
 def _claims(payload: Mapping[str, object]) -> TokenClaims:
-    """Raises ValueError, KeyError or TypeError when the shape is wrong."""
+    """Converts a JWT payload to claims. Raises ValueError, KeyError or TypeError when the shape is wrong."""
 
     def text(name: str) -> str:
         value = payload[name]

@@ -30,7 +30,7 @@ def new_key() -> str:
 
 
 def decoded(key: str) -> bytes:
-    """Raises InvalidArgument, which does not quote the key."""
+    """Decodes a base32 key of 20 bytes. Raises InvalidArgument, which does not quote the key."""
     with suppress(ValueError):
         if len(raw := base64.b32decode(key, casefold=True)) == _KEY_BYTES:
             return raw

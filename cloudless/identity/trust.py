@@ -27,12 +27,13 @@ REFUSALS: Final = ("NotReissuable", "NodeUnknown", "IdentityInUse")  # every coo
 
 
 def follow(credentials: Credentials, addresses: Sequence[str], *, timeout_s: float = CALL_TIMEOUT_S) -> Credentials:
-    """The credentials with the current trust bundle, and with a new certificate for the same key if the fabric signs
-    under another root, or the certificate has expired by the coordinator's clock. Returns the same object if nothing
-    changed. The caller saves the result.
+    """Returns the credentials with the current trust bundle, and with a new certificate for the same key if the fabric
+    signs under another root, or the certificate has expired by the coordinator's clock. Returns the same object if
+    nothing changed. The caller saves the result.
 
     Blocks, and tries each coordinator (host:port) once. Raises Unavailable if none answers, Unauthenticated with
-    reason `NotReissuable` or `NodeUnknown`, and FailedPrecondition (IdentityInUse)."""
+    reason `NotReissuable` or `NodeUnknown`, and FailedPrecondition (IdentityInUse).
+    """
     failure: CloudlessError = Unavailable("no coordinator is known", reason="NoCoordinators")
     for address in addresses:
         try:
@@ -47,6 +48,7 @@ def follow(credentials: Credentials, addresses: Sequence[str], *, timeout_s: flo
 
 
 def _follow(credentials: Credentials, address: str, timeout_s: float) -> Credentials:
+    """Updates the credentials as `follow` does, from one coordinator."""
     authority: Callable[[grpc.Channel], Any] = authority_pb2_grpc.AuthorityServiceStub
     anonymous = dataclasses.replace(credentials, key_pem=b"", chain_pem=b"", token=None)
     with open_sync_channel(address, anonymous) as channel:
@@ -72,7 +74,8 @@ def _follow(credentials: Credentials, address: str, timeout_s: float) -> Credent
 def _renew_user(
     credentials: Credentials, address: str, csr_der: bytes, timeout_s: float, *, refusal: grpc.RpcError
 ) -> object:
-    """For a key that the fabric has not recorded. This works only while the old certificate is accepted."""
+    """Renews a user's certificate whose key the fabric has not recorded, or raises `refusal`. This works only while the
+    old certificate is accepted."""
     users: Callable[[grpc.Channel], Any] = control_pb2_grpc.UserServiceStub
     request = control_pb2.RenewUserCertificateRequest(csr_der=csr_der)
     with open_sync_channel(address, credentials) as channel:
@@ -83,10 +86,12 @@ def _renew_user(
 
 
 def needs_certificate(chain_pem: bytes, trust: authority_pb2.GetTrustBundleResponse) -> bool:
-    """Whether the coordinator that gave this response would refuse the certificate, now or after its rotation."""
+    """Returns whether the coordinator that gave this response would refuse the certificate, now or after its
+    rotation."""
     expired = read_certificate(chain_pem).expires_at_ms <= trust.wall_clock_ms
     return expired or not _is_current(chain_pem, trust.issuing_pem.encode())
 
 
 def _is_current(chain_pem: bytes, issuing_pem: bytes) -> bool:
+    """Returns whether this issuing certificate signed the chain's leaf."""
     return is_issued_by(x509.load_pem_x509_certificate(chain_pem), x509.load_pem_x509_certificate(issuing_pem))

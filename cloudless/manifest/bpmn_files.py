@@ -16,7 +16,8 @@ from cloudless.yamlfile.problem import Problem
 def read_bpmn(
     sources: Iterable[tuple[str, bytes | str]], namespace: str
 ) -> tuple[list[WorkflowManifest], list[Problem]]:
-    """`sources` are the names and contents of BPMN files, and of the forms and DMN files that they link to."""
+    """Returns the workflows and problems of BPMN files. `sources` has their names and contents, and those of the forms
+    and DMN files that they link to."""
     manifests: dict[str, WorkflowManifest] = {}
     problems: list[Problem] = []
     resources: dict[links.Link, links.Resource] = {}
@@ -25,7 +26,7 @@ def read_bpmn(
         findings: list[Finding] = []
         try:
             if links.is_resource(file, data):
-                others = {link: each for link, each in resources.items() if each.file != file}
+                others = {link: resource for link, resource in resources.items() if resource.file != file}
                 resources |= links.read_resource(file, data, others)
                 continue
             for name, plain in files.workflows_of(data):
@@ -40,14 +41,17 @@ def read_bpmn(
                 manifests[name] = WorkflowManifest(file, 1, Metadata(name, namespace), spec)
         except Unreadable as error:
             findings.append(error.finding)
-        problems += [Problem(file, each.line, 0, each.element, each.message, each.remedy) for each in findings]
+        problems += [
+            Problem(file, finding.line, 0, finding.element, finding.message, finding.remedy) for finding in findings
+        ]
     return list(manifests.values()), problems or _unused(resources, linked)
 
 
 def idle_files(sources: Mapping[str, bytes]) -> set[str]:
-    """The diagrams without an executable process, and the forms and DMN files that no process links to.
+    """Returns the diagrams without an executable process, and the forms and DMN files that no process links to.
 
-    An unreadable file that may be needed is not among them, so that `read_bpmn` reports it."""
+    An unreadable file that may be needed is not among them, so that `read_bpmn` reports it.
+    """
     idle: set[str] = set()
     linked: set[links.Link] = set()
     for file, data in sorted(sources.items(), key=lambda source: links.is_resource(*source)):
@@ -55,7 +59,7 @@ def idle_files(sources: Mapping[str, bytes]) -> set[str]:
             if links.is_resource(file, data):
                 if not linked or linked.isdisjoint(links.read_resource(file, data, {})):
                     idle.add(file)
-            elif any(each.flag("isExecutable") for each in document.parse(document.decode(data)).all("process")):
+            elif any(process.flag("isExecutable") for process in document.parse(document.decode(data)).all("process")):
                 linked.update(*(links.links_of(spec) for _, spec in files.workflows_of(data)))
             else:
                 idle.add(file)
@@ -63,7 +67,8 @@ def idle_files(sources: Mapping[str, bytes]) -> set[str]:
 
 
 def _unused(resources: dict[links.Link, links.Resource], linked: set[links.Link]) -> list[Problem]:
-    used = {each.file for link, each in resources.items() if link in linked}
+    """Returns a problem for each form or DMN file that no process links to."""
+    used = {resource.file for link, resource in resources.items() if link in linked}
     problems: dict[str, Problem] = {}
     for link, (file, _) in resources.items():
         if file not in used:

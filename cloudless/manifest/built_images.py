@@ -31,8 +31,10 @@ def spec_using(spec: WorkloadSpec, pinned: Mapping[str, PinnedImage]) -> Workloa
     if not used:
         return spec
     containers = tuple(
-        replace(each, image=pinned[each.image].reference, image_pull_policy=None) if each.image in pinned else each
-        for each in spec.containers
+        replace(member, image=pinned[member.image].reference, image_pull_policy=None)
+        if member.image in pinned
+        else member
+        for member in spec.containers
     )
     # The image exists for one architecture only.
     selector = {**spec.placement.node_selector, **({ARCH: used[0].architecture} if used[0].architecture else {})}
@@ -43,7 +45,7 @@ def spec_using(spec: WorkloadSpec, pinned: Mapping[str, PinnedImage]) -> Workloa
 def deployed_images(
     manifest: Manifest, stored: spec_pb2.WorkloadSpec | None, names: Collection[str]
 ) -> dict[str, PinnedImage]:
-    """What was last built for the images `names`. `stored` is the spec of the deployed workload."""
+    """Returns what was last built for the images `names`. `stored` is the spec of the deployed workload."""
     if stored is None:
         return {}
     wanted = {container.name: container.image for container in manifest.spec.containers if container.image in names}

@@ -13,7 +13,7 @@ from cloudless.manifest.compose_files import DEFAULT_NAMES, OVERRIDE_NAMES
 def project_files(
     environment: Mapping[str, str], home: Path, dotenv: bytes, *, is_file: Callable[[Path], bool] = os.path.isfile
 ) -> list[Path]:
-    """The files that `docker compose` reads in a directory. `dotenv` is the content of its .env."""
+    """Returns the files that `docker compose` reads in a directory. `dotenv` is the content of its .env."""
     main = first_file(home, DEFAULT_NAMES, is_file)
     variables = dict(environment) if main else {}
     if b"COMPOSE_FILE" in dotenv:
@@ -27,7 +27,7 @@ def project_files(
 
 
 def listed_files(variables: Mapping[str, str], directory: Path) -> list[str]:
-    """The files that COMPOSE_FILE names."""
+    """Returns the files that COMPOSE_FILE names."""
     names = variables.get("COMPOSE_FILE", "").split(variables.get("COMPOSE_PATH_SEPARATOR") or os.pathsep)
     return [str(directory / name) for name in names if name]
 

@@ -18,7 +18,7 @@ _SECTIONS: Final = frozenset({"name", "volumes", "networks", "configs", "secrets
 
 
 def is_compose(root: Node) -> bool:
-    """Whether a document is a Compose file. One that overrides another need not have services."""
+    """Returns whether a document is a Compose file. One that overrides another need not have services."""
     if not isinstance(root, Mapping) or "kind" in root.items:
         return False
     keys = {key for key in root.items if key != "version" and not key.startswith("x-")}
@@ -26,5 +26,5 @@ def is_compose(root: Node) -> bool:
 
 
 def load_compose(data: bytes | str, file: str) -> tuple[list[Node], list[Problem]]:
-    """Like `load`, with the tags that Compose accepts."""
+    """Loads YAML like `load`, with the tags that Compose accepts."""
     return load(data, file, standard_tags=True, own_tags=(RESET, OVERRIDE))

@@ -1,4 +1,4 @@
-"""A Compose project as it is written, before its translation: merged, and with its variables replaced."""
+"""Models a Compose project as it is written, before its translation: merged, and with its variables replaced."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from cloudless.core.quick import quick_frozen
 
 @quick_frozen
 class ComposeModel:
-    """Only its syntax has been checked, so `content` may have any shape."""
+    """Holds a merged Compose project. Only its syntax has been checked, so `content` may have any shape."""
 
     name: str
     is_named: bool  # false if the name is the directory's
@@ -37,18 +37,21 @@ class ComposeModel:
         return {profile for name in services for profile in _words(defined[name].get("profiles"))}
 
     def volumes_of(self, services: Iterable[str]) -> dict[str, Mapping[str, object]]:
-        """The top-level volumes that these services mount. Compose ignores the others."""
+        """Returns the top-level volumes that these services mount. Compose ignores the others."""
         defined = self.services
-        mounts = (each for name in services if isinstance(own := defined[name].get("volumes"), list) for each in own)
-        used = {str(each.get("source") if isinstance(each, dict) else each).partition(":")[0] for each in mounts}
-        return {name: each for name, each in self.section("volumes").items() if name in used}
+        mounts = (mount for name in services if isinstance(own := defined[name].get("volumes"), list) for mount in own)
+        used = {str(mount.get("source") if isinstance(mount, dict) else mount).partition(":")[0] for mount in mounts}
+        return {name: volume for name, volume in self.section("volumes").items() if name in used}
 
     @property
     def enabled(self) -> list[str]:
-        """The services of the enabled profiles."""
-        own = {name: set(_words(each.get("profiles"))) for name, each in self.services.items()}
-        return [name for name, each in own.items() if not each or each & self.profiles or "*" in self.profiles]
+        """Returns the services of the enabled profiles."""
+        own = {name: set(_words(service.get("profiles"))) for name, service in self.services.items()}
+        return [
+            name for name, profiles in own.items() if not profiles or profiles & self.profiles or "*" in self.profiles
+        ]
 
 
 def _words(value: object) -> list[str]:
-    return [str(each) for each in value] if isinstance(value, list) else [value] if isinstance(value, str) else []
+    """Returns a list's items as strings, a string as a list of one, and [] for anything else."""
+    return [str(item) for item in value] if isinstance(value, list) else [value] if isinstance(value, str) else []

@@ -16,26 +16,28 @@ _ENTRY_BYTES: Final = 32  # counted for each value, so that many empty ones reac
 
 
 class ConfigInliner:
-    """`unused`: config maps that no workload uses. `incomplete`: those that a workload still refers to."""
+    """Copies config maps into workload specs. `unused`: config maps that no workload uses. `incomplete`: those that a
+    workload still refers to."""
 
     def __init__(self, config_maps: Iterable[ConfigMapManifest]) -> None:
-        self._maps = {each.key: each for each in config_maps}
+        self._maps = {manifest.key: manifest for manifest in config_maps}
         self.unused = dict(self._maps)
         self.incomplete: dict[tuple[str, str], ConfigMapManifest] = {}
         self._bytes = 0
 
     def inlined(self, namespace: str, spec: WorkloadSpec) -> WorkloadSpec:
-        """Raises InvalidArgument if the copies grow too large."""
+        """Returns the spec with its config maps' values copied in. Raises InvalidArgument if the copies grow too
+        large."""
         return replace(
             spec,
             replica_annotations={key: text for key, text in spec.replica_annotations.items() if key != CONFIG_DIGEST},
-            containers=tuple(self._container(namespace, each) for each in spec.containers),
-            init_containers=tuple(self._container(namespace, each) for each in spec.init_containers),
-            volumes=tuple(self._volume(namespace, each) for each in spec.volumes),
+            containers=tuple(self._container(namespace, container) for container in spec.containers),
+            init_containers=tuple(self._container(namespace, container) for container in spec.init_containers),
+            volumes=tuple(self._volume(namespace, volume) for volume in spec.volumes),
         )
 
     def _data(self, namespace: str, name: str, *, possible: bool) -> Mapping[str, str] | None:
-        """None if the reference has to stay."""
+        """Returns a config map's data for inlining, or None if the reference has to stay, and records its use."""
         found = self._maps.get((namespace, name))
         if found is None:
             return None
@@ -68,8 +70,8 @@ class ConfigInliner:
         return replace(container, env=tuple(env), env_from=sources)
 
     def _volume(self, namespace: str, volume: Volume) -> Volume:
-        for each in volume.projected.config_maps if volume.projected else ():
-            self._data(namespace, each.name, possible=False)
+        for projected in volume.projected.config_maps if volume.projected else ():
+            self._data(namespace, projected.name, possible=False)
         source = volume.config_map
         if source is None:
             return volume
@@ -83,10 +85,12 @@ class ConfigInliner:
         return Volume(volume.name, config=ConfigVolume(files if source.items else data, source.default_mode))
 
     def _literal(self, name: str, value: str) -> EnvVar:
+        """Returns a variable with the value escaped against substitution, and counts its size."""
         self._count(name, value)
         return EnvVar(name, value.replace("$", "$$"))
 
     def _count(self, name: str, value: str) -> None:
+        """Adds an entry's size to the total. Raises InvalidArgument above the limit."""
         self._bytes += len(name) + len(value) + _ENTRY_BYTES
         if self._bytes > EXPANDED_BYTES_MAX:
             message = f"the config maps expand to more than {EXPANDED_BYTES_MAX // 2**20} MiB in the workloads"

@@ -54,7 +54,7 @@ Attributes: TypeAlias = tuple[str | int, ...]  # the path from a spec to one of 
 
 
 class EmptyValue(NamedTuple):
-    """A value that is stored as if its field had been left out."""
+    """Records a value that is stored as if its field had been left out."""
 
     owner: type  # the dataclass that has the field
     attributes: Attributes
@@ -63,7 +63,7 @@ class EmptyValue(NamedTuple):
 
 
 def describe(node: Node) -> str:
-    """A node's value in words, for messages."""
+    """Returns a node's value in words, for messages."""
     if isinstance(node, MappingNode):
         return "a mapping"
     if isinstance(node, SequenceNode):
@@ -77,6 +77,7 @@ def describe(node: Node) -> str:
 
 
 def child(path: str, key: str) -> str:
+    """Returns the path of `key` below `path`."""
     return f"{path}.{key}" if path else key
 
 
@@ -95,7 +96,7 @@ class Decoder:
         self.problems.append(Problem(self.file, line, column, path, message, remedy))
 
     def locate(self, path: str) -> tuple[int, int]:
-        """The line and column of a path, or of its nearest ancestor in the file."""
+        """Returns the line and column of a path, or of its nearest ancestor in the file."""
         while path not in self.positions and path:
             path = path[: max(path.rfind("."), path.rfind("["), 0)]
         return self.positions.get(path, (0, 0))
@@ -128,7 +129,7 @@ class Decoder:
         return dataclasses.replace(base, **values)  # type: ignore[type-var]
 
     def value(self, kind: Type, node: Node, path: str, attributes: Attributes) -> Any:
-        """The value of a field, or MISSING if it is absent or invalid."""
+        """Decodes the value of a field, or returns MISSING if it is absent or invalid."""
         if isinstance(node, Scalar) and node.kind == "null":
             return MISSING
         if kind.kind == "object":
@@ -153,6 +154,7 @@ class Decoder:
         return MISSING
 
     def _is(self, node: Node, cls: type[N], path: str) -> TypeGuard[N]:
+        """Returns whether the node is a list or a mapping, as `cls` demands, and reports a problem if not."""
         if isinstance(node, cls):
             return True
         expected, remedy = (
@@ -193,7 +195,7 @@ class Decoder:
         return read
 
     def _plain(self, node: Node, path: str) -> Any:
-        """The JSON value of a node. Dates, `on` and `010` are text, as everywhere in a manifest."""
+        """Returns the JSON value of a node. Dates, `on` and `010` are text, as everywhere in a manifest."""
         if isinstance(node, MappingNode):
             self.positions |= {child(path, key): at for key, at in node.keys.items()}
             return {key: self._plain(item, child(path, key)) for key, item in node.items.items()}
@@ -239,6 +241,7 @@ class Decoder:
         return read if read is MISSING else read * 1000
 
     def _switch(self, kind: Type, node: Scalar, path: str) -> Any:
+        """Decodes true or false."""
         return node.text.lower() == "true" if node.kind == "bool" else self._mismatch(kind, node, path)
 
     def _choice(self, kind: Type, node: Scalar, path: str) -> Any:
@@ -255,7 +258,7 @@ class Decoder:
         return node.text if node.kind in ("int", "float", "str") else self._mismatch(kind, node, path)
 
     def _mode(self, kind: Type, node: Scalar, path: str) -> Any:
-        """As in Kubernetes, digits without a leading zero are decimal: 420 is 0644."""
+        """Decodes a file mode. As in Kubernetes, digits without a leading zero are decimal: 420 is 0644."""
         if _MODE.fullmatch(node.text) and (mode := int(node.text, 8 if node.text[0] == "0" else 10)) <= 0o7777:
             return mode
         return self._mismatch(kind, node, path)
@@ -274,6 +277,7 @@ class Decoder:
             return MISSING
 
     def _unknown(self, cls: type, key: str, value: Node, path: str, at: tuple[int, int]) -> None:
+        """Reports an unknown or unsupported field with a suggestion, and ignores read-only ones."""
         here = child(path, key)
         later = schema.UNSUPPORTED.get(cls, {})
         known = next((name for name in later if key in (name, schema.snake(name))), None)
@@ -313,7 +317,7 @@ def _keys(cls: type) -> dict[str, Field]:
 
 
 def suggest(word: str, words: list[str], otherwise: str) -> str:
-    """The remedy for a word that is not in `words`: the closest match, or the full list."""
+    """Returns the remedy for a word that is not in `words`: the closest match, or the full list."""
     if not words:
         return "leave it out"
     by_lower = {candidate.lower(): candidate for candidate in words}

@@ -1,4 +1,4 @@
-"""The parser's result, and the document classes of workloads, nodes and namespaces.
+"""Defines the parser's result, and the document classes of workloads, nodes and namespaces.
 
 The classes of registered kinds are in `cloudless.resources`. Those that are named here are kept for compatibility; a
 new kind is not added to this module.
@@ -31,7 +31,7 @@ D = TypeVar("D", bound=Document)
 
 @dataclass(frozen=True, slots=True)
 class Manifest(Document):
-    """A workload."""
+    """Is the document of a workload."""
 
     spec: WorkloadSpec
 
@@ -44,7 +44,7 @@ class Manifest(Document):
 
 @dataclass(frozen=True, slots=True)
 class NodeManifest(Document):
-    """Labels and taints to add to a node."""
+    """Holds labels and taints to add to a node."""
 
     spec: NodeSpec
 
@@ -118,7 +118,7 @@ def __getattr__(name: str) -> type[Document]:
 
 @dataclass(frozen=True, slots=True)
 class Parsed:
-    """The documents of all files; read them with `documents` or `of`. `manifests` holds the workloads.
+    """Holds the documents of all files; read them with `documents` or `of`. `manifests` holds the workloads.
 
     Without `problems`, the documents are complete, valid as far as can be checked without a coordinator, and unique by
     kind, namespace and name (a namespace may be repeated).
@@ -147,22 +147,22 @@ class Parsed:
 
     @property
     def documents(self) -> tuple[Document, ...]:
-        """Every document in apply order, and within a kind in file order."""
+        """Returns every document in apply order, and within a kind in file order."""
         found = [document for name in (*_FIELD_OF.values(), "rest") for document in getattr(self, name)]
         return tuple(
             sorted(found, key=lambda document: (document.kind.apply_order, document.kind.name, document.rank()))
         )
 
     def of(self, cls: type[D]) -> tuple[D, ...]:
-        """The documents of one kind, in file order."""
+        """Returns the documents of one kind, in file order."""
         return tuple(document for document in self.documents if isinstance(document, cls))
 
     @property
     def others(self) -> tuple[Document, ...]:
-        """`documents` without workloads and namespaces."""
+        """Returns `documents` without workloads and namespaces."""
         return tuple(document for document in self.documents if document.kind not in (WORKLOAD, NAMESPACE))
 
     @property
     def every(self) -> tuple[Document, ...]:
-        """Every document, workloads first."""
+        """Returns every document, workloads first."""
         return (*self.manifests, *self.others, *self.namespaces)

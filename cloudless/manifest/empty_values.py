@@ -42,7 +42,8 @@ def refuse_zeros(decoder: Decoder, filled: WorkloadSpec) -> None:
 
 
 def warnings(decoder: Decoder, document: Document, *, only_numbers: bool = False) -> Iterator[Problem]:
-    """Yields warnings, not errors, because earlier releases accepted such files. Skips fields that have an error."""
+    """Yields a warning for each empty value that counts as not set, unless its field has an error. They are no errors,
+    because earlier releases accepted such files."""
     refused = {problem.path for problem in decoder.problems}
     filled: dict[Attributes, WorkloadSpec] = {}
     for empty in decoder.empty_values:
@@ -54,6 +55,7 @@ def warnings(decoder: Decoder, document: Document, *, only_numbers: bool = False
 
 
 def _outcome(empty: EmptyValue, document: Document, filled: dict[Attributes, WorkloadSpec]) -> str:
+    """Returns what applies in place of an empty value, or "" if that needs no warning."""
     from cloudless.core.declarations import WORKLOAD_FIELDS
 
     spec = getattr(document, "spec", None)
@@ -67,7 +69,8 @@ def _outcome(empty: EmptyValue, document: Document, filled: dict[Attributes, Wor
 
 
 def _default(spec: object, attributes: Attributes, filled: dict[Attributes, WorkloadSpec]) -> object:
-    """The default that `core.rules.defaults` gives a field of a workload or a step's job. `filled` is a cache."""
+    """Returns the default that `core.rules.defaults` gives a field of a workload or a step's job. `filled` is a
+    cache."""
     for depth in range(len(attributes)):
         if isinstance(workload := _at(spec, above := attributes[:depth]), WorkloadSpec):
             if above not in filled:
@@ -77,6 +80,7 @@ def _default(spec: object, attributes: Attributes, filled: dict[Attributes, Work
 
 
 def _at(value: Any, attributes: Attributes) -> object:
+    """Returns the value at a path of attributes and indexes, or None."""
     for attribute in attributes:
         if isinstance(attribute, int):
             value = value[attribute] if value is not None and attribute < len(value) else None
@@ -86,4 +90,5 @@ def _at(value: Any, attributes: Attributes) -> object:
 
 
 def _written(empty: EmptyValue, value: object) -> str:
+    """Formats a value in the unit of the empty value's field."""
     return next((write for unit, write in _UNITS if str(empty.attributes[-1]).endswith(unit)), str)(value)

@@ -35,7 +35,7 @@ _WRITERS: Final[Mapping[str, Callable[[int], str]]] = {
 
 
 def document(source: Document) -> dict[str, Any]:
-    """The manifest of a document of any kind, without unset fields."""
+    """Returns the manifest of a document of any kind, without unset fields."""
     return _manifest(source.kind.name, source.metadata, **source.body())
 
 
@@ -53,17 +53,17 @@ def node_manifest(metadata: Metadata, spec: NodeSpec) -> dict[str, object]:
 
 
 def policy_manifest(metadata: Metadata, spec: PolicySpec) -> dict[str, object]:
-    """Kept for compatibility; use `document`."""
+    """Returns a Policy's manifest. It is kept for compatibility; use `document`."""
     return _manifest("Policy", metadata, spec=spec)
 
 
 def service_manifest(metadata: Metadata, spec: ServiceSpec) -> dict[str, object]:
-    """Kept for compatibility; use `document`."""
+    """Returns a Service's manifest. It is kept for compatibility; use `document`."""
     return _manifest("Service", metadata, spec=spec)
 
 
 def encode(value: Any) -> dict[str, Any]:
-    """A dataclass as a mapping of manifest keys, without empty fields."""
+    """Returns a dataclass as a mapping of manifest keys, without empty fields."""
     written: dict[str, Any] = {}
     done: set[str] = set()
     cls: Any = type(value)
@@ -83,6 +83,7 @@ def encode(value: Any) -> dict[str, Any]:
 
 
 def _kept(cls: type, field: Field, item: object) -> bool:
+    """Returns whether a field is written although it is empty, because omitting it would mean something else."""
     return (cls is WorkloadSpec and field.attribute in _ALWAYS) or (field.optional and item is not None)
 
 
@@ -121,6 +122,7 @@ class _Dumper(yaml.SafeDumper):
 
 
 def _text(dumper: yaml.SafeDumper, text: str) -> yaml.ScalarNode:
+    """Represents a string in YAML: quoted if it could be misread, and as a block if it has several lines."""
     style = None
     if plain_kind(text) != "str" or not all(c == "\n" or c.isprintable() for c in text):
         style = '"'  # with escapes: YAML 1.1 takes U+0085, U+2028 and U+2029 for line breaks
@@ -133,5 +135,5 @@ _Dumper.add_representer(str, _text)
 
 
 def to_yaml(value: Any) -> str:
-    """Block-style YAML that this package reads back as the same value."""
+    """Returns block-style YAML that this package reads back as the same value."""
     return yaml.dump(value, Dumper=_Dumper, sort_keys=False, allow_unicode=True, width=120)

@@ -41,6 +41,7 @@ def outside_checkout(directory: Path) -> frozenset[str]:
 
 
 def _index(directory: Path) -> dict[str, str]:
+    """Returns the status flag that `git ls-files -t` reports for each tracked path."""
     return {entry[2:]: entry[0] for entry in _git(directory, "ls-files", "-t", "-z", "--", ".")}
 
 
@@ -49,8 +50,8 @@ def _has_files(directory: Path) -> bool:
 
 
 def _git(directory: Path, *words: str, names: Collection[str] = ()) -> list[str]:
-    """Takes and returns paths that are relative to `directory`. Git removes a directory with its last file, so this
-    runs in the nearest one that exists."""
+    """Runs git, and takes and returns paths that are relative to `directory`. Git removes a directory with its last
+    file, so this runs in the nearest one that exists."""
     home = next(path for path in (directory, *directory.parents) if path.is_dir())
     prefix = "" if home == directory else f"{directory.relative_to(home).as_posix()}/"
     given = b"".join(os.fsencode(f"./{prefix}{name}") + b"\0" for name in names)

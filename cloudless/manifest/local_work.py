@@ -1,4 +1,4 @@
-"""Work on the user's machine that a Compose or DAG file asks for. The parser describes it, and `apply` does it."""
+"""Describes the work on the user's machine that a Compose or DAG file asks for, and that `apply` does."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ PLACEHOLDERS: Final = (".gitkeep", ".keep", ".gitignore", ".DS_Store")  # what a
 
 @quick_frozen
 class ImageBuild:
-    """A `build:` section. `image` is the name that the workloads use, and `at` is FILE:LINE for messages."""
+    """Describes a `build:` section. `image` is the name that the workloads use, and `at` is FILE:LINE for messages."""
 
     at: str
     service: str
@@ -31,7 +31,8 @@ class ImageBuild:
 
 @quick_frozen
 class DagImage:
-    """The image of Airflow's DAG files. Its tag is a hash of `code`, `requirements`, `base` and the layout."""
+    """Describes the image of Airflow's DAG files. Its tag is a hash of `code`, `requirements`, `base` and the
+    layout."""
 
     reference: str
     code: Mapping[str, Path]  # by name in the project
@@ -53,7 +54,7 @@ class DagImage:
 
 
 class Holds(StrEnum):
-    """What the Volume of a local path holds. The values are those of its annotation COMPOSE_CONTENT."""
+    """Classifies the content of a local path's Volume. The values are those of its annotation COMPOSE_CONTENT."""
 
     DATA = "data"  # imported once
     MERGED = "merged"  # data that gets new and edited files at each apply, and loses only those deleted in git
@@ -64,7 +65,7 @@ class Holds(StrEnum):
 
 @quick_frozen
 class VolumeUpload:
-    """A local path, or else a Docker volume, that the CLI copies into a Volume."""
+    """Describes a local path, or else a Docker volume, that the CLI copies into a Volume."""
 
     at: str
     namespace: str
@@ -82,5 +83,5 @@ class VolumeUpload:
 
     @property
     def source(self) -> str:
-        """As `volume import` takes it."""
+        """Returns the source in the form that `volume import` takes."""
         return f"docker:{self.docker_volume}" if self.docker_volume else str(self.directory)

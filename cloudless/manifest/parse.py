@@ -25,7 +25,7 @@ _PROBLEMS_MAX: Final = 1000  # per file: aliases can repeat a mistake so often t
 
 
 class _TooManyProblems(Exception):
-    """The rest of a file is not read."""
+    """Signals that a file has too many problems, and that the rest of it is not read."""
 
 
 class _BoundedDecoder(Decoder):
@@ -43,8 +43,8 @@ class _BoundedDecoder(Decoder):
 
 @dataclass(frozen=True, slots=True)
 class Source:
-    """A file's name, for messages and relative paths, and its content. Compose files are merged into one project only
-    if they have the same `project`."""
+    """Holds a file's name, for messages and relative paths, and its content. Compose files are merged into one project
+    only if they have the same `project`."""
 
     name: str
     data: bytes | str
@@ -64,13 +64,15 @@ def parse(
     if processes := [(source.name, source.data) for source in sources if _is_bpmn(source)]:
         from cloudless.manifest.bpmn_files import read_bpmn  # imported on demand, as `foreign` is
 
-        parsed = parse([each for each in sources if not _is_bpmn(each)], namespace=namespace, workstation=workstation)
+        parsed = parse(
+            [source for source in sources if not _is_bpmn(source)], namespace=namespace, workstation=workstation
+        )
         workflows, problems = read_bpmn(processes, namespace)
-        written = {(each.kind, each.key): each for each in parsed.rest}
-        for each in workflows:
-            if (first := written.get((each.kind, each.key))) is not None:
-                what = f"workflow/{each.metadata.name} is already defined in {first.file}:{first.line}"
-                problems.append(Problem(each.file, 0, 0, "", what, "rename one of the two"))
+        written = {(document.kind, document.key): document for document in parsed.rest}
+        for workflow in workflows:
+            if (first := written.get((workflow.kind, workflow.key))) is not None:
+                what = f"workflow/{workflow.metadata.name} is already defined in {first.file}:{first.line}"
+                problems.append(Problem(workflow.file, 0, 0, "", what, "rename one of the two"))
         return replace(parsed, rest=(*parsed.rest, *workflows), problems=(*parsed.problems, *problems))
     files = [(source.name, *_load(source)) for source in sources]
     if not any(_is_foreign(document) for _, documents, _ in files for document in documents):
@@ -86,7 +88,7 @@ def parse(
 
 
 def _is_bpmn(source: Source) -> bool:
-    """Whether it is XML, or by its name a BPMN file, a DMN file or a form."""
+    """Returns whether a source is XML, or by its name a BPMN file, a DMN file or a form."""
     start = source.data[:64] if isinstance(source.data, bytes) else source.data[:64].encode(errors="replace")
     return source.name.endswith((".bpmn", ".dmn", ".form")) or _XML.match(start.replace(b"\0", b"")) is not None
 
@@ -105,7 +107,8 @@ def _decoded(
     as_written: Callable[[Node, list[Problem]], list[Problem]] = lambda _, problems: problems,
     is_translated: Callable[[Node], bool] = lambda _: False,
 ) -> Parsed:
-    """The callbacks map a translated document back to the user's file and fields."""
+    """Decodes and validates all documents, and reports duplicates. The callbacks map a translated document back to the
+    user's file and fields."""
     parsed: list[Document] = []
     problems: list[Problem] = []
     warnings: list[Problem] = []
@@ -114,7 +117,7 @@ def _decoded(
         for document in documents:
             decoder = _BoundedDecoder(file_of(document) or file, _PROBLEMS_MAX - len(found))
             try:
-                manifest = _document(decoder, document, namespace)
+                manifest = _decode_document(decoder, document, namespace)
             except _TooManyProblems:
                 what = f"the file has more than {_PROBLEMS_MAX} problems, and the rest of it was not read"
                 found += [*as_written(document, decoder.problems), Problem(file, 0, 0, "", what, "correct these first")]
@@ -140,13 +143,13 @@ def _decoded(
 
 
 def _is_foreign(root: Node) -> bool:
-    """Whether this is a manifest of Kubernetes, or a Compose file."""
+    """Returns whether a document is a Kubernetes manifest or a Compose file."""
     if not isinstance(root, Mapping):
         return False
     return is_compose(root) or schema.is_kubernetes(_word(root, "apiVersion"), _word(root, "kind"))
 
 
-def _document(decoder: Decoder, root: Node, namespace: str) -> Document | None:
+def _decode_document(decoder: Decoder, root: Node, namespace: str) -> Document | None:
     decoder.positions[""] = (root.line, root.column)
     if not isinstance(root, Mapping):
         remedy = "write apiVersion, kind, metadata and spec"
@@ -180,6 +183,7 @@ def _header(decoder: Decoder, root: Mapping) -> bool:
 
 
 def _word(root: Mapping, key: str) -> str:
+    """Returns the text under `key`: "" if it is absent or null, and a description if it is not a scalar."""
     node = root.items.get(key)
     if not isinstance(node, Scalar):
         return describe(node) if node is not None else ""
@@ -187,7 +191,8 @@ def _word(root: Mapping, key: str) -> str:
 
 
 def _workload(decoder: Decoder, root: Mapping, namespace: str) -> Manifest:
-    """Workloads are validated with their defaults filled in, which an explicit zero would silently get too."""
+    """Decodes a workload, validates it with its defaults filled in, and refuses zeros that would silently get a
+    default."""
     reader = DocumentReader(Manifest, decoder, root, namespace)
     metadata, spec = reader.metadata(), reader.spec(WorkloadSpec, defaults.STARTING_SPEC)
     _, filled = defaults.apply(metadata, spec)

@@ -58,6 +58,7 @@ class DocumentReader:
         return "" if value is MISSING else str(value)
 
     def mark(self, path: str, at: tuple[int, int]) -> None:
+        """Records the position at which problems of a field path are reported."""
         self._decoder.positions[path] = at
 
     def report(self, path: str, message: str, remedy: str = "") -> None:
@@ -68,7 +69,7 @@ class DocumentReader:
             self.report(violation.path, violation.message, violation.remedy)
 
     def uncovered(self, violations: Iterable[Violation]) -> list[Violation]:
-        """The violations of fields that have no problem yet."""
+        """Returns the violations of fields that have no problem yet."""
         paths = [problem.path for problem in self._decoder.problems]
         return [
             violation

@@ -1,4 +1,4 @@
-"""The manifest schema, derived from the dataclasses and shared by decoding, encoding and `explain`.
+"""Derives the manifest schema from the dataclasses, for decoding, encoding and `explain`.
 
 A field's key is its name in lowerCamelCase, unless its `quantity` metadata gives another. Fields that are known but
 unsupported are listed here, so that they get a better error than unknown ones.
@@ -39,8 +39,8 @@ Kind = Literal[
 
 @quick_frozen
 class Type:
-    """How a value is written. `cls` is the enum of a choice or the dataclass of an object. `item` is the item type of a
-    list, or of a map whose values may be numbers."""
+    """Describes how a value is written. `cls` is the enum of a choice or the dataclass of an object. `item` is the item
+    type of a list, or of a map whose values may be numbers."""
 
     kind: Kind
     cls: Any = None
@@ -49,7 +49,8 @@ class Type:
 
 @quick_frozen
 class Field:
-    """`key` is the manifest's spelling, `snake` an accepted alternative, and `attribute` the dataclass's name."""
+    """Describes a field: `key` is the manifest's spelling, `snake` an accepted alternative, and `attribute` the
+    dataclass's name."""
 
     key: str
     snake: str
@@ -115,7 +116,8 @@ ELSEWHERE: Final[Mapping[str, str]] = {
 
 
 def is_kubernetes(version: str, kind: str) -> bool:
-    """Whether this apiVersion and kind belong to a Kubernetes document, which is then translated or refused as such."""
+    """Returns whether this apiVersion and kind belong to a Kubernetes document, which is translated or refused as
+    such."""
     if _KUBERNETES.fullmatch(version):
         return kind not in ("Workload", "Policy", "Node")
     return kind not in ("", "Workload", "Policy", "Node") and _OF_OTHERS.fullmatch(version) is not None
@@ -141,6 +143,7 @@ def fields(cls: Any) -> tuple[Field, ...]:
 
 
 def _unwrap(hint: object) -> tuple[object, bool]:
+    """Returns a type hint without its `| None`, and whether it was optional."""
     if typing.get_origin(hint) in (Union, types.UnionType):
         return next(arg for arg in typing.get_args(hint) if arg is not type(None)), True
     return hint, False

@@ -1,4 +1,4 @@
-"""Compatibility wrapper of `cloudless.resources.secret.manifest`."""
+"""Wraps `cloudless.resources.secret.manifest` for compatibility."""
 
 from __future__ import annotations
 
@@ -14,6 +14,6 @@ __all__ = ["DATA", "FIELDS", "TEXTS", "read"]
 
 
 def read(decoder: Decoder, root: MappingNode, namespace: str) -> tuple[Metadata, str, Mapping[str, bytes]]:
-    """A secret's metadata, type and data. `namespace` is the default namespace. Problems go to `decoder`."""
+    """Returns a secret's metadata, type and data. `namespace` is the default namespace. Problems go to `decoder`."""
     document = read_document(SecretManifest, decoder, root, namespace)
     return document.metadata, document.type, document.data

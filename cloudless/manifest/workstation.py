@@ -1,4 +1,4 @@
-"""The user's machine, as a Compose project sees it: files, variables and command-line settings.
+"""Gives a Compose project access to the user's machine: files, variables and command-line settings.
 
 The parser reaches files and variables only through a `Workstation` that its caller passes in.
 """
@@ -24,7 +24,8 @@ _SORTED_MAX: Final = 4096
 
 @dataclass(frozen=True, slots=True)
 class Workstation:
-    """`directory` is the working directory, to which the names of sources are relative."""
+    """Represents the user's machine. `directory` is the working directory, to which the names of sources are
+    relative."""
 
     directory: Path
     environment: Mapping[str, str] = field(default_factory=dict, repr=False)
@@ -43,17 +44,17 @@ class Workstation:
     submodules: tuple[Path, ...] = field(default=(), kw_only=True)  # besides those that .gitmodules lists
 
     def resolve(self, name: str, base: Path | None = None) -> Path:
-        """An absolute path without `..`, with `~` expanded. As in Compose, symbolic links are not resolved."""
+        """Returns an absolute path without `..`, with `~` expanded. As in Compose, symbolic links are not resolved."""
         if (name == "~" or name.startswith("~/")) and self.environment.get(portable.HOME):
             name = self.environment[portable.HOME] + name[1:]
         return Path(os.path.normpath((base or self.directory) / name))
 
     def shown(self, path: Path) -> str:
-        """A path for messages."""
+        """Formats a path for messages, relative to the working directory if it is below that."""
         return str(path.relative_to(self.directory) if path.is_relative_to(self.directory) else path)
 
     def status(self, path: Path) -> os.stat_result | None:
-        """None if nothing is there. Raises OSError."""
+        """Returns the `stat` of a path, or None if nothing is there. Raises OSError."""
         try:
             return path.stat()
         except (FileNotFoundError, NotADirectoryError, ValueError):
@@ -63,7 +64,7 @@ class Workstation:
         return os.path.isfile(path)
 
     def read(self, path: Path) -> bytes:
-        """Raises OSError, also for a file of more than BYTES_MAX."""
+        """Returns a file's content. Raises OSError, also for a file of more than BYTES_MAX."""
         try:
             with path.open("rb") as file:
                 data = file.read(BYTES_MAX + 1)
@@ -74,20 +75,20 @@ class Workstation:
         return data
 
     def is_entry(self, path: Path) -> bool:
-        """Whether a mount of its directory has this file."""
+        """Returns whether a mount of the file's directory would contain this file."""
         return self.is_file(path)
 
     def read_entry(self, path: Path) -> bytes:
-        """Like `read`, for a file that the project does not name, but that comes with a directory."""
+        """Reads, as `read` does, a file that the project does not name, but that comes with a directory."""
         return self.read(path)
 
     def how_to_fetch(self, command: str) -> str:
-        """The remedy for content that this git command would fetch."""
+        """Returns the remedy for content that this git command would fetch."""
         return f"run `{command}`"
 
     def files_below(self, directory: Path) -> Iterator[tuple[Path, os.stat_result | None]]:
-        """All entries except directories, in a stable order unless there are very many. The status is None for anything
-        but a regular file or a link to one within `directory`. Raises OSError."""
+        """Yields all entries except directories, in a stable order unless there are very many. The status is None for
+        anything but a regular file or a link to one within `directory`. Raises OSError."""
         root, waiting = Path(os.path.realpath(directory)), [directory]
         while waiting:
             for path in _entries(waiting.pop()):
@@ -102,8 +103,9 @@ class Workstation:
 
 
 def _entries(directory: Path) -> Iterator[Path]:
-    """Reads a large directory only as far as the caller does."""
+    """Yields a directory's entries, with the first _SORTED_MAX sorted. Reads the rest only as far as the caller
+    does."""
     with os.scandir(directory) as found:
-        paths = (directory / each.name for each in found)
+        paths = (directory / entry.name for entry in found)
         yield from sorted(islice(paths, _SORTED_MAX))
         yield from paths

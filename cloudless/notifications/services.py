@@ -1,4 +1,4 @@
-"""The services that a channel can use. Apprise knows many more; these are the ones for which `text` has a form."""
+"""Lists the services that a channel can use. Apprise knows many more; `text` has a form only for these."""
 
 from __future__ import annotations
 
@@ -75,4 +75,4 @@ SERVICES: Final = (
 
 
 def service_of(url: str) -> Service | None:
-    return next((each for each in SERVICES if re.match(each.pattern, url, re.IGNORECASE)), None)
+    return next((service for service in SERVICES if re.match(service.pattern, url, re.IGNORECASE)), None)

@@ -1,4 +1,4 @@
-"""The message that a workflow sends about a task, or about the failure of a run."""
+"""Builds the message that a workflow sends about a task, or about the failure of a run."""
 
 from __future__ import annotations
 
@@ -50,7 +50,7 @@ def task_message(given: Mapping[str, Any], answer_code: str = "") -> TaskMessage
 
 
 def _failure_message(given: Mapping[str, Any]) -> TaskMessage:
-    """It leaves out the error's text, which may quote personal data."""
+    """Builds the message about a failed run, without the error's text, which may quote personal data."""
     run, error = given["run"], given["event"]["error"]
     where = f" at step {error['step']}" if error["step"] else ""
     subject = f"Run {run['id']} of workflow {run['namespace']}/{run['workflow']} failed{where}: {error['code']}"

@@ -26,26 +26,28 @@ _MARKDOWN: Final = re.compile(
 )
 
 
-def _markdown(text: str) -> str:
+def _escape_markdown(text: str) -> str:
     text = re.sub(r"(?m)^[ \t]+|[ \t]+$", "", text)  # an indented line would be code
     return _MARKDOWN.sub(lambda found: found["url"] or f"{found[0][:-1]}\\{found[0][-1]}", _unmentioned(text))
 
 
 def _unmentioned(text: str) -> str:
+    """Breaks each @mention with a zero-width space."""
     return _MENTION.sub(f"@{_BREAK}", text)
 
 
 def _entities(text: str) -> str:
+    """Escapes the text as HTML, and breaks its mentions."""
     return html.escape(_unmentioned(text), quote=False)
 
 
 def _adaptive_card(text: str) -> str:
-    """`{{` starts a date function, and a single line break is dropped."""
-    return _markdown(re.sub("[<{]", rf"\g<0>{_BREAK}", text)).replace("\n", "\n\n")
+    """Escapes text for an Adaptive Card, where `{{` starts a date function and a single line break is dropped."""
+    return _escape_markdown(re.sub("[<{]", rf"\g<0>{_BREAK}", text)).replace("\n", "\n\n")
 
 
 def _google_chat(text: str) -> str:
-    """Chat has no escapes, so the text goes into a code block that it cannot close."""
+    """Wraps the text in a code block that it cannot close, because Google Chat has no escapes."""
     return "```\n" + re.sub("[`<]", rf"\g<0>{_BREAK}", text) + "\n```"
 
 
@@ -61,7 +63,7 @@ _FORMS: Final = {
     "mail": _Form(str, 100_000),
     "gotify": _Form(str, 20_000),
     "slack": _Form(_entities, 7000, "{}"),
-    "discord": _Form(_markdown, 2000, "**{}**"),
+    "discord": _Form(_escape_markdown, 2000, "**{}**"),
     "telegram": _Form(_entities, 4000, "<b>{}</b>"),
     "teams": _Form(_adaptive_card, 20_000, "**{}**\n"),
     "googlechat": _Form(_google_chat, 4000, "{}"),
@@ -69,7 +71,7 @@ _FORMS: Final = {
 
 
 def literal(service: str, *, title: str, text: str, link: str = "") -> tuple[str, str]:
-    """The title and the body to send. The title is empty if the body contains it. Only `text` is cut to fit."""
+    """Returns the escaped title and body to send. The title is empty if the body has it. Only `text` is cut to fit."""
     form = _FORMS[service]
     title = " ".join(_printable(title).split())
     title = title if len(title) <= TITLE_CHARS_MAX else title[: TITLE_CHARS_MAX - 1] + "…"

@@ -1,4 +1,4 @@
-"""Counters that are exported from zero, and a fast single-threaded counter for hot paths."""
+"""Provides counters that are exported from zero, and a fast single-threaded counter for hot paths."""
 
 from __future__ import annotations
 

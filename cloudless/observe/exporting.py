@@ -36,8 +36,8 @@ Tell = Callable[[str, str], None]  # (endpoint, cause of the failure; empty once
 
 
 def endpoint_of(config: TracingConfig, environment: Mapping[str, str]) -> str:
-    """The OTLP endpoint, or empty if tracing is off. A standard endpoint variable is ignored unless its protocol is
-    gRPC."""
+    """Returns the OTLP endpoint, or "" if tracing is off. A standard endpoint variable is ignored unless its protocol
+    is gRPC."""
     if environment.get("OTEL_SDK_DISABLED", "").lower() == "true":
         return ""
     if config.otlp_endpoint:

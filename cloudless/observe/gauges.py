@@ -1,4 +1,4 @@
-"""A fast gauge for values that change with every write."""
+"""Provides a fast gauge for values that change with every write."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from prometheus_client import Gauge
 
 
 class LoopGauge:
-    """A gauge that reads `value` at scrape time; `Gauge.set` costs a lock and four calls."""
+    """Exports `value` as a gauge, read at scrape time; `Gauge.set` costs a lock and four calls."""
 
     def __init__(self, name: str, documentation: str) -> None:
         self.value: float = 0

@@ -1,4 +1,4 @@
-"""A fast single-threaded histogram for hot paths."""
+"""Provides a fast single-threaded histogram for hot paths."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ class Series:
         self._sum = 0.0
 
     def observe(self, amount: float, exemplar: Mapping[str, str] | None = None) -> None:
-        """`exemplar` has labels that identify the observation's source, such as a trace id."""
+        """Counts an observation. `exemplar` has labels that identify its source, such as a trace id."""
         bucket = bisect_left(self._bounds, amount)
         self._counts[bucket] += 1
         self._sum += amount

@@ -49,11 +49,13 @@ def redact(_logger: object, _method: str, event: MutableMapping[str, Any]) -> Mu
     process holds (`redaction`), at any depth."""
     secrets = redaction.known(replica=event.get("replica") or None)
     for key, value in event.items():
-        event[key] = _REDACTED if _SECRET_KEY.search(key) else _cleaned(value, [] if key in _IDENTIFIERS else secrets)
+        event[key] = (
+            _REDACTED if _SECRET_KEY.search(key) else _redact_value(value, [] if key in _IDENTIFIERS else secrets)
+        )
     return event
 
 
-def _cleaned(value: object, secrets: list[redaction.SecretValues], depth: int = 0) -> object:
+def _redact_value(value: object, secrets: list[redaction.SecretValues], depth: int = 0) -> object:
     if isinstance(value, str):
         if "PRIVATE KEY" in value:
             return _REDACTED
@@ -63,11 +65,11 @@ def _cleaned(value: object, secrets: list[redaction.SecretValues], depth: int = 
     if depth < _DEPTH_MAX:
         if isinstance(value, Mapping):
             return {
-                key: _REDACTED if _SECRET_KEY.search(str(key)) else _cleaned(item, secrets, depth + 1)
+                key: _REDACTED if _SECRET_KEY.search(str(key)) else _redact_value(item, secrets, depth + 1)
                 for key, item in value.items()
             }
         if isinstance(value, list | tuple | set | frozenset):
-            return [_cleaned(item, secrets, depth + 1) for item in value]
+            return [_redact_value(item, secrets, depth + 1) for item in value]
     if secrets and not isinstance(value, int | float | None):
         shown = repr(value)  # the form that the renderers show
         if (cleaned := redaction.redact(shown, secrets)) != shown:
@@ -76,7 +78,7 @@ def _cleaned(value: object, secrets: list[redaction.SecretValues], depth: int = 
 
 
 class _Redacting(logging.Formatter):
-    """For libraries that use `logging`, as asyncio does for the exception of a task that nobody awaits."""
+    """Redacts the records of libraries that use `logging`, as asyncio does for an unawaited task's exception."""
 
     def format(self, record: logging.LogRecord) -> str:
         return redaction.redact(super().format(record), redaction.known())
@@ -117,7 +119,7 @@ class _SafePrinter(structlog.PrintLogger):
 
 
 class LogSettings(Protocol):
-    """As `config.LogConfig`, whose package a helper process need not load."""
+    """Describes the settings of `config.LogConfig`, whose package a helper process need not load."""
 
     @property
     def level(self) -> str: ...

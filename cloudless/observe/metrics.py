@@ -30,7 +30,8 @@ BUILD_INFO = Info("cloudless_build", "Version of the running program.")
 
 @dataclass(frozen=True, slots=True)
 class Guard:
-    """TLS access control. `refusal` returns why a client certificate (DER) is rejected, or empty to accept it."""
+    """Holds the TLS access control. `refusal` returns why a client certificate (DER) is rejected, or "" to accept
+    it."""
 
     context: ssl.SSLContext
     refusal: Callable[[bytes], str]
@@ -131,12 +132,12 @@ async def serve(
 
 
 def _certificate(writer: asyncio.StreamWriter) -> bytes:
-    """The peer's certificate, which the handshake has verified."""
+    """Returns the peer's certificate, which the handshake has verified."""
     return writer.get_extra_info("ssl_object").getpeercert(binary_form=True) or b""
 
 
 def _path(head: bytes) -> bytes:
-    """The request path; empty unless the method is GET or HEAD."""
+    """Returns the request path; empty unless the method is GET or HEAD."""
     parts = head.split(b"\r\n", 1)[0].split(b" ")
     return parts[1].split(b"?")[0] if len(parts) == 3 and parts[0] in (b"GET", b"HEAD") else b""
 

@@ -51,7 +51,7 @@ _lock = threading.RLock()  # secrets are stored in worker threads
 
 
 class SecretValues:
-    """Values that `redact` removes for as long as this object is referenced. Immutable.
+    """Holds values that `redact` removes for as long as this object is referenced. It is immutable.
 
     With `replica`, they are that replica's secrets, and fragments of them are removed too. Otherwise they are
     credentials that the node uses for `namespace` (empty: for all), and only whole values are removed. With fragments,
@@ -67,7 +67,7 @@ class SecretValues:
 
     @classmethod
     def unlisted(cls, values: Iterable[bytes], *, fragments: bool) -> SecretValues:
-        """Values that `known` does not return."""
+        """Creates an instance that `known` does not return."""
         made = cls.__new__(cls)
         made.replica = made.namespace = ""
         made._index(values, fragments=fragments)
@@ -89,15 +89,15 @@ class SecretValues:
                 lines |= set(map(_compact, _SEPARATORS.split(value)))
         if fragments:
             self._fragments = b"\0".join(forms)
-            self._whole = frozenset(each for each in forms | lines if VALUE_BYTES_MIN <= len(each) < FRAGMENT_BYTES)
+            self._whole = frozenset(form for form in forms | lines if VALUE_BYTES_MIN <= len(form) < FRAGMENT_BYTES)
         else:
             self._fragments = b""
-            self._whole = frozenset(each for each in forms if len(each) >= VALUE_BYTES_MIN)
+            self._whole = frozenset(form for form in forms if len(form) >= VALUE_BYTES_MIN)
         self._whole |= digits
         self._lengths = frozenset(map(len, self._whole))
 
     def found_in(self, data: bytes) -> Iterator[range]:
-        """The offsets in the compacted `data` that hold one of the values or a fragment."""
+        """Yields the ranges of the compacted `data` that hold one of the values or a fragment."""
         for length in self._lengths:
             for start in range(len(data) - length + 1):
                 if data[start : start + length] in self._whole:
@@ -105,11 +105,11 @@ class SecretValues:
         if self._fragments:
             windows = [data[start : start + FRAGMENT_BYTES] for start in range(len(data) - FRAGMENT_BYTES + 1)]
             found = self._fragments_among(set(windows))
-            yield from (range(start, start + FRAGMENT_BYTES) for start, each in enumerate(windows) if each in found)
+            yield from (range(start, start + FRAGMENT_BYTES) for start, window in enumerate(windows) if window in found)
 
     def _fragments_among(self, windows: set[bytes]) -> set[bytes]:
         if len(windows) <= _SEARCHES_MAX:
-            return {each for each in windows if each in self._fragments}
+            return {window for window in windows if window in self._fragments}
         found: set[bytes] = set()
         for offset in range(FRAGMENT_BYTES):
             found |= windows.intersection(_FRAGMENT.findall(self._fragments, offset))
@@ -117,19 +117,19 @@ class SecretValues:
 
 
 def known(*, replica: str | None = None, namespace: str | None = None) -> list[SecretValues]:
-    """The secrets that text about this replica and namespace may contain. None matches any."""
+    """Returns the secrets that text about this replica and namespace may contain. None matches any."""
     with _lock:
         alive = list(_alive)
     return [
-        each
-        for each in alive
-        if (replica is None or each.replica in ("", replica))
-        and (namespace is None or each.namespace in ("", namespace))
+        secret
+        for secret in alive
+        if (replica is None or secret.replica in ("", replica))
+        and (namespace is None or secret.namespace in ("", namespace))
     ]
 
 
 def redact(text: str, secrets: list[SecretValues]) -> str:
-    """`text` with `REDACTED` in place of each stretch that holds one of `secrets` (see `known`)."""
+    """Returns `text` with `REDACTED` in place of each stretch that holds one of `secrets` (see `known`)."""
     if not secrets or len(text) < VALUE_BYTES_MIN:
         return text
     if len(text) > TEXT_LENGTH_MAX:
@@ -137,8 +137,8 @@ def redact(text: str, secrets: list[SecretValues]) -> str:
     hidden = bytearray(len(text))
     for tokens in (_CHARACTER, _ESCAPE_OR_CHARACTER) if "\\" in text or "%" in text else (_CHARACTER,):
         data, spans = _decoded(text, tokens)
-        for each in secrets:
-            for found in each.found_in(data):
+        for secret in secrets:
+            for found in secret.found_in(data):
                 start, end = spans[found[0]][0], spans[found[-1]][1]
                 hidden[start:end] = b"\1" * (end - start)
     parts, shown_from = [], 0
@@ -150,35 +150,36 @@ def redact(text: str, secrets: list[SecretValues]) -> str:
 
 def masker(replica: str) -> Callable[[str], str]:
     """Returns a function that replaces the replica's own secrets in data of any length, such as a step's result."""
-    forms = forms_of(value for each in known(replica=replica) if each.replica == replica for value in each.values)
+    forms = forms_of(value for secret in known(replica=replica) if secret.replica == replica for value in secret.values)
     return lambda text: replace_forms(text, forms)
 
 
 def forms_of(secrets: Iterable[bytes]) -> list[str]:
-    """Whole values, their long lines and their usual encodings, longest first. Unlike `redact`, this has no fragments:
-    one would also match, and destroy, ordinary data."""
+    """Returns the whole values, their long lines and their usual encodings, longest first. Unlike `redact`, this has no
+    fragments: one would also match, and destroy, ordinary data."""
     values = {form for value in secrets for form in (value, value.strip()) if len(form) >= VALUE_BYTES_MIN}
     short = [value for value in values if len(value) <= BASE64_BYTES_MAX]
     forms = values.union(*map(_in_base64, short), *map(_in_hex, short))
     forms |= {line for value in values for line in _SEPARATORS.split(value) if len(line.strip()) >= _LINE_BYTES_MIN}
     texts = {form.decode(errors="surrogateescape") for form in forms}.union(*map(_escaped, short))
-    return sorted(texts, key=lambda each: (-len(each), each))
+    return sorted(texts, key=lambda text: (-len(text), text))
 
 
 def replace_forms(text: str, forms: Iterable[str], *, keep_lines: bool = False) -> str:
-    """With `keep_lines`, the newlines of a value remain."""
-    for each in forms:
-        text = text.replace(each, REDACTED + "\n" * (each.count("\n") if keep_lines else 0))
+    """Replaces each of the forms in the text with `REDACTED`. With `keep_lines`, the newlines of a value remain."""
+    for form in forms:
+        text = text.replace(form, REDACTED + "\n" * (form.count("\n") if keep_lines else 0))
     return text
 
 
 def _in_base64(value: bytes) -> set[bytes]:
-    """On its own, and at each offset in a longer text, as in an Authorization header."""
+    """Returns a value's base64 forms: on its own, and at each offset in a longer text such as an Authorization
+    header."""
     forms = {base64.b64encode(value).rstrip(b"=")}
     for offset, start in enumerate((0, 2, 3)):  # without the characters that also depend on the text around it
         inner = base64.b64encode(bytes(offset) + value)[start : (offset + len(value)) * 4 // 3]
         forms |= {inner} if len(inner) >= FRAGMENT_BYTES else set()
-    return forms | {each.translate(_URL_SAFE) for each in forms}
+    return forms | {form.translate(_URL_SAFE) for form in forms}
 
 
 def _in_hex(value: bytes) -> set[bytes]:
@@ -186,10 +187,10 @@ def _in_hex(value: bytes) -> set[bytes]:
 
 
 def _escaped(value: bytes) -> set[str]:
-    """As in a URL, and as in the JSON of Python, JavaScript, PHP and Go."""
+    """Returns a value as it is escaped in a URL, and in the JSON of Python, JavaScript, PHP and Go."""
     text = value.decode(errors="surrogateescape")
     in_url = {quote(value), quote(value, safe=""), quote(value, safe="!*'()"), quote_plus(value)}
-    in_ascii, in_utf_8 = (json.dumps(text, ensure_ascii=each)[1:-1] for each in (True, False))
+    in_ascii, in_utf_8 = (json.dumps(text, ensure_ascii=ascii_only)[1:-1] for ascii_only in (True, False))
     by_go = re.sub("[<>&]", lambda found: f"\\u{ord(found[0]):04x}", in_utf_8)
     return in_url | {in_ascii, in_utf_8, in_ascii.replace("/", "\\/"), by_go}
 
@@ -199,7 +200,7 @@ def _compact(data: bytes) -> bytes:
 
 
 def _decoded(text: str, tokens: re.Pattern[str]) -> tuple[bytes, list[tuple[int, int]]]:
-    """The compacted bytes that `text` stands for, and each byte's source span in `text`."""
+    """Returns the compacted bytes that `text` stands for, and each byte's source span in `text`."""
     data = bytearray()
     spans: list[tuple[int, int]] = []
     for token in tokens.finditer(text):

@@ -1,4 +1,4 @@
-"""The one mask for text that comes from a replica: the output of its programs, and errors that may quote them.
+"""Masks all text that comes from a replica: the output of its programs, and errors that may quote them.
 
 An agent knows a replica's secrets and the passwords in its spec. A coordinator knows only the passwords, and masks
 them again, because agents of earlier releases did not. `test_replica_text.py` lists the readers of such text.
@@ -26,7 +26,7 @@ _QUOTATION: Final = re.compile(r"exit (?:code|status) -?\d+(?: in replica \S+)?:
 
 @remembered
 def _passwords_of(assignment: Assignment) -> frozenset[bytes]:
-    entries = (entry for each in assignment.config_maps for entry in each.data.items())
+    entries = (entry for config in assignment.config_maps for entry in config.data.items())
     return passwords_in(assignment.spec) | passwords_among(entries)
 
 
@@ -36,55 +36,59 @@ def _indexed(values: frozenset[bytes], *, fragments: bool) -> list[SecretValues]
 
 
 class ReplicaMask:
-    """It keeps the secrets that the replica had when it was created: a result may come after they were removed."""
+    """Masks a replica's secrets in text, including those that it had when the mask was created: a result may come after
+    they were removed."""
 
     def __init__(self, replica_id: str, assignment: Assignment | None) -> None:
         self._replica_id, self._assignment = replica_id, assignment
-        self._earlier = [each for each in redaction.known(replica=replica_id) if each.replica]
+        self._earlier = [secret for secret in redaction.known(replica=replica_id) if secret.replica]
 
     @classmethod
     def of_spec(cls, replica_id: str, spec: WorkloadSpec) -> ReplicaMask:
-        """For a coordinator."""
+        """Returns a mask for a coordinator, which knows only the spec."""
         return cls(replica_id, Assignment(replica_id, spec=spec))
 
     @classmethod
     def of_values(cls, values: Iterable[bytes]) -> ReplicaMask:
-        """For a build job, whose secrets are in no spec."""
+        """Returns a mask for these values, as for a build job, whose secrets are in no spec."""
         made = cls("", None)
         made._passwords = frozenset(values)
         return made
 
     def message(self, text: str) -> str:
-        """For a status, an event or an error. Fragments of a password count only in a program's own words: a password
-        such as `photos-123` must not garble a runtime's error about the image `photos`."""
+        """Masks the message of a status, an event or an error. Fragments of a password count only in a program's own
+        words: a password such as `photos-123` must not garble a runtime's error about the image `photos`."""
         whole = _indexed(self._passwords, fragments=False)
         start = quoted.end() if (quoted := _QUOTATION.search(text)) else len(text)
         return redaction.redact(text[:start], self._secrets() + whole) + self.words(text[start:])
 
     def words(self, text: str) -> str:
-        """For a few lines that a program wrote."""
+        """Masks a few lines that a program wrote, including fragments of secrets."""
         secrets = self._secrets() + _indexed(self._passwords, fragments=True)
         return self._without_patterns(redaction.redact(text, secrets))
 
     def output(self, text: str, *, keep_lines: bool = False) -> str:
-        """For logs of any length. Only whole values count: fragments would also match ordinary output."""
+        """Masks logs of any length. Only whole values count: fragments would also match ordinary output."""
         return self._without_patterns(redaction.replace_forms(text, self._forms, keep_lines=keep_lines))
 
     def ending(self, text: str) -> str:
-        """For the end of a failed program's output. In its last lines, it also finds values that are split over lines
+        """Masks the end of a failed program's output. In its last lines, it also finds values that are split over lines
         or escaped in part."""
         text = self.output(text, keep_lines=True)
         whole = [SecretValues.unlisted(self._values, fragments=False)] if self._values else []
         return text[:-TEXT_LENGTH_MAX] + redaction.redact(text[-TEXT_LENGTH_MAX:], whole)
 
     def status(self, status: ReplicaStatus) -> ReplicaStatus:
-        containers = tuple(replace(each, message=self.message(each.message)) for each in status.containers)
+        """Returns the status with its message, and those of its containers, masked."""
+        containers = tuple(
+            replace(container, message=self.message(container.message)) for container in status.containers
+        )
         return replace(status, message=self.message(status.message), containers=containers)
 
     def _secrets(self) -> list[SecretValues]:
         namespace = self._assignment.namespace if self._assignment else None
         now = redaction.known(replica=self._replica_id, namespace=namespace)
-        return now + [each for each in self._earlier if each not in now]
+        return now + [secret for secret in self._earlier if secret not in now]
 
     @cached_property
     def _passwords(self) -> frozenset[bytes]:
@@ -92,7 +96,7 @@ class ReplicaMask:
 
     @cached_property
     def _values(self) -> frozenset[bytes]:
-        own = [value for each in self._secrets() if each.replica for value in each.values]
+        own = [value for secret in self._secrets() if secret.replica for value in secret.values]
         return self._passwords.union(own, passwords_within(own))
 
     @cached_property
@@ -115,13 +119,15 @@ class OutputTail:
         self._data = (self._data + data)[-TEXT_LENGTH_MAX // 4 :]
 
     def line(self, length_max: int) -> str:
+        """Returns the masked end of the output as one printable line of at most `length_max` characters."""
         masked = self._mask.words(self._data.decode(errors="replace"))
         return "".join(filter(str.isprintable, " ".join(masked.split())))[-length_max:]
 
 
 def masked_status(replica_id: str, spec: WorkloadSpec | None, status: ReplicaStatus) -> ReplicaStatus:
-    """For a coordinator, which gets many statuses without a message."""
-    has_text = status.message or any(each.message for each in status.containers)
+    """Masks the spec's passwords in a status. It is fast without a message, as a coordinator gets many such
+    statuses."""
+    has_text = status.message or any(container.message for container in status.containers)
     if spec is None or not has_text or not passwords_in(spec):
         return status
     return ReplicaMask.of_spec(replica_id, spec).status(status)

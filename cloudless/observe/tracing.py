@@ -94,7 +94,7 @@ def span(
     kind: trace.SpanKind = trace.SpanKind.INTERNAL,
     took_s: float = 0.0,
 ) -> AbstractContextManager[trace.Span]:
-    """A span that covers the block and starts `took_s` before it.
+    """Returns a context manager for a span that covers the block and starts `took_s` before it.
 
     `parent` is the traceparent of its cause. None uses the current span, or starts a new trace if it is sampled. Empty
     means that the cause is untraced, so this span is untraced too.
@@ -114,7 +114,7 @@ def span(
         if not _sampler.wanted():
             return _Attached(_UNTRACED)
     _sampler.count()
-    return _ActiveSpan(tracer.start_span(name, context, kind, attributes, start_time=_before(took_s)))
+    return _ActiveSpan(tracer.start_span(name, context, kind, attributes, start_time=_start_time_ns(took_s)))
 
 
 def begin(tracer: trace.Tracer, name: str, attributes: Attributes | None = None, *, parent: str) -> trace.Span | None:
@@ -133,7 +133,7 @@ def apart() -> AbstractContextManager[object]:
 
 
 def traceparent(of: trace.Span | None = None) -> str:
-    """The W3C traceparent of a span (by default the current one); empty if it is not sampled."""
+    """Returns the W3C traceparent of a span (by default the current one); empty if it is not sampled."""
     if not _on or (of is None and get_current() is _UNTRACED):
         return ""
     context = (of or trace.get_current_span()).get_span_context()
@@ -143,8 +143,7 @@ def traceparent(of: trace.Span | None = None) -> str:
 
 
 def exemplar(of: trace.Span | None = None) -> dict[str, str] | None:
-    """A histogram exemplar that links to the trace of a span (by default the current one); None if it is not
-    sampled."""
+    """Returns a histogram exemplar for the trace of a span (by default the current one); None if it is not sampled."""
     if not _on or of is trace.INVALID_SPAN:
         return None
     context = (of or trace.get_current_span()).get_span_context()
@@ -152,14 +151,14 @@ def exemplar(of: trace.Span | None = None) -> dict[str, str] | None:
 
 
 def _parent_context(parent: str) -> Context | None:
-    """The context for a child of `parent`; None if `parent` is empty, invalid or not sampled."""
+    """Returns the context for a child of `parent`; None if `parent` is empty, invalid or not sampled."""
     if not parent:
         return None
     context = _W3C.extract({TRACEPARENT: parent}, Context())
     return context if trace.get_current_span(context).get_span_context().trace_flags.sampled else None
 
 
-def _before(took_s: float) -> int | None:
+def _start_time_ns(took_s: float) -> int | None:
     return time.time_ns() - int(took_s * 1e9) if took_s else None
 
 

@@ -1,4 +1,4 @@
-"""The next steps of problems that are one call of the API, as data. The console shows them as buttons.
+"""Describes as data those next steps of problems that are one call of the API. The console shows them as buttons.
 
 A step that needs a choice, an edit, or work on a machine has no action.
 """
@@ -50,7 +50,8 @@ def _make_ingress_node(node: str) -> Action:
 
 
 def _candidates(facts: Facts) -> list[str]:
-    ready = [each.node.id for each in facts.nodes or () if each.node.state == types_pb2.NODE_STATE_READY]
+    """Returns the ready nodes to offer as buttons; none if there are more than `_CANDIDATES_MAX`."""
+    ready = [view.node.id for view in facts.nodes or () if view.node.state == types_pb2.NODE_STATE_READY]
     return ready if len(ready) <= _CANDIDATES_MAX else []
 
 
@@ -139,11 +140,11 @@ def _of_gateway(problem: Problem, _: object, facts: Facts) -> Iterator[Action]:
 
 
 def _of_coordinator(problem: Problem, _: object, facts: Facts) -> Iterator[Action]:
-    own = (each for each in facts.coordinators if each.coordinator_id == problem.name)
+    own = (status for status in facts.coordinators if status.coordinator_id == problem.name)
     if problem.reason == "NotVoting":
         warning = f"Coordinator {problem.name} leaves the cluster, and cannot return with its data."
         yield _call("Remove", "RemoveCoordinator", {"id": problem.name}, warning, loses=True)
-    elif problem.reason == "MasterKey" and not any(each.master_key_problem for each in own):
+    elif problem.reason == "MasterKey" and not any(status.master_key_problem for status in own):
         yield _call("Migrate the key", "MigrateMasterKey", {}, "The secrets are encrypted with the new master key.")
 
 

@@ -1,4 +1,4 @@
-"""The one function that decides what is a problem."""
+"""Runs all rules that decide what is a problem."""
 
 from __future__ import annotations
 
@@ -63,9 +63,11 @@ RULES: Final[tuple[Callable[[Facts], Iterable[Problem]], ...]] = (
 
 
 def find_problems(facts: Facts) -> list[Problem]:
-    """Worst first, then in the order of the rules. Each id occurs once."""
+    """Returns the fabric's problems, worst first, then in the order of the rules. Each id occurs once."""
     found: dict[str, Problem] = {}
     ranks = list(Severity)
-    for problem in sorted((each for rule in RULES for each in rule(facts)), key=lambda p: ranks.index(p.severity)):
+    for problem in sorted(
+        (problem for rule in RULES for problem in rule(facts)), key=lambda p: ranks.index(p.severity)
+    ):
         found.setdefault(problem.id, problem)
     return completed(found.values(), facts)

@@ -23,5 +23,5 @@ def to_message(problem: Problem) -> problem_pb2.Problem:
         next_step=problem.next_step[:CAUSE_CHARACTERS_MAX],
         app=problem.app,
         title=problem.title,
-        actions=[problem_pb2.ProblemAction(**asdict(each)) for each in problem.actions],
+        actions=[problem_pb2.ProblemAction(**asdict(action)) for action in problem.actions],
     )

@@ -1,4 +1,4 @@
-"""A problem, and the facts from which problems are found."""
+"""Defines a problem, and the facts from which problems are found."""
 
 from __future__ import annotations
 
@@ -57,7 +57,7 @@ NAMESPACED_KINDS: Final = (
 
 
 class Severity(enum.StrEnum):
-    """Worst first."""
+    """Lists the severities of problems, worst first."""
 
     CRITICAL = "critical"  # data, an ingress or the fabric itself fails; `doctor` exits with status 1
     ERROR = "error"  # one workload, node or other resource does not work
@@ -66,7 +66,7 @@ class Severity(enum.StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Action:
-    """A next step that is one call of the API."""
+    """Describes a next step that is one call of the API."""
 
     label: str  # of its button
     rpc: str
@@ -92,13 +92,15 @@ class Problem:
 
     @property
     def id(self) -> str:
-        """The same for as long as the problem lasts, while its cause and severity may change."""
+        """Returns an id that stays the same for as long as the problem lasts, while its cause and severity may
+        change."""
         return "/".join((self.kind, self.namespace, self.name, self.reason, self.part)).removesuffix("/")
 
 
 @dataclass(frozen=True, slots=True)
 class Facts:
-    """Messages of the API. Whatever the caller could not read is empty or None, and causes no problem."""
+    """Holds the API's messages that rules read. Whatever the caller could not read is empty or None, and causes no
+    problem."""
 
     now_ms: int  # wall clock
     coordinators: Sequence[control_pb2.GetStatusResponse] = ()  # of each that answers
@@ -127,7 +129,7 @@ class Facts:
 
 @dataclass(frozen=True, slots=True)
 class Source:
-    """The RPC that fills a field of `Facts`."""
+    """Describes the RPC that fills a field of `Facts`."""
 
     field: str
     service: str  # without `Service`
@@ -138,7 +140,7 @@ class Source:
     namespaced: bool = False  # without `items`: its request names the namespaces too
 
     def request(self, request_class: Any, *, namespace: str | None, page_size: int, page_token: str) -> Any:
-        """`namespace` None: every one that the caller may see."""
+        """Builds the request for one page. `namespace` None: every one that the caller may see."""
         request = request_class(**({self.only: True} if self.only else {}))
         if self.items:
             options = getattr(request, "options", request)

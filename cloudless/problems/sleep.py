@@ -27,11 +27,12 @@ def is_absent(node: pb.Node) -> bool:
 
 
 def is_asleep(node: pb.Node, now_ms: int) -> bool:
+    """Returns whether the node is absent as usual: it sleeps as a habit, and left less than four days ago."""
     return is_absent(node) and now_ms - node.state_since_ms < SLEEP_MS_MAX and sleeps(node, now_ms)
 
 
 def sleeps(node: pb.Node, now_ms: int) -> bool:
-    """Whether the device is offline as a habit. A new laptop or phone is assumed to be."""
+    """Returns whether the device is offline as a habit. A new laptop or phone is assumed to be."""
     if (label := node.labels.get(SLEEPS_LABEL)) in ("true", "false"):
         return bool(label == "true")
     left_at_ms = node.state_since_ms if is_absent(node) else now_ms

@@ -20,7 +20,10 @@ def completed(problems: Iterable[Problem], facts: Facts) -> list[Problem]:
     if not (problems := list(problems)):
         return []
     resources = _resources(facts)
-    return [_completed(each, resources.get((each.kind, each.namespace, each.name)), facts) for each in problems]
+    return [
+        _completed(problem, resources.get((problem.kind, problem.namespace, problem.name)), facts)
+        for problem in problems
+    ]
 
 
 def _resources(facts: Facts) -> dict[tuple[str, str, str], Message]:
@@ -32,9 +35,11 @@ def _resources(facts: Facts) -> dict[tuple[str, str, str], Message]:
         "volume": facts.volumes,
         "workload": facts.workloads or (),
     }
-    found = {(kind, e.metadata.namespace, e.metadata.name): e for kind, items in lists.items() for e in items}
-    found |= {("node", "", each.node.id): each for each in facts.nodes or ()}
-    return found | {("workflow", each.namespace, each.workflow): each for each in facts.pipelines}
+    found = {
+        (kind, item.metadata.namespace, item.metadata.name): item for kind, items in lists.items() for item in items
+    }
+    found |= {("node", "", view.node.id): view for view in facts.nodes or ()}
+    return found | {("workflow", pipeline.namespace, pipeline.workflow): pipeline for pipeline in facts.pipelines}
 
 
 def _completed(problem: Problem, resource: Any, facts: Facts) -> Problem:
@@ -48,6 +53,7 @@ def _completed(problem: Problem, resource: Any, facts: Facts) -> Problem:
 
 
 def _routes(ingress: ingress_pb2.Ingress) -> str:
-    """The names of the ingresses that a proxy's labels become end in a digest."""
+    """Returns the ingress's first route as a title, because a name that comes from a proxy's labels ends in a
+    digest."""
     routes = list(dict.fromkeys(rule.host + rule.path.rstrip("/") for rule in ingress.spec.rules if rule.host))
     return f"{routes[0]} and {len(routes) - 1} more" if len(routes) > 1 else "".join(routes)

@@ -38,20 +38,23 @@ def is_disposable(volume: volume_pb2.PersistentVolume) -> bool:
 
 
 def volumes_with_snapshots(facts: Facts) -> set[tuple[str, str]]:
-    ready = (each for each in facts.snapshots if each.status.phase == volumesnapshot_pb2.SNAPSHOT_PHASE_READY)
-    return {(each.metadata.namespace, each.spec.volume) for each in ready}
+    ready = (
+        snapshot for snapshot in facts.snapshots if snapshot.status.phase == volumesnapshot_pb2.SNAPSHOT_PHASE_READY
+    )
+    return {(snapshot.metadata.namespace, snapshot.spec.volume) for snapshot in ready}
 
 
 def machines_by_node(views: Iterable[control_pb2.NodeView] | None) -> dict[str, str]:
-    """A node that is not connected counts as a machine of its own."""
-    return {each.node.id: each.machine_id or f"node/{each.node.id}" for each in views or ()}
+    """Returns the machine id of each node. A node that is not connected counts as a machine of its own."""
+    return {view.node.id: view.machine_id or f"node/{view.node.id}" for view in views or ()}
 
 
 def gap_of(volume: volume_pb2.PersistentVolume, machines: Mapping[str, str]) -> Gap | None:
-    """None if the volume has a copy on another machine, or is getting one. `machines` is empty if they are unknown."""
+    """Returns why the volume has no copy on another machine, or None if it has or is getting one. `machines` is empty
+    if they are unknown."""
     own = machines.get(volume.status.node_id)
-    keepers = [each for each in volume.status.keepers if own is None or machines.get(each.node_id) != own]
-    if any(each.snapshot_id for each in keepers):
+    keepers = [keeper for keeper in volume.status.keepers if own is None or machines.get(keeper.node_id) != own]
+    if any(keeper.snapshot_id for keeper in keepers):
         return None
     if keepers and not volume.status.standby.node_id:
         step = f"keep {keepers[0].node_id} online, on an unmetered link and with free disk space, until it has one"
@@ -64,7 +67,7 @@ def _on_one_machine(volume: volume_pb2.PersistentVolume, machines: Mapping[str, 
     own = machines.get(status.node_id)
     if own is None or volume.spec.share.server or (policy.schedule and policy.destination.endpoint):
         return None
-    if all(each == own for each in machines.values()):
+    if all(machine == own for machine in machines.values()):
         return Gap("all nodes are on one machine, so its copies would be lost with it", _ADD_MACHINE)
     if machines.get(status.standby.node_id) == own and (status.snapshot_obstacle or not policy.schedule):
         edit = f"`cloudlessctl edit volume {volume.metadata.name} -n {volume.metadata.namespace}`"
@@ -83,7 +86,7 @@ def _without_copy(volume: volume_pb2.PersistentVolume, *, alone: bool) -> Gap | 
     if policy.schedule and status.schedule != DEFAULT:
         return Gap(ALONE, ADD_NODE) if alone and not spec.share.server else None
     if location := external_location(spec):
-        step = f"run `{_schedule(volume.metadata.name, namespace)}`, or set `protection: none` with {edit}"
+        step = f"run `{_schedule_command(volume.metadata.name, namespace)}`, or set `protection: none` with {edit}"
         return Gap(f"its files are in {location}, which gets no default copies", step)
     if spec.protection == NO_PROTECTION and not spec.HasField("standby"):
         return Gap("its protection is none", f"remove `protection` with {edit}")
@@ -97,18 +100,19 @@ def _without_copy(volume: volume_pb2.PersistentVolume, *, alone: bool) -> Gap | 
         return Gap(why, f"add `standby: {{}}` with {edit}")
     if not is_wanted:
         return Gap(why, TURN_ON)
-    return Gap(why, ADD_NODE + f"; `standby: {{}}` in {edit} accepts any permitted node" * standby.by_default)
+    hint = f"; `standby: {{}}` in {edit} accepts any permitted node" if standby.by_default else ""
+    return Gap(why, ADD_NODE + hint)
 
 
-def _schedule(volume: str, namespace: str) -> str:
+def _schedule_command(volume: str, namespace: str) -> str:
     return f"cloudlessctl backup schedule @daily --volume {volume} -n {namespace}"
 
 
 def unmanaged_step(data: protection_pb2.UnmanagedData) -> str:
-    """`data` is an UnmanagedData."""
+    """Returns the next step that gives an `UnmanagedData` message's data a copy."""
     exempt = f"if it is disposable, label workload {data.workload} {EXEMPT}=true"
     if data.kind != "host path":
         return f"mount a persistent volume there, after saving its files with `cloudlessctl cp`; {exempt}"
     create = f"cloudlessctl volume create NAME --directory {data.path} --node {data.node_id or 'NODE'}"
-    schedule = _schedule("NAME", data.namespace)
+    schedule = _schedule_command("NAME", data.namespace)
     return f"run `{create} -n {data.namespace}` and `{schedule}`; {exempt}"

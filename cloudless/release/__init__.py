@@ -1,4 +1,4 @@
-"""Releases: signed directories of bundles, which devices install without a compiler or a package index.
+"""Builds, signs and installs releases: directories of bundles, which need no compiler or package index on a device.
 
 `metadata` reads and verifies a release, and `signing` signs one. docs/contributing/README.md describes the format.
 """

@@ -43,7 +43,7 @@ def ensure_release(
     from cloudless.release.builder.output import Output
 
     wanted = sorted(set(architectures))
-    if unknown := [each for each in wanted if each not in metadata.ARCHITECTURES]:
+    if unknown := [arch for arch in wanted if arch not in metadata.ARCHITECTURES]:
         raise InvalidArgument(
             f"there are no bundles for {', '.join(unknown)}, only for {' and '.join(metadata.ARCHITECTURES)}",
             reason="ReleaseWrongArchitecture",
@@ -89,7 +89,7 @@ def ensure_release(
 
 def built_release(release_id: str) -> Path | None:
     """Returns the directory of a release that this computer has built and still has."""
-    return next((each for each in (checkout.find() or _cache()).glob("dist/*") if each.name == release_id), None)
+    return next((path for path in (checkout.find() or _cache()).glob("dist/*") if path.name == release_id), None)
 
 
 def _cache() -> Path:
@@ -97,6 +97,7 @@ def _cache() -> Path:
 
 
 def _holds(directory: Path, output: Output, key_root: bytes) -> bool:
+    """Returns whether the directory has a release with all these built files, signed by this key and no downgrade."""
     try:
         release = metadata.load(directory)
         release.verify(key_root)
@@ -125,7 +126,7 @@ def _publish(output: Output, key: Key, latest: Path) -> metadata.Release:
         staged.rename(latest.with_name(release.id))
         Path(scratch, "link").symlink_to(release.id)
         Path(scratch, "link").rename(latest)
-    _prune((each.parent for each in latest.parent.glob(f"[0-9]*-[0-9]*/{metadata.TARGETS}")), kept=_RELEASES_KEPT)
+    _prune((path.parent for path in latest.parent.glob(f"[0-9]*-[0-9]*/{metadata.TARGETS}")), kept=_RELEASES_KEPT)
     return release
 
 

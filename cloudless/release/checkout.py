@@ -24,24 +24,24 @@ _BESIDE_THE_PACKAGE: Final = (
 
 
 def find() -> Path | None:
-    """The root of the checkout that this program runs from; None if it runs from an installation."""
+    """Returns the root of the checkout that this program runs from; None if it runs from an installation."""
     root = PACKAGE.parent
     return root if all((root / name).is_file() for name in ("setup.py", "deployments/install")) else None
 
 
 def beside(name: str) -> Path:
-    """The file or directory that has this path in a checkout, such as `deployments/install`."""
+    """Returns the file or directory that has this path in a checkout, such as `deployments/install`."""
     return (find() or PACKAGE.parent / CARRIED) / name
 
 
 def carried_files(root: Path) -> dict[str, Path]:
-    """The files of `root` that a wheel carries, by their path in the wheel."""
+    """Returns the files of `root` that a wheel carries, by their path in the wheel."""
     found = (path for pattern in _BESIDE_THE_PACKAGE for path in root.glob(pattern))
     return {f"{CARRIED}/{path.relative_to(root).as_posix()}": path for path in found}
 
 
 def package_files() -> dict[str, Path]:
-    """Every file that a release is built from, by its path in a wheel."""
+    """Returns every file that a release is built from, by its path in a wheel."""
     files = carried_files(beside(""))
     for directory, directories, names in os.walk(PACKAGE, followlinks=True):
         skipped = ("__pycache__", "testing") if Path(directory) == PACKAGE else ("__pycache__",)
@@ -54,7 +54,7 @@ def package_files() -> dict[str, Path]:
 
 
 def source_digest() -> str:
-    """Changes with every file that a release is built from."""
+    """Returns a digest of every file that a release is built from."""
     digest = hashlib.sha256()
     for name, path in package_files().items():
         digest.update(name.encode() + b"\0" + hashlib.sha256(path.read_bytes()).digest())

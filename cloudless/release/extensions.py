@@ -30,7 +30,7 @@ EXTENSIONS: Final[list[dict[str, Any]]] = [
     },
     {
         "name": "cloudless.api.v1._codec",
-        "sources": [f"cloudless/api/v1/codec{each}.c" for each in ("", "_append", "_read", "_write")],
+        "sources": [f"cloudless/api/v1/codec{suffix}.c" for suffix in ("", "_append", "_read", "_write")],
         "depends": ["cloudless/api/v1/codec.h"],
         "extra_compile_args": [*_FLAGS, "-O2"],
     },

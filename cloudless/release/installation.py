@@ -1,4 +1,4 @@
-"""The files of an installation, which the updater writes and the daemons read.
+"""Defines the files of an installation, which the updater writes and the daemons read.
 
     /opt/cloudless/release.XXXXXX     an unpacked bundle, with `root.json`, `targets.json` and a `parts/NAME` per part
     /opt/cloudless/current            link to the release that the daemons start from
@@ -53,14 +53,14 @@ class Request(msgspec.Struct, frozen=True):
 
 
 class Health(msgspec.Struct, frozen=True):
-    """A daemon's statement during a trial."""
+    """Holds a daemon's report on its health during a trial."""
 
     invocation: str  # systemd's id of this start of the daemon
     waiting_for: str = ""  # what it needs from other machines; empty: it is healthy
 
 
 class Attempt(msgspec.Struct, frozen=True):
-    """An upgrade in progress. `previous` and `candidate` are names of release directories."""
+    """Describes an upgrade in progress. `previous` and `candidate` are names of release directories."""
 
     phase: str
     role: str  # that requested it
@@ -80,7 +80,8 @@ class Record(msgspec.Struct, frozen=True):
 
 @dataclass(frozen=True, slots=True)
 class Installation:
-    """`home` is the home directory of the user who has installed it without root; None for the system's."""
+    """Locates the files of an installation. `home` is the home directory of the user who has installed it without root;
+    None for the system's."""
 
     root: Path = Path("/")
     home: Path | None = None
@@ -120,7 +121,7 @@ class Installation:
         return self.settings / metadata.PINNED_ROOT.name
 
     def staging(self, role: str) -> Path:
-        """Independent of `data_dir`, because the path unit must name it."""
+        """Returns a role's staging directory. It is independent of `data_dir`, because the path unit must name it."""
         return self.state / role / "upgrade"
 
     def script(self, role: str) -> Path:
@@ -141,19 +142,20 @@ class Installation:
         return self.good.exists() and any(self.units.glob("*.wants/cloudless-updater.path"))
 
     def record(self) -> Record:
-        """Empty if the file is missing or damaged. Raises OSError."""
+        """Returns the upgrade record; an empty one if the file is missing or damaged. Raises OSError."""
         try:
             return msgspec.json.decode((self.programs / "upgrade.json").read_bytes(), type=Record)
         except (FileNotFoundError, msgspec.DecodeError):
             return Record()
 
     def save(self, record: Record) -> None:
-        """Durable on return. Raises OSError."""
+        """Writes the upgrade record durably. Raises OSError."""
         write_atomic(self.programs / "upgrade.json", msgspec.json.encode(record), mode=0o644, durable=True)
 
 
 def release_in(directory: Path) -> metadata.Release | None:
-    """The metadata of an installed release; None if it was installed from source. Raises ReleaseRefused or OSError."""
+    """Returns the metadata of an installed release; None if it was installed from source. Raises ReleaseRefused or
+    OSError."""
     return metadata.load(directory) if (directory / metadata.TARGETS).exists() else None
 
 

@@ -28,7 +28,7 @@ def check_reachable(addresses: Iterable[str]) -> None:
 
 
 def limits_of(download: control_pb2.JoinDownload) -> list[str]:
-    """Sentences that say where the line for a `JoinDownload` message does not work."""
+    """Returns sentences that say where the command for a `JoinDownload` message does not work."""
     limits = []
     if _are_loopback(download.addresses):
         limits.append("This command works only on the coordinator's computer: the fabric has only loopback addresses.")
@@ -39,10 +39,10 @@ def limits_of(download: control_pb2.JoinDownload) -> list[str]:
 
 def ports_warning(exposures: Iterable[exposure_pb2.Exposure], device: str) -> str:
     """Names the ports among these `Exposure` messages that a new node opens to anyone. Empty if there are none."""
-    found = [each for each in exposures if each.type == "port" and each.audience_kind == "anyone"]
+    found = [exposure for exposure in exposures if exposure.type == "port" and exposure.audience_kind == "anyone"]
     if not found:
         return ""
-    ports = listed([f"{each.address} ({each.namespace}/{each.name})" for each in found])
+    ports = listed([f"{port.address} ({port.namespace}/{port.name})" for port in found])
     return (
         "A published port opens on every node that runs containers, also a cordoned one. "
         f"Anyone who reaches {device} can then use {ports}."

@@ -50,8 +50,8 @@ _FETCH_AGAIN: Final = "build or download the release again"
 
 
 class ReleaseRefused(FailedPrecondition):
-    """The reason is `ReleaseMalformed`, `ReleaseUnsigned`, `ReleaseForeignKey`, `ReleaseAltered`, `ReleaseOlder`,
-    `ReleaseWrongArchitecture` or `ReleaseIncomplete`."""
+    """Signals that a release cannot be used. The reason is `ReleaseMalformed`, `ReleaseUnsigned`, `ReleaseForeignKey`,
+    `ReleaseAltered`, `ReleaseOlder`, `ReleaseWrongArchitecture` or `ReleaseIncomplete`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -63,7 +63,7 @@ class File:
 
 @dataclass(frozen=True, slots=True)
 class Part:
-    """A byte range of the bundle for an architecture."""
+    """Describes a byte range of the bundle for an architecture."""
 
     architecture: str
     name: str
@@ -72,13 +72,13 @@ class Part:
     sha256: str  # hexadecimal
 
     def __str__(self) -> str:
-        """The form in `targets.json`."""
+        """Returns the form in `targets.json`."""
         return f"{self.architecture} {self.name} {self.offset} {self.size_bytes} {self.sha256}"
 
 
 @dataclass(frozen=True, slots=True)
 class Release:
-    """The content of a release's metadata. Trust it only after `verify`."""
+    """Holds the content of a release's metadata. Trust it only after `verify`."""
 
     version: str  # `0.3.0`, or `0.3.0rc1`
     serial: int  # grows with each signature of a key
@@ -91,20 +91,20 @@ class Release:
 
     @property
     def id(self) -> str:
-        """`VERSION-SERIAL`: unique among the releases of a key, and safe as a file name."""
+        """Returns `VERSION-SERIAL`, which is unique among the releases of a key, and safe as a file name."""
         return f"{self.version}-{self.serial}"
 
     @property
     def order(self) -> tuple[int, ...]:
-        """Sorts releases by version, then by serial."""
+        """Returns the key that sorts releases by version, then by serial."""
         return (*version_order(self.version), self.serial)
 
     @property
     def architectures(self) -> tuple[str, ...]:
-        return tuple(each for each in ARCHITECTURES if bundle_name(self.version, each) in self.files)
+        return tuple(arch for arch in ARCHITECTURES if bundle_name(self.version, arch) in self.files)
 
     def bundle(self, architecture: str) -> File:
-        """Raises ReleaseRefused if the release has no bundle for the architecture."""
+        """Returns the bundle for the architecture. Raises ReleaseRefused if the release has none."""
         if architecture not in self.architectures:
             raise ReleaseRefused(
                 f"release {self.version} has no bundle for {architecture} "
@@ -117,8 +117,8 @@ class Release:
         return self.files[bundle_name(self.version, architecture)]
 
     def parts(self, architecture: str, names: Iterable[str] | None = None) -> tuple[Part, ...]:
-        """The parts with these names, by default all, in the bundle's order. A name that this release lacks is skipped,
-        and a bundle without parts has the one part `WHOLE` for any names. Raises as `bundle`."""
+        """Returns the parts with these names, by default all, in the bundle's order. A name that this release lacks is
+        skipped, and a bundle without parts has the one part `WHOLE` for any names. Raises as `bundle`."""
         bundle = self.bundle(architecture)
         listed = [part for part in self.listed_parts if part.architecture == architecture]
         if not listed:
@@ -127,7 +127,7 @@ class Release:
         return tuple(part for part in listed if part.name in wanted)
 
     def file_of(self, part: Part) -> File:
-        """A part as a file of its own. `check_file` and `check_stream` know its name."""
+        """Describes a part as a file of its own. `check_file` and `check_stream` know its name."""
         bundle = bundle_name(self.version, part.architecture)
         name = bundle if part.name == WHOLE else f"{bundle.removesuffix('.tar.gz')}.{part.name}.tgz"
         return File(name, part.size_bytes, part.sha256)
@@ -155,7 +155,7 @@ class Release:
         )
 
     def may_replace(self, installed: Release) -> bool:
-        """Whether this release is the installed one, a newer one, or a downgrade that was signed after it."""
+        """Returns whether this release is the installed one, a newer one, or a downgrade that was signed after it."""
         if installed.downgrade and self.serial < installed.serial:  # such as the release that the downgrade withdrew
             return False
         return self.order >= installed.order or (self.downgrade and self.serial > installed.serial)
@@ -178,9 +178,10 @@ class Release:
             raise ReleaseRefused(f"{path} is missing", reason="ReleaseIncomplete", remedy=_FETCH_AGAIN) from None
 
     def check_stream(self, file: BinaryIO, name: str) -> None:
-        """As `check_file`, from the current position. Reads at most 1 MiB more than the signed size."""
+        """Checks a stream like `check_file`, from its current position. Reads at most 1 MiB more than the signed
+        size."""
         entries = (*self.files.values(), *map(self.file_of, self.listed_parts))
-        if (entry := next((each for each in entries if each.name == name), None)) is None:
+        if (entry := next((listed for listed in entries if listed.name == name), None)) is None:
             raise _unsigned(f"{TARGETS} does not list {name!r}")
         digest, size_bytes = hashlib.sha256(), 0
         while size_bytes <= entry.size_bytes and (block := file.read(2**20)):
@@ -224,9 +225,9 @@ def parse(*, root: bytes, targets: bytes) -> Release:
 
 
 def key_id(root: bytes) -> str:
-    """The first digits of the id of a root's signing key, for messages. Raises ReleaseRefused."""
+    """Returns the first digits of the id of a root's signing key, for messages. Raises ReleaseRefused."""
     ids = _metadata(root, "root", ROOT).signed.roles["targets"].keyids
-    return ",".join(each[:16] for each in ids if isinstance(each, str) and _SHA256.fullmatch(each))
+    return ",".join(key[:16] for key in ids if isinstance(key, str) and _SHA256.fullmatch(key))
 
 
 def bundle_name(version: str, architecture: str) -> str:
@@ -234,7 +235,8 @@ def bundle_name(version: str, architecture: str) -> str:
 
 
 def version_order(version: str) -> tuple[int, ...]:
-    """Sorts `1.2.3`, and `1.2.3a1`, `1.2.3b1` and `1.2.3rc1` before it. Raises ReleaseRefused for any other form."""
+    """Returns a sort key: `1.2.3a1`, `1.2.3b1` and `1.2.3rc1` precede `1.2.3`. Raises ReleaseRefused for any other
+    form."""
     if not (match := _VERSION.fullmatch(version)):
         raise _malformed(f"{version[:64]!r} is not a version such as 1.2.3 or 1.2.3rc1")
     major, minor, patch, stage, number = match.groups()
@@ -242,12 +244,12 @@ def version_order(version: str) -> tuple[int, ...]:
 
 
 def architecture_of(machine: str) -> str:
-    """The name in a release for the output of `uname -m`. An architecture without bundles keeps its name."""
+    """Returns a release's name for the output of `uname -m`. An architecture without bundles keeps its name."""
     return {"x86_64": "amd64", "aarch64": "arm64"}.get(machine.lower(), machine.lower())
 
 
 def this_architecture() -> str:
-    """The architecture of the running program: Raspberry Pi OS runs 32-bit programs on a 64-bit kernel."""
+    """Returns the architecture of the running program: Raspberry Pi OS runs 32-bit programs on a 64-bit kernel."""
     architecture = architecture_of(platform.machine())
     return architecture if sys.maxsize > 2**32 else {"amd64": "386", "arm64": "arm"}.get(architecture, architecture)
 
@@ -272,7 +274,7 @@ def _description(targets: Metadata[Any]) -> dict[str, Any]:
     match described := targets.signed.unrecognized_fields.get(FIELD):
         case {"version": str(version), "build": str(build), "downgrade": bool(), "roots": list(roots)}:
             version_order(version)
-            if _NAME.fullmatch(build) and all(isinstance(each, str) and each.isascii() for each in roots):
+            if _NAME.fullmatch(build) and all(isinstance(root, str) and root.isascii() for root in roots):
                 return dict(described)
     raise _malformed(f"{TARGETS} does not describe a release of Cloudless")
 

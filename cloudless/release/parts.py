@@ -30,6 +30,6 @@ FETCHED_ON_USE: Final = ("uv", "py-rattler")
 
 
 def providing(distributions: Iterable[str]) -> tuple[str, ...]:
-    """The parts that an agent needs besides NODE to import these distributions."""
+    """Returns the parts that an agent needs besides NODE to import these distributions."""
     wanted = set(distributions)
     return tuple(part for part, names in OPTIONAL.items() if wanted.intersection(names))

@@ -22,7 +22,8 @@ _REMEDIES = {
 def root_to_pin(
     directory: Path, *, installed: Path, pinned: Path, file: Path | None, downgrade: bool, replace_key: bool
 ) -> bytes:
-    """`installed` and `pinned` need not exist. Raises ReleaseRefused or OSError."""
+    """Verifies the release, and returns the root to pin. `installed` and `pinned` need not exist. Raises ReleaseRefused
+    or OSError."""
     release = metadata.load(directory)
     root = release.verify(release.root if replace_key or not pinned.exists() else pinned.read_bytes())
     if file is not None:

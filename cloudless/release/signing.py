@@ -47,20 +47,21 @@ class Key:
 
     @property
     def root(self) -> bytes:
-        """The `root.json` that devices pin."""
+        """Returns the `root.json` that devices pin."""
         return self.roots[-1]
 
 
 def key_path(environment: Mapping[str, str] = os.environ) -> Path:
-    """`$CLOUDLESS_RELEASE_KEY`, else `release-key.json` in the user's configuration directory. `CLOUDLESS_CONFIG`
-    does not move it: that file may lie in a project, and a second key would not upgrade the first one's devices."""
+    """Returns `$CLOUDLESS_RELEASE_KEY`, else `release-key.json` in the user's configuration directory.
+    `CLOUDLESS_CONFIG` does not move it: that file may lie in a project, and a second key would not upgrade the first
+    one's devices."""
     if named := environment.get("CLOUDLESS_RELEASE_KEY", ""):
         return Path(named).expanduser()
     return contexts.default_path({**environment, "CLOUDLESS_CONFIG": ""}).with_name("release-key.json")
 
 
 def load_key(path: Path) -> Key:
-    """Raises NotFound, InvalidArgument for a damaged file, or OSError."""
+    """Reads the key file. Raises NotFound, InvalidArgument for a damaged file, or OSError."""
     remedy = "restore it from a backup, or set CLOUDLESS_RELEASE_KEY to its path; see docs/upgrades.md"
     try:
         stored = json.loads(path.read_bytes())
@@ -157,7 +158,8 @@ def _is_written_by_signing(name: str) -> bool:
 
 
 def _next_serial(key: Key) -> int:
-    """The time in seconds, so that a key restored elsewhere continues the order; higher if the clock went back."""
+    """Records and returns the key's next serial: the time in seconds, so that a key restored elsewhere continues the
+    order, or higher if the clock went back."""
     record = key.path.with_suffix(".serial")
     try:
         last = int(record.read_text())
@@ -169,13 +171,14 @@ def _next_serial(key: Key) -> int:
 
 
 def _write_key(path: Path, previous: Key | None) -> None:
+    """Generates a key, and writes it with a new root that the previous key, if any, signs too."""
     signer = CryptoSigner.generate_ed25519()
     roots = previous.roots if previous else ()
     root = Root(len(roots) + 1, expires=_NEVER, consistent_snapshot=False)
     for role in sorted(TOP_LEVEL_ROLE_NAMES):
         root.add_key(signer.public_key, role)
     roots += (_signed(root, signer, *([previous.signer] if previous else [])),)
-    stored = {"private_key": signer.private_bytes.decode(), "roots": [each.decode() for each in roots]}
+    stored = {"private_key": signer.private_bytes.decode(), "roots": [data.decode() for data in roots]}
     write_private(path, json.dumps(stored).encode() + b"\n")
 
 

@@ -1,4 +1,4 @@
-"""A daemon's side of an upgrade. It stages a release and requests it; only the updater installs it.
+"""Implements a daemon's side of an upgrade. It stages a release and requests it; only the updater installs it.
 
     download = staging.begin(root=..., targets=...)   # verifies the metadata
     download.append(data)                             # from `download.offset` on
@@ -58,8 +58,8 @@ _key_id: Final = lru_cache(maxsize=1)(metadata.key_id)
 
 
 class Download:
-    """The named parts of a bundle, by default all, one after the other in one file. `file` has the bundle's name and
-    their size. `offset` is the number of their bytes that are there."""
+    """Collects the named parts of a bundle, by default all, one after the other in one file. `file` has the bundle's
+    name and their size. `offset` is the number of their bytes that are there."""
 
     def __init__(self, path: Path, release: Release, names: Iterable[str] | None = None) -> None:
         self._path = path
@@ -78,7 +78,7 @@ class Download:
         raise ValueError("the offset lies beyond the last part")
 
     def append(self, data: bytes) -> None:
-        """Raises InvalidArgument for bytes beyond the signed size."""
+        """Appends the data to the file. Raises InvalidArgument for bytes beyond the signed size."""
         if self.offset + len(data) > self.file.size_bytes:
             raise InvalidArgument(f"received more than the signed size of {self.file.name}", reason="UnexpectedFrame")
         with self._path.open("ab") as file:
@@ -101,7 +101,8 @@ class Download:
 
 
 class Staging:
-    """`code` is any path in the release that the daemon runs from, and `environment` is the daemon's."""
+    """Stages releases for one daemon, and exchanges messages with the updater. `code` is any path in the release that
+    the daemon runs from, and `environment` is the daemon's."""
 
     def __init__(
         self,
@@ -117,7 +118,7 @@ class Staging:
         self._environment = environment
         self._confirmed: Health | None = None
         programs = installation.programs.resolve()
-        self._running = next((each for each in code.resolve().parents if each.parent == programs), None)
+        self._running = next((directory for directory in code.resolve().parents if directory.parent == programs), None)
         if Path(environment.get("STATE_DIRECTORY", "")) != self._directory.parent:  # not started by the installed unit
             self._running = None
         if "TERMUX_VERSION" in environment:  # only the installer adapts a bundle to Termux
@@ -125,13 +126,13 @@ class Staging:
 
     @property
     def managed(self) -> bool:
-        """Whether the daemon runs from an installation. If not, its status never changes."""
+        """Returns whether the daemon runs from an installation. If not, its status never changes."""
         return self._running is not None
 
     def status(self, *, owner_allows: bool = True) -> ReleaseStatus:
         arch = metadata.this_architecture()
         if self._running is None:
-            message = f"the {self._role} {_unmanaged(self._environment)}"
+            message = f"the {self._role} {_why_no_updater(self._environment)}"
             return ReleaseStatus(arch=arch, unable_reason=NO_UPDATER, unable_message=message)
         pending = self._pending()  # before the record: the updater records a request before it removes it
         record = self._installation.record()
@@ -161,7 +162,7 @@ class Staging:
         )
 
     def has_request(self, request_id: str) -> bool:
-        """Whether this request is pending, on trial, or the last one that ended."""
+        """Returns whether this request is pending, on trial, or the last one that ended."""
         status = self.status()
         return bool(request_id) and request_id in (status.installing, status.result and status.result.request_id)
 
@@ -211,8 +212,8 @@ class Staging:
             write_private(self._directory / REQUEST, msgspec.json.encode(request))
 
     def on_trial(self) -> bool:
-        """Whether the updater may still replace this daemon with the previous release. Until then, the daemon must
-        store nothing that the previous release cannot read."""
+        """Returns whether the updater may still replace this daemon with the previous release. Until then, the daemon
+        must store nothing that the previous release cannot read."""
         if self._running is None:
             return False
         attempt = self._installation.record().attempt
@@ -239,7 +240,8 @@ class Staging:
                 self._clear()
 
     def _check_idle(self, *, owner_allows: bool) -> Path:
-        """Returns the directory of the running release."""
+        """Returns the running release's directory. Raises if the daemon cannot be upgraded, or an upgrade is in
+        progress."""
         status = self.status(owner_allows=owner_allows)
         if status.unable_reason or self._running is None:
             raise FailedPrecondition(status.unable_message, reason=status.unable_reason)
@@ -264,7 +266,7 @@ class Staging:
             remove_tree(self._directory)
 
 
-def _unmanaged(environment: Mapping[str, str]) -> str:
+def _why_no_updater(environment: Mapping[str, str]) -> str:
     if "TERMUX_VERSION" in environment:
         return "runs in Termux, which has no updater: run a new command from `cloudlessctl join` there"
     if "/cloudless-agent/" in environment.get("CLOUDLESS_CONFIG_FILE", ""):

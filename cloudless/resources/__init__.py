@@ -1,4 +1,4 @@
-"""The registry of resource kinds. One entry in `KINDS` registers a kind with the parser and the CLI.
+"""Registers the resource kinds. One entry in `KINDS` registers a kind with the parser and the CLI.
 
 The coordinator's side of a kind is in its subsystem. The other sides find a kind's code by name, in a package called
 `kind.singular`:
@@ -36,13 +36,13 @@ class Kind:
 
     @property
     def plural_name(self) -> str:
-        """As in the names of RPCs: NetworkPolicies."""
+        """Returns the plural as in the names of RPCs, such as NetworkPolicies."""
         stem = self.name[:-1]  # the last letter may change
         return stem + self.plural[len(stem) :]
 
     @property
     def names(self) -> tuple[str, ...]:
-        """Every word for this kind on the command line."""
+        """Returns every word for this kind on the command line."""
         return self.singular, self.plural, *self.aliases
 
     def load(self, package: str, module: str) -> ModuleType:
@@ -79,5 +79,5 @@ WORKLOAD: Final = Kind("Workload", "workloads", 100, ("wl", "deployments", "depl
 
 
 def registered(name: str) -> Kind:
-    """The entry of `KINDS` with this name. Raises KeyError."""
+    """Returns the entry of `KINDS` with this name. Raises KeyError."""
     return {kind.name: kind for kind in KINDS}[name]

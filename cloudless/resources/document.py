@@ -1,4 +1,4 @@
-"""The base class of manifest documents.
+"""Defines the base class of manifest documents.
 
 A kind's `manifest` module defines one subclass, named `<Kind>Manifest`. Most kinds add a `spec` dataclass and the
 class attributes; the parser derives decoding and encoding from the spec's fields.
@@ -31,7 +31,7 @@ class Reader(Protocol):
 
     @property
     def failed(self) -> bool:
-        """Whether a problem has been reported."""
+        """Returns whether a problem has been reported."""
 
     def metadata(self) -> Metadata:
         """Decodes `metadata`, with the default namespace filled in if the kind needs one."""
@@ -80,28 +80,30 @@ class Document:
         return document
 
     def body(self) -> dict[str, Any]:
-        """The top-level fields after `metadata`, as strings or dataclasses. They are printed: leave out credentials."""
+        """Returns the top-level fields after `metadata`, as strings or dataclasses. They are printed: leave out
+        credentials."""
         return {"spec": getattr(self, "spec")}  # noqa: B009 - subclasses declare it
 
     def violations(self) -> Iterable[Violation]:
-        """The validation errors that can be found without a coordinator."""
+        """Returns the validation errors that can be found without a coordinator."""
         validate = type(self).validate
         return () if validate is None else validate(self.metadata, self.body()["spec"])
 
     def schema(self) -> int:
-        """The log schema of fields that an older coordinator would drop unnoticed; 0 if there are none."""
+        """Returns the log schema of fields that an older coordinator would drop unnoticed; 0 if there are none."""
         return 0
 
     def required_schema(self) -> int:
-        """`schema`, or that of a newer field which declares its own."""
+        """Returns `schema`, or that of a newer field which declares its own."""
         return max(self.schema(), schema_used(self, LAST_BY_FUNCTION))
 
     def rank(self) -> int:
-        """Among documents of one kind, `apply` writes lower ranks first and `delete` removes them last."""
+        """Returns the order among documents of one kind: `apply` writes lower ranks first and `delete` removes them
+        last."""
         return 0
 
     def with_defaults(self) -> Self:
-        """The document as the coordinator would store it."""
+        """Returns the document as the coordinator would store it."""
         return self
 
 

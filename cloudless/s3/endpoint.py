@@ -1,4 +1,4 @@
-"""A blocking client for a few objects in one bucket of any S3 endpoint.
+"""Provides a blocking client for a few objects in one bucket of any S3 endpoint.
 
 It uses the endpoint and the keys that it is given, and nothing from the environment or from `~/.aws`, except proxy
 variables. It needs only PutObject, GetObject, DeleteObject, ListObjectsV2 and multipart uploads, with path-style
@@ -56,7 +56,8 @@ class S3Location:
 
 
 def check_endpoint(endpoint: str) -> None:
-    """Raises InvalidArgument. The message does not repeat the value, which may hold a password."""
+    """Raises InvalidArgument unless the endpoint is a plain http or https URL. The message does not repeat the value,
+    which may hold a password."""
     with contextlib.suppress(ValueError):
         url = urlsplit(endpoint)
         plain = "@" not in url.netloc and not url.query and not url.fragment
@@ -71,13 +72,15 @@ def check_endpoint(endpoint: str) -> None:
 
 @functools.cache
 def _loader() -> object:
-    """It keeps the API's model, which takes about 20 MiB and would otherwise be read for each client."""
+    """Returns the shared botocore loader. It keeps the API's model, which takes about 20 MiB and would otherwise be
+    read for each client."""
     from botocore.loaders import create_loader
 
     return create_loader()
 
 
 def _session() -> Any:
+    """Returns a botocore session that ignores profiles and the files in `~/.aws`."""
     import botocore.session
 
     nowhere = (None, None, os.devnull, None)
@@ -89,10 +92,11 @@ def _session() -> Any:
 
 
 class S3Directory:
-    """The objects below a location's prefix. Safe to use from several threads.
+    """Reads and writes the objects below a location's prefix. Safe to use from several threads.
 
     Every method raises Unavailable if a retry may succeed, and otherwise NotFound (NoSuchKey), PermissionDenied or
-    FailedPrecondition."""
+    FailedPrecondition.
+    """
 
     _LISTING = ("list_objects_v2", "Contents")  # the operation, and the field of its pages
 
@@ -162,7 +166,7 @@ class S3Directory:
                 raise
 
     def get(self, name: str, *, bytes_max: int, offset: int | None = None) -> bytes:
-        """The object, or `bytes_max` bytes of it from `offset`. Raises Corrupt if the answer is longer."""
+        """Returns the object, or `bytes_max` bytes of it from `offset`. Raises Corrupt if the answer is longer."""
         ranged = {} if offset is None else {"Range": f"bytes={offset}-{offset + bytes_max - 1}"}
         data = bytearray()
         for piece in self.download(name, **ranged):
@@ -178,13 +182,13 @@ class S3Directory:
                 yield from body.iter_chunks(_READ_BYTES)
 
     def delete(self, name: str) -> None:
-        """Idempotent."""
+        """Deletes an object, and notes in `keeps_versions` if that only added a delete marker. Idempotent."""
         with contextlib.suppress(NotFound), self._translated("delete", name):
             if self._client.delete_object(**self._key(name)).get("DeleteMarker"):
                 self.keeps_versions = True
 
     def lifecycle_rules(self) -> list[dict[str, object]]:
-        """Of the bucket. Needs GetBucketLifecycleConfiguration."""
+        """Returns the bucket's lifecycle rules. Needs GetBucketLifecycleConfiguration."""
         try:
             with self._translated("read the lifecycle rules of"):
                 return list(self._client.get_bucket_lifecycle_configuration(Bucket=self._bucket).get("Rules", ()))
@@ -194,31 +198,32 @@ class S3Directory:
             return []
 
     def sizes(self, prefix: str = "") -> dict[str, int]:
-        """Of the objects whose names start with `prefix`, by name."""
+        """Returns the sizes of the objects whose names start with `prefix`, by name."""
         with self._translated("list"):
-            return {name: one["Size"] for name, one in self._listed(prefix)}
+            return {name: entry["Size"] for name, entry in self._listed(prefix)}
 
     def times(self, prefix: str = "") -> dict[str, int]:
-        """When each object whose name starts with `prefix` was written, in ms, by name; 0: unknown."""
+        """Returns when each object whose name starts with `prefix` was written, in ms, by name; 0: unknown."""
         return {name: written_at_ms for name, (_, written_at_ms) in self.stamps(prefix).items()}
 
     def stamps(self, prefix: str = "") -> dict[str, tuple[int, int]]:
         """Returns the results of `sizes` and `times` from one listing."""
         with self._translated("list"):
             return {
-                name: (one["Size"], int(one["LastModified"].timestamp() * 1000) if "LastModified" in one else 0)
-                for name, one in self._listed(prefix)
+                name: (entry["Size"], int(entry["LastModified"].timestamp() * 1000) if "LastModified" in entry else 0)
+                for name, entry in self._listed(prefix)
             }
 
     def directories(self, prefix: str = "") -> list[str]:
-        """The directories directly below `prefix`, which is empty or ends with a slash, as they do."""
+        """Returns the directories directly below `prefix`, each with a final slash. `prefix` is empty or ends with a
+        slash."""
         with self._translated("list"):
-            found = (one for page in self._pages(prefix, Delimiter="/") for one in page.get("CommonPrefixes", ()))
-            return sorted({one["Prefix"].removeprefix(self.prefix) for one in found})
+            found = (entry for page in self._pages(prefix, Delimiter="/") for entry in page.get("CommonPrefixes", ()))
+            return sorted({entry["Prefix"].removeprefix(self.prefix) for entry in found})
 
     def _listed(self, prefix: str) -> Iterator[tuple[str, dict[str, Any]]]:
         for page in self._pages(prefix):
-            yield from ((one["Key"].removeprefix(self.prefix), one) for one in page.get(self._LISTING[1], ()))
+            yield from ((entry["Key"].removeprefix(self.prefix), entry) for entry in page.get(self._LISTING[1], ()))
 
     def _pages(self, prefix: str, **options: str) -> Iterator[dict[str, Any]]:
         paginator, count = self._client.get_paginator(self._LISTING[0]), 0
@@ -255,9 +260,11 @@ class S3Directory:
         return awsrequest.AWSResponse(response.url, response.status_code, response.headers, raw)
 
     def _key(self, name: str) -> dict[str, str]:
+        """Returns the `Bucket` and `Key` arguments of a request for this object."""
         return {"Bucket": self._bucket, "Key": self.prefix + name}
 
     def _ca_file(self, ca_pem: str) -> str | None:
+        """Returns the path of a file with these CA certificates, or of the system's if `ca_pem` is empty."""
         if not ca_pem:
             return ssl.get_default_verify_paths().cafile
         # botocore takes only a path. Where possible the file is unnamed, so a killed process leaves nothing behind.
@@ -270,6 +277,7 @@ class S3Directory:
 
     @contextlib.contextmanager
     def _translated(self, verb: str, name: str = "") -> Iterator[None]:
+        """Converts botocore's errors in the block to CloudlessErrors that begin with "cannot VERB URL"."""
         from botocore import exceptions, parsers
 
         failed = f"cannot {verb} {self.url}{name}"
@@ -300,6 +308,7 @@ class S3Directory:
 
 
 def _refusal(failed: str, response: dict[str, Any]) -> CloudlessError:
+    """Returns the CloudlessError for an S3 error response. `failed` begins its message."""
     status, said = response.get("ResponseMetadata", {}).get("HTTPStatusCode", 0), response.get("Error", {})
     code = "".join(filter(str.isalnum, str(said.get("Code", status))))[:64]
     message = f"{failed}: {code}: {''.join(filter(str.isprintable, str(said.get('Message', ''))))[:300]}"
@@ -323,7 +332,7 @@ def _md5(data: bytes) -> str:
 
 
 def _parts(pieces: Iterable[bytes]) -> Iterator[bytes]:
-    """Of equal size, as some servers demand; the last is shorter, and may be empty."""
+    """Regroups the pieces into parts of equal size, as some servers demand; the last is shorter, and may be empty."""
     pending = bytearray()
     for piece in pieces:
         pending += piece

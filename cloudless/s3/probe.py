@@ -35,20 +35,19 @@ def try_directory(directory: S3Directory) -> str:
 
 
 def missing_rule_above(repository: S3Directory) -> str:
-    """`missing_rule`, for the directory that has this repository and its neighbours."""
-    return missing_rule(
-        repository, repository.prefix.removesuffix("/").rpartition("/")[0] + "/" * (repository.prefix.count("/") > 1)
-    )
+    """Returns `missing_rule` for the directory that has this repository and its siblings."""
+    parent = repository.prefix.removesuffix("/").rpartition("/")[0]
+    return missing_rule(repository, f"{parent}/" if repository.prefix.count("/") > 1 else parent)
 
 
 def missing_rule(directory: S3Directory, prefix: str) -> str:
-    """Why the deletions through `directory` free no space, and what to do; empty if they do. It advises a rule for
-    `prefix`. The versions are not deleted here: they are what undoes an accident or an attack. Blocks."""
+    """Returns why the deletions through `directory` free no space, and what to do; empty if they do. It advises a rule
+    for `prefix`. The versions are not deleted here: they are what undoes an accident or an attack. Blocks."""
     if not directory.keeps_versions:
         return ""
     rule = _RULE.format(prefix=prefix)
     try:
-        if any(_expires_versions(each, directory.prefix) for each in directory.lifecycle_rules()):
+        if any(_expires_versions(existing, directory.prefix) for existing in directory.lifecycle_rules()):
             return ""
     except CloudlessError as error:
         return (

@@ -1,4 +1,5 @@
-"""The CAs that may certify an S3 gateway: the fabric's, or for `storage.s3_certificate_file` any trusted one."""
+"""Collects the CAs that may certify an S3 gateway: the fabric's, or for `storage.s3_certificate_file` any trusted
+one."""
 
 from __future__ import annotations
 
@@ -8,14 +9,14 @@ from cloudless.host.tls_clients import client_context
 
 
 def public_cas() -> str:
-    """As PEM, the CAs that S3 clients trust without being told to."""
+    """Returns, as PEM, the CAs that S3 clients trust by default."""
     from botocore.httpsession import get_cert_path
 
     return _pem(client_context(ca_file=get_cert_path(True)))
 
 
 def with_system_cas(bundle: str) -> str:
-    """Adds the public CAs and those of this machine."""
+    """Returns the PEM bundle with the public CAs and those of this machine added."""
     context = client_context()
     context.load_verify_locations(cadata=public_cas())
     return f"{bundle.rstrip()}\n{_pem(context)}"

@@ -26,7 +26,7 @@ class FirstVersions(S3Directory):
 
     def _listed(self, prefix: str) -> Iterator[tuple[str, dict[str, Any]]]:
         oldest = dict(super()._listed(prefix))  # S3 lists the versions of a key from the newest
-        self._version_ids |= {name: one["VersionId"] for name, one in oldest.items()}
+        self._version_ids |= {name: version["VersionId"] for name, version in oldest.items()}
         return iter(oldest.items())
 
 

@@ -19,11 +19,11 @@ _MARKUP_BYTES_MAX: Final = 64 << 10  # of one tag or comment: expat builds all a
 
 
 class MalformedXml(ValueError):
-    """Its text is the cause."""
+    """Reports XML that is invalid or exceeds a limit. Its text is the cause."""
 
 
 def parse(data: bytes) -> Element:
-    """The root element. Tags are local names. Raises MalformedXml."""
+    """Parses a document, and returns its root element. Tags are local names. Raises MalformedXml."""
     parser, builder = expat.ParserCreate(), _Builder()
     parser.buffer_text = True
     parser.StartElementHandler, parser.EndElementHandler = builder.start, builder.end
@@ -75,6 +75,7 @@ class _Builder:
         self.tree.data(text)
 
     def _local(self, name: str) -> str:
+        """Returns a name without its namespace prefix. Raises MalformedXml if names are too long or too many."""
         if name not in self._local_names:
             if len(name) > NAME_CHARS_MAX:
                 raise MalformedXml(f"a name is longer than {NAME_CHARS_MAX} characters")

@@ -1,4 +1,4 @@
-"""A string field named `NAME_json` holds JSON text. Over HTTP it is the field NAME, with that JSON as its value."""
+"""Maps string fields named `NAME_json`, which hold JSON text, to HTTP fields NAME with that JSON as their value."""
 
 from __future__ import annotations
 
@@ -21,13 +21,13 @@ def is_inline(field: FieldDescriptor) -> bool:
 
 
 def name_of(field: FieldDescriptor) -> str:
-    """The field's name over HTTP."""
+    """Returns the field's name over HTTP."""
     return str(field.camelcase_name.removesuffix("Json") if is_inline(field) else field.camelcase_name)
 
 
 @cache
 def has_inline(message: Descriptor) -> bool:
-    """At any depth."""
+    """Returns whether the message has an inline JSON field at any depth."""
     seen, todo = {message}, [message]
     while todo:
         fields = todo.pop().fields
@@ -40,7 +40,7 @@ def has_inline(message: Descriptor) -> bool:
 
 
 def _objects(message: Descriptor, tree: Any) -> Iterator[tuple[Descriptor, dict[str, Any]]]:
-    """The objects of a tree whose messages have such fields. It skips values of the wrong shape."""
+    """Yields the objects of a tree whose messages have inline JSON fields. Skips values of the wrong shape."""
     todo = [(message, tree)]
     while todo:
         message, tree = todo.pop()
@@ -53,31 +53,31 @@ def _objects(message: Descriptor, tree: Any) -> Iterator[tuple[Descriptor, dict[
             if inner.GetOptions().map_entry:
                 inner = inner.fields_by_name["value"].message_type
                 value = list(value.values()) if isinstance(value, dict) and inner is not None else []
-            todo += [(inner, each) for each in (value if isinstance(value, list) else [value])]
+            todo += [(inner, item) for item in (value if isinstance(value, list) else [value])]
         yield message, tree
 
 
 def to_text(message: Any, tree: dict[str, Any]) -> None:
-    """Changes a request's tree to protobuf's mapping. Raises InvalidArgument (BadValue)."""
-    for kind, each in _objects(message, tree):
+    """Serializes the inline JSON values of a request's tree to text, in place. Raises InvalidArgument (BadValue)."""
+    for kind, node in _objects(message, tree):
         for field in filter(is_inline, kind.fields):
-            if field.name in each or field.camelcase_name in each:
+            if field.name in node or field.camelcase_name in node:
                 raise InvalidArgument(
                     f"the body is invalid: send {name_of(field)} as JSON, not {field.camelcase_name}", reason="BadValue"
                 )
             for name in dict.fromkeys((name_of(field), field.name.removesuffix(_SUFFIX))):
-                if name in each:
-                    each[field.camelcase_name] = bounded_json.dumps(_ENCODER, each.pop(name))
+                if name in node:
+                    node[field.camelcase_name] = bounded_json.dumps(_ENCODER, node.pop(name))
 
 
 def to_values(message: Any, tree: dict[str, Any]) -> None:
-    """Changes a response's tree from protobuf's mapping. An empty field is left out: it differs from null."""
-    for kind, each in _objects(message, tree):
+    """Parses the inline JSON fields of a response's tree, in place. An empty one is left out: it differs from null."""
+    for kind, node in _objects(message, tree):
         for field in filter(is_inline, kind.fields):
-            if text := each.pop(field.camelcase_name, ""):
-                each[name_of(field)] = json.loads(text)
+            if text := node.pop(field.camelcase_name, ""):
+                node[name_of(field)] = json.loads(text)
 
 
 def field_named(descriptor: Any, name: str) -> Any:
-    """The field with this name in JSON or in the .proto file, or None."""
+    """Returns the field with this name in JSON or in the .proto file, or None."""
     return descriptor.fields_by_camelcase_name.get(name) or descriptor.fields_by_name.get(name)

@@ -41,7 +41,7 @@ def fill(message: Message, parameters: Iterable[tuple[str, str]], body: bytes) -
 
 
 def to_json(message: Message) -> str:
-    """JSON on a single line."""
+    """Returns the message as JSON on a single line."""
     tree = json_format.MessageToDict(message, always_print_fields_with_no_presence=True)
     inline_json.to_values(message.DESCRIPTOR, tree)
     return json.dumps(tree, ensure_ascii=False)
@@ -68,8 +68,8 @@ def _parse(message: Message, body: bytes) -> None:
 
 
 def _check_bytes(message: Message, tree: Mapping[str, Any]) -> None:
-    """protobuf's parser skips characters that are not base64, which would silently alter a secret sent as plain text.
-    Only top-level fields of requests have bytes."""
+    """Raises InvalidArgument unless the bytes fields are valid base64. protobuf's parser skips characters that are not
+    base64, which would silently alter a secret sent as plain text. Only top-level fields of requests have bytes."""
     for name, value in tree.items():
         field = inline_json.field_named(message.DESCRIPTOR, name)
         if field is None or value is None:
@@ -88,6 +88,7 @@ def _is_base64(value: object) -> bool:
 
 
 def _unique_keys(pairs: list[tuple[str, object]]) -> dict[str, object]:
+    """Builds a dict from a JSON object's pairs. Raises ValueError for a repeated key."""
     tree = dict(pairs)
     if len(tree) != len(pairs):
         times = Counter(name for name, _ in pairs)
@@ -115,7 +116,7 @@ def _put(message: Message, from_body: Message, name: str, text: str) -> None:
 
 
 def found(message: Message, name: str) -> list[FieldDescriptor]:
-    """The field with this name, and the fields on the path to it."""
+    """Returns the fields on the path to the named field, ending with it. Raises InvalidArgument (UnknownField)."""
     for prefix in ("", *(f"{short}." for short in _SHORT_FORMS)):
         path: list[FieldDescriptor] = []
         kind: Any = message.DESCRIPTOR
@@ -145,7 +146,7 @@ def _value(field: FieldDescriptor, name: str, text: str) -> object:
 
 
 def _enumerated(field: FieldDescriptor, name: str, text: str) -> int:
-    """`undo` stands for ROLLOUT_ACTION_UNDO."""
+    """Parses an enum value by its full or short name: `undo` stands for ROLLOUT_ACTION_UNDO."""
     assert field.enum_type is not None
     values = field.enum_type.values_by_name
     prefix = next(iter(values)).removesuffix("UNSPECIFIED")
@@ -157,6 +158,7 @@ def _enumerated(field: FieldDescriptor, name: str, text: str) -> int:
 
 
 def _text(field: FieldDescriptor, text: str) -> str | bytes:
+    """Parses a parameter for a string field, or from base64 for a bytes field."""
     return text if field.type == FieldDescriptor.TYPE_STRING else base64.b64decode(text, validate=True)
 
 

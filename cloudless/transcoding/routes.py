@@ -1,4 +1,4 @@
-"""HTTP routes of RPCs, and route lookup by path."""
+"""Defines the HTTP routes of RPCs, and looks them up by path."""
 
 from __future__ import annotations
 
@@ -11,7 +11,8 @@ from urllib.parse import unquote
 
 @dataclass(frozen=True, slots=True)
 class Route:
-    """`method` is the gRPC name; `plain` is the content type of a response that is not JSON."""
+    """Maps an HTTP verb and path to an RPC. `method` is the gRPC name; `plain` is the content type of a response that
+    is not JSON."""
 
     verb: str
     path: str
@@ -27,7 +28,7 @@ class Route:
         return tuple(re.findall(r"\{(\w+)\}", self.path))
 
     def parameters(self, variables: Mapping[str, str], query: Iterable[tuple[str, str]]) -> list[tuple[str, str]]:
-        """A request's parameters, in the order in which they are set."""
+        """Returns a request's parameters, in the order in which they are set."""
         return [*self.defaults.items(), *variables.items(), *query, *self.fixed]
 
 
@@ -37,7 +38,7 @@ def _pattern(path: str) -> re.Pattern[str]:
 
 
 def find_among(routes: Iterable[Route], path: str) -> dict[str, tuple[Route, dict[str, str]]]:
-    """The routes that match a raw (percent-encoded) path, by verb, each with its variables."""
+    """Returns the routes that match a raw (percent-encoded) path, by verb, each with its variables."""
     found = {}
     for route in routes:
         if match := _pattern(route.path).fullmatch(path):

@@ -1,4 +1,4 @@
-"""HTTP's status and body for an error."""
+"""Maps an error to an HTTP status and body."""
 
 from __future__ import annotations
 
@@ -40,5 +40,6 @@ def status_of(error: CloudlessError) -> int:
 
 
 def words_of(error: CloudlessError) -> dict[str, str]:
+    """Returns the error's non-empty code, reason, message and remedy, as the fields of a response body."""
     words = {"code": error.code, "reason": error.reason, "message": error.message, "remedy": error.remedy}
     return {name: text for name, text in words.items() if text}

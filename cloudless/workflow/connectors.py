@@ -1,4 +1,4 @@
-"""What Camunda's connectors share: references to secrets, and expressions that see only a request or a response."""
+"""Implements what Camunda's connectors share: references to secrets, and expressions on a request or response."""
 
 from __future__ import annotations
 
@@ -22,21 +22,21 @@ def secret_keys(text: str) -> set[str]:
 def with_secrets(value: Any, secrets: Mapping[str, str]) -> Any:
     """Fills the strings of a JSON value. A reference to another key stays text."""
     if isinstance(value, dict):
-        return {name: with_secrets(each, secrets) for name, each in value.items()}
+        return {name: with_secrets(item, secrets) for name, item in value.items()}
     if isinstance(value, list):
-        return [with_secrets(each, secrets) for each in value]
+        return [with_secrets(item, secrets) for item in value]
     if isinstance(value, str):
         return _REFERENCE.sub(lambda found: secrets.get(found[1] or found[2], found[0]), value)
     return value
 
 
 def evaluate(text: str, variables: Mapping[str, Any], now_ms: int) -> Any:
-    """Null without an expression. Raises ExpressionError."""
+    """Evaluates an expression with these variables, or returns None if the text is empty. Raises ExpressionError."""
     return interpreter.evaluate(text, Detached(now_ms, variables), Meter()) if text else None
 
 
 def result_variables(result: Mapping[str, object], *, variable: str, expression: str, now_ms: int) -> dict[str, object]:
-    """What a connector passes to its process. Raises ExpressionError."""
+    """Returns the variables that a connector passes to its process for a result. Raises ExpressionError."""
     mapped = evaluate(expression, {**result, "response": result}, now_ms)
     if mapped is not None and not isinstance(mapped, dict):
         raise ExpressionError("the result expression must give a context, such as {total: 1}")

@@ -1,4 +1,4 @@
-"""What coordinators and agents agree on about the jobs that run the steps of workflows."""
+"""Defines what coordinators and agents agree on about the jobs that run the steps of workflows."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ OUTPUT_TOO_LARGE: Final = "OutputTooLarge"
 
 
 def job_of(spec: WorkloadSpec, timeout_ms: int = 0) -> WorkloadSpec:
-    """A step's `job` as it is submitted, with its defaults. It never restarts, because the step's retries would
+    """Returns a step's `job` as it is submitted, with its defaults. It never restarts, because the step's retries would
     multiply, and a node that is cut off stops it by the step's timeout. Without one, it stops after a day by default,
     because the step is retried elsewhere."""
     never = RestartPolicy(RestartPolicyKind.NEVER, NO_RETRIES)
@@ -41,19 +41,19 @@ def job_of(spec: WorkloadSpec, timeout_ms: int = 0) -> WorkloadSpec:
 
 
 def awaits_input(spec: WorkloadSpec) -> bool:
-    """Whether a step's job may start before it has its input, and so before its attempt has begun."""
+    """Returns whether a step's job may start before it has its input, and so before its attempt has begun."""
     if spec.step is None or spec.step.downloads or spec.init_containers or len(spec.containers) != 1:
         return False
     return any((variable.name, variable.value) == (EARLY_VARIABLE, "true") for variable in spec.containers[0].env)
 
 
 def files_prefix(step: StepAttempt) -> str:
-    """The same for all attempts, so that later steps can name the files."""
+    """Returns the bucket prefix of a step's files, which is the same for all attempts, so later steps can name them."""
     return f"{step.prefix}files/"
 
 
 def run_prefix(step: StepAttempt) -> str:
-    """WORKFLOW/RUN/"""
+    """Returns the bucket prefix of the step's run: WORKFLOW/RUN/."""
     return "".join(f"{part}/" for part in step.prefix.split("/")[:2])
 
 
@@ -66,8 +66,8 @@ def log_key(step: StepAttempt, container: str) -> str:
 
 
 def logged_containers(spec: WorkloadSpec) -> list[str]:
-    """The first is the default."""
-    return [each.name for each in (*spec.containers, *spec.init_containers)]
+    """Returns the names of the containers whose logs are kept. The first is the default."""
+    return [container.name for container in (*spec.containers, *spec.init_containers)]
 
 
 def tail_bytes(containers: int) -> int:
@@ -75,7 +75,7 @@ def tail_bytes(containers: int) -> int:
 
 
 def canonical_output(text: str | bytes) -> str:
-    """Raises InvalidArgument (InvalidOutput, OutputTooLarge)."""
+    """Returns a job's output as canonical JSON. Raises InvalidArgument (InvalidOutput, OutputTooLarge)."""
     try:
         return json_values.canonical(text, "the output in CLOUDLESS_OUTPUT")
     except InvalidArgument as error:

@@ -1,4 +1,4 @@
-"""Files that hold one YAML document: settings, the owner's terms, contexts."""
+"""Reads files that hold one YAML document: settings, the owner's terms, contexts."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ _FRACTION: Final = re.compile(r"[-+]?(?:[0-9][0-9_]*\.[0-9_]*|\.[0-9][0-9_]*)(?:
 
 
 def load_document(data: bytes, file: str) -> Node | None:
-    """The document; None if the file has none. Raises ValueError that names the first problem and its line."""
+    """Returns the file's only document, or None. Raises ValueError that names the first problem and its line."""
     documents, problems = load(data, file, standard_tags=True)
     if len(documents) > 1:
         second = documents[1]
@@ -26,8 +26,8 @@ def load_document(data: bytes, file: str) -> Node | None:
 
 
 def decimal(text: str) -> str:
-    """A number in one of YAML 1.1's unambiguous spellings (0x10, 1_000, +.5) in plain decimal; other text unchanged.
-    A leading zero does not mean octal. May raise ValueError for a number of thousands of digits."""
+    """Rewrites a number in one of YAML 1.1's unambiguous spellings (0x10, 1_000, +.5) in plain decimal; other text
+    stays. A leading zero does not mean octal. May raise ValueError for a number of thousands of digits."""
     digits = text.replace("_", "")
     if _RADIX.fullmatch(text):
         return str(int(digits, 0))

@@ -38,7 +38,7 @@ _SECRET_KEYS: Final = ("data", "stringData")
 
 @dataclass(slots=True)
 class Scalar:
-    """`kind` is null, bool, int, float or str; `text` is as written, without quotes."""
+    """Holds a YAML scalar. `kind` is null, bool, int, float or str; `text` is as written, without quotes."""
 
     line: int
     column: int
@@ -62,7 +62,7 @@ class Sequence:
 
 @dataclass(slots=True)
 class Mapping:
-    """`items` has a node for each key, in the order of the file; `keys` has each key's position."""
+    """Holds a YAML mapping. `items` has a node for each key, in the file's order; `keys` has each key's position."""
 
     line: int
     column: int
@@ -77,7 +77,7 @@ Node = Scalar | Sequence | Mapping
 
 
 def plain_kind(text: str) -> str:
-    """The type of an unquoted scalar: null, bool, int, float or str."""
+    """Returns the type of an unquoted scalar: null, bool, int, float or str."""
     if _NULL.fullmatch(text):
         return "null"
     if _BOOL.fullmatch(text):
@@ -94,7 +94,7 @@ def utf8_length(text: str) -> int:
 def load(
     data: bytes | str, file: str, *, standard_tags: bool = False, own_tags: tuple[str, ...] = ()
 ) -> tuple[list[Node], list[Problem]]:
-    """The documents of one file, without the empty ones. After a syntax error, returns the documents before it.
+    """Returns a file's non-empty documents and its problems. After a syntax error, only the documents before it.
 
     With `standard_tags`, !!bool, !!int, !!float, !!seq and !!map are ignored instead of refused. `own_tags` are
     accepted too, and the caller finds them in each node's `tag`.
@@ -110,7 +110,7 @@ def load(
     except yaml.MarkedYAMLError as error:
         from cloudless.yamlfile import pasted
 
-        composer.problems.append(pasted.syntax_error_cause(text, _syntax(error, file)))
+        composer.problems.append(pasted.syntax_error_cause(text, _syntax_problem(error, file)))
     except yaml.YAMLError as error:
         message = str(getattr(error, "reason", "") or error).splitlines()[0]
         before = text.encode()[: max(0, getattr(error, "position", 0))]
@@ -122,6 +122,7 @@ def load(
 
 
 def _text(data: bytes | str, file: str) -> tuple[str, Problem | None]:
+    """Decodes a file and adapts JSON's escapes for the YAML parser. Returns the text, or a problem."""
     if len(data) > BYTES_MAX:
         remedy = "split it into several files"
         return "", Problem(file, 0, 0, "", f"the file is larger than {BYTES_MAX // 2**20} MiB", remedy)
@@ -148,7 +149,7 @@ def _join_surrogates(found: re.Match[str]) -> str:
     return found[1] + chr(0x10000 + (high << 10) + low)
 
 
-def _syntax(error: yaml.MarkedYAMLError, file: str) -> Problem:
+def _syntax_problem(error: yaml.MarkedYAMLError, file: str) -> Problem:
     mark = error.problem_mark or error.context_mark
     line, column = (mark.line + 1, mark.column + 1) if mark else (0, 0)
     if error.problem == "exceeded maximum nesting depth":  # libyaml looks ahead, and may reach its own limit first
@@ -165,6 +166,7 @@ def _syntax(error: yaml.MarkedYAMLError, file: str) -> Problem:
 
 
 def _unquoted(character: str) -> tuple[str, str]:
+    """Returns the message and remedy for unquoted text that begins with this character."""
     return f"text that begins with {character} has to be in quotes", "quote it"
 
 
@@ -175,7 +177,7 @@ class _Refused(Exception):
 
 @dataclass(slots=True)
 class _Open:
-    """A collection whose end has not been seen, and the key that waits for its value."""
+    """Holds a collection whose end has not been seen, and the key that waits for its value."""
 
     node: Sequence | Mapping
     anchor: str | None
@@ -214,6 +216,7 @@ class _Composer:
                 handler(event, mark.line + 1, mark.column + 1)
 
     def _refuse(self, line: int, column: int, message: str, remedy: str) -> _Refused:
+        """Returns the exception that stops parsing with this problem."""
         return _Refused(Problem(self.file, line, column, "", message, remedy))
 
     def _report(self, line: int, column: int, message: str, remedy: str) -> None:
@@ -227,8 +230,8 @@ class _Composer:
         self._report(line, column, *(_unquoted("!") if self._within_secret() else known))
 
     def _within_secret(self) -> bool:
-        """Whether the current node may be a secret value, which error messages must not quote."""
-        return any(each.key in _SECRET_KEYS for each in self._stack)
+        """Returns whether the current node may be a secret value, which error messages must not quote."""
+        return any(parent.key in _SECRET_KEYS for parent in self._stack)
 
     def _document_start(self, _event: object, _line: int, _column: int) -> None:
         self._root = None
@@ -239,6 +242,7 @@ class _Composer:
             self.documents.append(self._root)
 
     def _count(self, nodes: int, line: int, column: int) -> None:
+        """Counts values, and raises _Refused once the file expands to more than NODES_MAX."""
         self._nodes += nodes
         if self._nodes > NODES_MAX:
             raise self._refuse(line, column, f"the file expands to more than {NODES_MAX} values", "split it")

@@ -17,7 +17,7 @@ _AFTER_KEY: Final = re.compile(rf"[\w./-]++:({_SPACE})")
 
 
 def syntax_error_cause(text: str, error: Problem) -> Problem:
-    """The fence or space that explains a syntax error, or else the error itself."""
+    """Returns the problem of the fence or space that explains a syntax error, or else the error itself."""
     if found := _FENCE.search(text):
         remedy = "remove the fence lines, and any text outside them"
         return Problem(error.file, _line(text, found.start()), 1, "", "this line is a Markdown code fence", remedy)
@@ -32,12 +32,14 @@ def syntax_error_cause(text: str, error: Problem) -> Problem:
 
 
 def misplaced_space(file: str, line: int, column: int, scalar: str, *, follows_key: bool) -> Problem | None:
-    """For an unquoted scalar. A space within a value that follows its key is meant as text."""
+    """Returns the problem of a special space in an unquoted scalar, if any. One within a value after its key is
+    text."""
     found = _AT_EDGE.search(scalar) or (None if follows_key else _AFTER_KEY.match(scalar))
     return None if found is None else _space(file, line, column + found.start(), found[found.lastindex or 0])
 
 
 def _space(file: str, line: int, column: int, character: str) -> Problem:
+    """Returns the problem for a special space character at this position."""
     name = f"{unicodedata.name(character).lower()} (U+{ord(character):04X})"
     what = f"this line has a {name}, which YAML reads as text and not as a space"
     return Problem(file, line, column, "", what, "replace each with an ordinary space, or quote text that needs one")

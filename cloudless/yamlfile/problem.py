@@ -1,4 +1,4 @@
-"""An error in a YAML file: its position, message and remedy."""
+"""Describes an error in a YAML file: its position, message and remedy."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from typing import NamedTuple
 
 
 class Level(Enum):
-    """How a terminal shows a problem that is not an error."""
+    """Selects how a terminal shows a problem that is not an error."""
 
     WARNING = "warning"  # its remedy is something that the user can do
     NOTE = "note"  # the user should know it, and need do nothing
@@ -16,7 +16,7 @@ class Level(Enum):
 
 
 class Joint(NamedTuple):
-    """The wording for several problems of one kind. `message` has `{}` for the list of their items."""
+    """Holds the wording for several problems of one kind. `message` has `{}` for the list of their items."""
 
     item: str
     message: str
@@ -25,7 +25,8 @@ class Joint(NamedTuple):
 
 @dataclass(frozen=True, slots=True, order=True)
 class Problem:
-    """`line` and `column` count from 1; line 0 means the file as a whole. `path` may be empty."""
+    """Describes a problem in a file. `line` and `column` count from 1; line 0 is the whole file. `path` may be
+    empty."""
 
     file: str
     line: int

@@ -1,4 +1,4 @@
-"""Access control: authentication, authorisation, admission, secrets and the audit log.
+"""Implements access control: authentication, authorisation, admission, secrets and the audit log.
 
 In the order in which a call meets them:
 

@@ -1,4 +1,4 @@
-"""Apps: the resources of a Compose project, a Helm chart or a set of manifests, changed as one unit.
+"""Manages apps: the resources of a Compose project, a Helm chart or a set of manifests, changed as one unit.
 
 definitions  the App kind, and the RPCs that apply, update, roll back and delete an app in one log entry
 domains      the host names that apps have beside their files, and the list of all ways in

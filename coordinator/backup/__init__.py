@@ -1,4 +1,4 @@
-"""Backup, scheduled backups, restore, and recovery from the loss of quorum.
+"""Implements backups, scheduled backups, restore, and recovery from the loss of quorum.
 
 May import: `cluster`, `store` and the layers below them.
 """

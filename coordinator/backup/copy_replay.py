@@ -21,14 +21,14 @@ from cloudless.host.files import sync_directory, write_private
 
 @dataclass(eq=False)
 class Position:
-    """The last entry read, and the latest identity files; empty: those of the base."""
+    """Tracks the last entry read, and the latest identity files, which are empty while those of the base apply."""
 
     index: int
     term: int
     identity: dict[str, bytes] = field(default_factory=dict)
 
     def entries(self, segments: Iterable[RecoverySegment]) -> Iterator[LogEntry]:
-        """The entries that follow this position, which advances with them. Raises Corrupt."""
+        """Yields the entries that follow this position, which advances with them. Raises Corrupt."""
         for segment in segments:
             self.identity = dict(segment.identity) or self.identity
             for entry in segment.entries:

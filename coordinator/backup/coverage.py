@@ -27,8 +27,8 @@ _DUTY_FACTOR: Final = 20  # early backups take at most a twentieth of the time
 
 @dataclass(frozen=True, slots=True)
 class BackupCopy:
-    """The newest backup in one place. It was last known to be current at `current_at_ms`, and holds the important
-    changes up to `fabric_changed_at_ms`."""
+    """Describes the newest backup in one place. It was last known to be current at `current_at_ms`, and holds the
+    important changes up to `fabric_changed_at_ms`."""
 
     place: str
     current_at_ms: int
@@ -41,7 +41,7 @@ class BackupCopy:
 
 @dataclass(frozen=True, slots=True)
 class RecoveryStatus:
-    """The `recovery_` fields of GetStatusResponse, and the recovery copies."""
+    """Holds the `recovery_` fields of GetStatusResponse, and the recovery copies."""
 
     key_id: str | None
     key_file: str = ""
@@ -50,7 +50,7 @@ class RecoveryStatus:
 
 
 def fabric_changed_at_ms(state: State) -> int:
-    """When a node or resource was last added or changed. Status reports, scaling and deletions do not count."""
+    """Returns when a node or resource was last added or changed. Status reports, scaling and deletions do not count."""
     return max(_change_times_ms(state), default=0)
 
 
@@ -65,34 +65,38 @@ def _change_times_ms(state: State) -> Iterator[int]:
 
 
 def fingerprint(state: State) -> str:
-    """Changes with each node, resource, user and credential, and also when one is deleted or revoked."""
+    """Returns a digest that changes with each node, resource, user and credential, even on deletion or revocation."""
     marks: list[tuple[str, object, object]] = [
-        ("node", key, (each.enrolled_at_ms, sorted(each.labels.items()))) for key, each in state.nodes.items()
+        ("node", key, (node.enrolled_at_ms, sorted(node.labels.items()))) for key, node in state.nodes.items()
     ]
-    marks += (("user", key, each.revision) for key, each in state.users.items())
-    marks += (("token", key, each.revoked) for key, each in state.tokens.items())
+    marks += (("user", key, user.revision) for key, user in state.users.items())
+    marks += (("token", key, token.revoked) for key, token in state.tokens.items())
     for key, workload in state.workloads.items():
         if workload.spec.step is None and workload.spec.batch is None:
-            marks.append(("workload", key, (workload.deleting, [each.generation for each in workload.history[-1:]])))
+            marks.append(
+                ("workload", key, (workload.deleting, [revision.generation for revision in workload.history[-1:]]))
+            )
     for contents in state.tables.values():
         kind, records = contents.table.kind, contents.records.items()
         if kind in _ACCESS:
-            marks += ((kind, key, each.revision) for key, each in records)
+            marks += ((kind, key, record.revision) for key, record in records)
         elif kind == "volume":  # one that has no node in a backup would start empty after its restore
-            marks += ((kind, key, (each.updated_at_ms, each.status.uid, each.status.phase)) for key, each in records)
+            marks += (
+                (kind, key, (volume.updated_at_ms, volume.status.uid, volume.status.phase)) for key, volume in records
+            )
         elif kind in _IMPORTANT:
-            marks += ((kind, key, getattr(each, "secret", each).updated_at_ms) for key, each in records)
+            marks += ((kind, key, getattr(record, "secret", record).updated_at_ms) for key, record in records)
     return hashlib.sha256("\n".join(sorted(map(repr, marks))).encode()).hexdigest()[:32]
 
 
 def at_target(state: State, place: str) -> BackupCopy | None:
-    """The copy at the off-site target, if the latest attempt to store or find it has succeeded."""
-    saved = (each.saved_at_ms for each in protection_of(state).saved_copies if not each.name and each.saved_at_ms)
+    """Returns the copy at the off-site target, if the latest attempt to store or find it has succeeded."""
+    saved = (copy.saved_at_ms for copy in protection_of(state).saved_copies if not copy.name and copy.saved_at_ms)
     return next((BackupCopy(place, at_ms, at_ms) for at_ms in saved), None)
 
 
 def last_download(state: State, place: str) -> BackupCopy | None:
-    """The newest backup that a user downloaded to another machine, while its event is retained."""
+    """Returns the newest backup that a user downloaded to another machine, while its event is retained."""
     for event in state.events.newest_first():
         if event.type == DOWNLOADED:
             return BackupCopy(place, int(event.metadata["taken_at_ms"]), int(event.metadata["fabric_changed_at_ms"]))
@@ -107,6 +111,7 @@ class BackupThrottle:
     not_before_ms: int = 0  # on the monotonic clock
 
     def after_backup(self, *, now_ms: int, took_ms: int) -> BackupThrottle:
+        """Returns the throttle that applies after a backup that took `took_ms`."""
         quiet = now_ms - took_ms - self.not_before_ms > GAP_MS_MAX
         gap_ms = GAP_MS_MIN if quiet else min(2 * self.gap_ms, GAP_MS_MAX)
         return BackupThrottle(gap_ms, now_ms + max(gap_ms, _DUTY_FACTOR * took_ms))

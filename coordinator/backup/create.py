@@ -46,8 +46,8 @@ tracer = trace.get_tracer("cloudless.backups.file_format")
 
 @dataclass(frozen=True, slots=True)
 class Contents:
-    """The contents of a backup. `info` holds the hash of `state`; `identity` maps paths to contents. `tables` is a
-    temporary file; None: the backup has no tables."""
+    """Holds the contents of a backup. `info` holds the hash of `state`; `identity` maps paths to contents. `tables` is
+    a temporary file, or None if the backup has no tables."""
 
     info: BackupInfo
     state: bytes
@@ -63,7 +63,7 @@ class Contents:
 
 @dataclass(frozen=True, slots=True)
 class Backup:
-    """A backup that can be read once. The concatenated `pieces` form the file, whose size is `total_bytes`."""
+    """Holds a backup that can be read once. The concatenated `pieces` form the file, whose size is `total_bytes`."""
 
     info: BackupInfo
     total_bytes: int
@@ -145,7 +145,7 @@ async def _contents(
 
 
 def _encode(taken: Snapshot[State], read_identity: ReadIdentity) -> tuple[bytes, str, Mapping[str, bytes]]:
-    """Runs in a thread. Encodes the state once, for both the backup and its hash."""
+    """Returns the encoded state, its hash and the identity files. Runs in a thread, and encodes the state only once."""
     with gc_tuning.paused():
         state = states.encode(taken.state, index=0, term=0)
     return state, hashlib.sha256(state).hexdigest(), read_identity()

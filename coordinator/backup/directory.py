@@ -32,14 +32,14 @@ _ROOT: Final = "ca/root.pem"
 
 @dataclass(frozen=True, slots=True)
 class StoredBackup:
-    """A complete backup file. `made_at_ms` is the wall-clock time in its name, to the second."""
+    """Describes a complete backup file. `made_at_ms` is the wall-clock time in its name, to the second."""
 
     path: Path
     made_at_ms: int
 
 
 def restore_time_ms(data_dir: Path) -> int | None:
-    """When a backup was restored into this data directory; None: never. Raises OSError."""
+    """Returns when a backup was restored into this data directory, or None. Raises OSError."""
     try:
         return (data_dir / RESTORED_FILE).stat().st_mtime_ns // 1_000_000
     except FileNotFoundError:
@@ -47,7 +47,7 @@ def restore_time_ms(data_dir: Path) -> int | None:
 
 
 class BackupDirectory:
-    """Every method blocks, and raises OSError if the directory cannot be used.
+    """Manages one coordinator's backup files. Every method blocks, and raises OSError if the directory is unusable.
 
     `ahead_ms` is the backup interval. A file dated further than that in the future was named under a wrong clock, and
     counts as oldest. `restored_at_ms` gives the time of a restore that an admin has not accepted yet, or None.
@@ -99,29 +99,32 @@ class BackupDirectory:
         """Returns this coordinator's backups in excess of `keep`. A backup taken within one interval of the previous
         one goes first, so that a busy day does not displace the backups of earlier days. `newest` is in the
         directory."""
-        others = sorted((one for one in self._parsed(names) if one.path.name != newest), key=self._age_order(now_ms))
+        others = sorted(
+            (stored for stored in self._parsed(names) if stored.path.name != newest), key=self._age_order(now_ms)
+        )
         try:
             founded_at_ms = _founded_at_ms(self.directory / newest) if len(others) >= keep else 0
         except Corrupt:
             return []  # delete nothing if the newest backup is damaged
         if founded_at_ms <= now_ms:  # otherwise one of the two clocks was wrong
             # Older files belong to a previous fabric with the same settings, and may be its only remaining copies.
-            others = [one for one in others if one.made_at_ms >= founded_at_ms]
+            others = [stored for stored in others if stored.made_at_ms >= founded_at_ms]
         if (restored_at_ms := self._restored_at_ms()) is not None:
             # A file dated in the future may predate a restore on a machine whose clock is behind.
-            others = [one for one in others if restored_at_ms < one.made_at_ms <= now_ms]
+            others = [stored for stored in others if restored_at_ms < stored.made_at_ms <= now_ms]
         early: list[StoredBackup] = []
         spaced: list[StoredBackup] = []
-        for one in others:
+        for stored in others:
             # Times in file names are truncated to the second.
-            is_early = spaced and 0 <= one.made_at_ms - spaced[-1].made_at_ms < self._ahead_ms - 1000
-            (early if is_early else spaced).append(one)
+            is_early = spaced and 0 <= stored.made_at_ms - spaced[-1].made_at_ms < self._ahead_ms - 1000
+            (early if is_early else spaced).append(stored)
         return [old.path.name for old in [*early, *spaced][: max(0, len(others) + 1 - keep)]]
 
     def _stored(self) -> list[StoredBackup]:
         return self._parsed(OsFilesystem().list_names(self.directory))
 
     def _parsed(self, names: Iterable[str]) -> list[StoredBackup]:
+        """Returns this coordinator's backups among these file names."""
         found = []
         for name in names:
             if (match := self._whole.fullmatch(name)) is None:
@@ -134,7 +137,7 @@ class BackupDirectory:
         return found
 
     def _age_order(self, now_ms: int) -> Callable[[StoredBackup], tuple[bool, int]]:
-        """Sorts the oldest first."""
+        """Returns a sort key that puts the oldest backup first."""
         return lambda stored: (stored.made_at_ms <= now_ms + self._ahead_ms, stored.made_at_ms)
 
     def _check_free_space(self, size_bytes: int) -> None:
@@ -158,8 +161,9 @@ class BackupDirectory:
 
 
 def holds(path: Path, made: Contents, *, or_newer: bool) -> bool:
-    """Whether this file is intact and has exactly this state and identity. `or_newer` also accepts a later state of the
-    same fabric. The tables need no comparison: the state records the last entry that changed them. Blocks."""
+    """Returns whether this file is intact and has exactly this state and identity. `or_newer` also accepts a later
+    state of the same fabric. The tables need no comparison: the state records the last entry that changed them.
+    Blocks."""
     try:
         info, identity = _read_identity(path)
     except (Corrupt, OSError):
@@ -170,13 +174,13 @@ def holds(path: Path, made: Contents, *, or_newer: bool) -> bool:
 
 
 def _founded_at_ms(path: Path) -> int:
-    """When the root certificate of this backup's fabric became valid. Raises Corrupt, OSError."""
+    """Returns when the root certificate of this backup's fabric became valid. Raises Corrupt, OSError."""
     root = x509.load_pem_x509_certificate(_read_identity(path)[1][_ROOT])
     return int(root.not_valid_before_utc.timestamp()) * 1000
 
 
 def _read_identity(path: Path) -> tuple[backup.BackupInfo, dict[str, bytes]]:
-    """Raises Corrupt, OSError."""
+    """Verifies a backup file, and returns its header and its identity files. Raises Corrupt, OSError."""
     found: dict[str, io.BytesIO] = {}
 
     def open_section(name: str, length: int) -> backup.Sink:

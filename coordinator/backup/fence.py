@@ -45,8 +45,8 @@ log = structlog.get_logger(__name__)
 
 
 class Fence:
-    """Event loop only. `save` stores the index durably for `refuse_superseded`, and may raise OSError. `recovered` is
-    the recovery with which this coordinator began, if any."""
+    """Stops a superseded coordinator. Event loop only. `save` stores the index durably for `refuse_superseded`, and may
+    raise OSError. `recovered` is the recovery with which this coordinator began, if any."""
 
     def __init__(
         self,
@@ -88,6 +88,7 @@ class Fence:
         await self._record_lost(node_id, max(known, hello.recovery_copy_index))
 
     def _signed_revision(self, data: bytes) -> int:
+        """Returns the revision of a lease that a coordinator has validly signed, or else 0."""
         with suppress(DecodeError, Unauthenticated):
             signed = session_pb2.SignedLease.FromString(data)
             lease = session_pb2.AssignmentLease.FromString(signed.lease)
@@ -99,7 +100,7 @@ class Fence:
         return 0
 
     async def _record_lost(self, node_id: str, known: int) -> None:
-        """A node that the recovery did not reach may know that the copy was not the newest."""
+        """Records a warning event if a node knows of log entries that the recovered copy lacked."""
         recovered = self._recovered
         if recovered is None or not recovered.index < known < recovered.first_index:
             return
@@ -122,6 +123,7 @@ async def fence_former(recovered: Recovered, clock: Clock, call: Callable[[str, 
     raise CloudlessError. Runs until cancelled."""
 
     async def fence(address: str) -> None:
+        """Retries the call at one address until it succeeds, for up to 90 days after the recovery."""
         while (age_ms := clock.now_ms() - recovered.recovered_at_ms) < _CALLING_MS:
             with suppress(CloudlessError):
                 await call(address, recovered.first_index)
@@ -134,7 +136,7 @@ async def fence_former(recovered: Recovered, clock: Clock, call: Callable[[str, 
 
 
 async def call(credentials: Callable[[], Credentials], address: str, index: int) -> None:
-    """Raises CloudlessError."""
+    """Notifies the coordinator at `address` that a later history began at `index`. Raises CloudlessError."""
     async with open_channel(address, credentials()) as channel:
         stub: Any = member_pb2_grpc.MemberServiceStub(channel)  # type: ignore[no-untyped-call]
         try:
@@ -148,7 +150,7 @@ async def save(data_dir: Path, index: int) -> None:
 
 
 def superseded_by(data_dir: Path) -> int:
-    """The index that `Fence` saved; 0: none. Raises OSError."""
+    """Returns the index that `Fence` saved, or 0 if there is none. Raises OSError."""
     try:
         text = (data_dir / FILE).read_text()
     except FileNotFoundError:
@@ -157,7 +159,7 @@ def superseded_by(data_dir: Path) -> int:
 
 
 def refuse_superseded(data_dir: Path) -> None:
-    """Raises FailedPrecondition (CoordinatorSuperseded), OSError."""
+    """Raises FailedPrecondition (CoordinatorSuperseded) if the data directory is marked superseded, or OSError."""
     if superseded_by(data_dir):
         raise _superseded()
 

@@ -71,6 +71,7 @@ def begin_if_asked(config: CoordinatorConfig) -> None:
 
 
 def _write_backup(config: CoordinatorConfig, path: Path, temporaries: ExitStack) -> BackupInfo:
+    """Replays this member's whole log, and writes the result as a backup, unless a check forbids the recovery."""
     data_dir = config.data_dir
     as_before = f"to cancel the recovery, remove {data_dir / recovery.REQUEST_FILE}"
     identity = join.read_identity(data_dir)
@@ -129,6 +130,6 @@ def _move_away(data_dir: Path, target: Path) -> None:
 
 
 def may_stay(name: str) -> bool:
-    """Whether a restore target may contain this entry: scheduled backups, data set aside by a recovery, the index of a
-    later history, which the restored log must pass, or a recovery key that the user has not saved yet."""
+    """Returns whether a restore target may contain this entry: scheduled backups, data set aside by a recovery, the
+    index of a later history, which the restored log must pass, or a recovery key that the user has not saved yet."""
     return name in (schedule.FOLDER, fence.FILE, recovery_key.FILE) or name.startswith(LEFT)

@@ -137,7 +137,7 @@ def restore(path: Path, data_dir: Path, *, coordinator_id: str) -> BackupInfo:
 
 
 def _extract(path: Path, draft: Path, coordinator_id: str) -> tuple[BackupInfo, int]:
-    """Also returns the index at which the log continues."""
+    """Unpacks and checks a backup in `draft`, and returns its header and the index at which the log continues."""
     info = backup.extract(path, draft)
     if info.schema > SCHEMA:
         raise FailedPrecondition(
@@ -161,7 +161,7 @@ def _extract(path: Path, draft: Path, coordinator_id: str) -> tuple[BackupInfo, 
         if (recovery := recovered.read(draft.parent)) is not None:
             state, info = copy_replay.replay(draft, state, info, recovery)
             index = recovery.first_index
-            former = (each.api_addresses for each in state.coordinators.values() if not each.removed)
+            former = (record.api_addresses for record in state.coordinators.values() if not record.removed)
             write_private(
                 draft / recovered.FILE, replace(recovery, former=tuple(sorted(set().union(*former)))).encode()
             )
@@ -186,7 +186,7 @@ def _extract(path: Path, draft: Path, coordinator_id: str) -> tuple[BackupInfo, 
 
 
 def _place_tables(path: Path, draft: Path, *, rows_index: int, index: int) -> None:
-    """`index` is the entry at which the restored fabric continues."""
+    """Checks the backup's tables, and moves them into the draft's log. The restored fabric continues at `index`."""
     if not (draft / TABLES).exists():
         if rows_index:
             log.warning("restore.no_tables", source=str(path), cause="the client that took it asked for format 1")
@@ -220,7 +220,7 @@ async def after_restore(store: Store[State], info: BackupInfo, own_id: str, *, d
     """Removes the old coordinators from the restored fabric and records an event, once this coordinator has announced
     itself. The restored coordinator runs it in the background; the next start repeats it if it is interrupted. Raises
     as `Store.propose` does."""
-    await _announced(store, own_id)
+    await _wait_until_announced(store, own_id)
     actor = f"coordinator/{own_id}"
     # Request ids must be stable across retries. They must also differ between restores, because the state may still
     # cache an earlier restore's results.
@@ -258,7 +258,7 @@ async def after_restore(store: Store[State], info: BackupInfo, own_id: str, *, d
     log.info("restore.finished", index=info.index, coordinator=own_id)
 
 
-async def _announced(store: Store[State], own_id: str) -> None:
+async def _wait_until_announced(store: Store[State], own_id: str) -> None:
     while own_id not in store.snapshot.state.coordinators:
         with suppress(WatchLagged, Compacted), closing(store.watch()) as batches:
             while own_id not in store.snapshot.state.coordinators:

@@ -50,8 +50,9 @@ log = structlog.get_logger(__name__)
 
 @dataclass(frozen=True, slots=True)
 class BackupStatus:
-    """`interval_ms` is 0 if scheduled backups are off. `last_at_ms` is the wall-clock time at which the newest backup
-    was last known to be current, or 0 if there is none. `failure` is why the last attempt failed, or empty."""
+    """Describes the scheduled backups. `interval_ms` is 0 if they are off. `last_at_ms` is the wall-clock time at which
+    the newest backup was last known to be current, or 0 if there is none. `failure` is why the last attempt failed, or
+    empty."""
 
     interval_ms: int = 0
     last_at_ms: int = 0
@@ -60,7 +61,7 @@ class BackupStatus:
 
 
 class ScheduledBackups:
-    """Event loop only."""
+    """Takes this coordinator's scheduled backups. Event loop only."""
 
     def __init__(
         self, config: CoordinatorConfig, store: Store[State], read_identity: ReadIdentity, clock: Clock
@@ -97,7 +98,7 @@ class ScheduledBackups:
         return BackupStatus(self._interval_ms, self._last_at_ms, self._failure or self._uploads.failure, copies)
 
     def _in_bucket(self) -> coverage.BackupCopy | None:
-        """The newest backup that has been uploaded."""
+        """Returns the newest backup that has been uploaded, if any."""
         if self._newest is not None and self._uploads.uploaded == self._newest:
             return coverage.BackupCopy(BUCKET, self._last_at_ms, self._covered_ms)
         return self._uploaded
@@ -132,7 +133,8 @@ class ScheduledBackups:
                 self._uploads.poke()
 
     async def _until_due(self) -> None:
-        """Sleeps in short steps: the wall clock may jump, and the monotonic clock stops during suspend."""
+        """Waits until a backup is due by time or by an important change. Sleeps in short steps: the wall clock may
+        jump, and the monotonic clock stops during suspend."""
         seen_index = -1
         while (delay_ms := self._delay_ms()) > 0:
             await asyncio.sleep(min(delay_ms, coverage.GAP_MS_MIN) / 1000)
@@ -144,7 +146,8 @@ class ScheduledBackups:
                 return
 
     async def take_now(self) -> Path:
-        """A backup of the present state, even if scheduled backups are off. Raises CloudlessError, OSError."""
+        """Returns a backup file of the present state, even if scheduled backups are off. Raises CloudlessError,
+        OSError."""
         async with self._writing:
             await self._make()
         self._uploads.poke()
@@ -157,7 +160,9 @@ class ScheduledBackups:
         async with self._writing:
             default, own = (self._data_dir / FOLDER).resolve(), self._directory.directory.resolve()
             inside = {default, own} if own.is_relative_to(self._data_dir.resolve()) else {default}
-            old = [path for each in inside for path in await asyncio.to_thread(purge.backups_up_to, each, index)]
+            old = [
+                path for directory in inside for path in await asyncio.to_thread(purge.backups_up_to, directory, index)
+            ]
             elsewhere = [] if own in inside else await asyncio.to_thread(purge.backups_up_to, own, index)
             if old or elsewhere:
                 # File names have a resolution of one second. Do not reuse the name of a file that will be deleted.
@@ -169,7 +174,7 @@ class ScheduledBackups:
                 path.unlink(missing_ok=True)
             left = [str(path) for path in await asyncio.to_thread(purge.recoveries_up_to, self._data_dir, index)]
             if not delete:
-                left += [f"the earlier backups in {each}" for each in sorted({path.parent for path in old})]
+                left += [f"the earlier backups in {directory}" for directory in sorted({path.parent for path in old})]
             if self._s3.endpoint:
                 self._uploads.poke()
                 left.append(f"the earlier backups in s3://{self._s3.bucket}/{self._s3.prefix}")
@@ -178,7 +183,7 @@ class ScheduledBackups:
             return [*left, f"the earlier backups in {own}"] if elsewhere else left
 
     def _restored_at_ms(self) -> int | None:
-        """The time of a restore that no admin has accepted yet, or None. Thread-safe; blocks."""
+        """Returns the time of a restore that no admin has accepted yet, or None. Thread-safe; blocks."""
         snapshot = self._store.snapshot
         return restore_time_ms(self._data_dir) if maintenance_of(snapshot.state).suspended(snapshot.index) else None
 
@@ -198,6 +203,7 @@ class ScheduledBackups:
             return None  # an attempt is then due, and reports the error
 
     def _find_place(self) -> str:
+        """Returns whether the backups are on a local disk or a network directory, as the name of that place."""
         return NETWORK_DIRECTORY if is_network_directory(self._directory.directory) else DISK
 
     def _delay_ms(self) -> int:
@@ -207,7 +213,7 @@ class ScheduledBackups:
         return due_ms if due_ms <= 2 * self._interval_ms else 0  # the wall clock was set back
 
     async def _make(self) -> None:
-        """Raises CloudlessError, OSError."""
+        """Writes a backup, unless the newest one is still current. Raises CloudlessError, OSError."""
         now_ms = self._clock.now_ms()
         covered_ms = await asyncio.to_thread(coverage.fabric_changed_at_ms, self._store.snapshot.state)
         async with read_contents(self._store, self._read_identity, self._clock) as made:
@@ -241,11 +247,13 @@ class ScheduledBackups:
         return path
 
     def _current(self, path: Path, at_ms: int, covered_ms: int) -> None:
+        """Records the newest backup, and the time at which it was current."""
         self._uploaded = self._in_bucket()
         self._newest, self._last_at_ms, self._covered_ms = path, at_ms, covered_ms
         CURRENT.set(at_ms / 1000)
 
     def _failed(self, error: Exception) -> None:
+        """Logs a failed attempt, and schedules the retry with backoff."""
         retry_ms = exponential_delay(
             self._failures, first=RETRY_DELAY_MS_MIN, limit=min(RETRY_DELAY_MS_MAX, self._interval_ms)
         )

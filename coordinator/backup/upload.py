@@ -37,7 +37,7 @@ log = structlog.get_logger(__name__)
 
 
 def check_settings(settings: BackupConfig) -> None:
-    """Raises InvalidArgument."""
+    """Raises InvalidArgument if `backup.s3` is incomplete, or is set while scheduled backups are off."""
     s3 = settings.s3
     required = {"endpoint": s3.endpoint, "bucket": s3.bucket, "credentials_file": s3.credentials_file != Path()}
     if s3 != type(s3)() and (absent := [f"backup.s3.{name}" for name, value in required.items() if not value]):
@@ -47,7 +47,8 @@ def check_settings(settings: BackupConfig) -> None:
 
 
 def destination(s3: BackupS3Config) -> remote_backup.Destination:
-    """Reads the credentials each time, so that new keys need no restart. Blocks. Raises InvalidArgument."""
+    """Returns the S3 destination with freshly read credentials, so new keys need no restart. Blocks. Raises
+    InvalidArgument."""
     return remote_backup.destination(
         endpoint=s3.endpoint,
         bucket=s3.bucket,
@@ -59,7 +60,7 @@ def destination(s3: BackupS3Config) -> remote_backup.Destination:
 
 
 class BackupUploads:
-    """Event loop only. `announce` records an event for a failure, and may raise CloudlessError."""
+    """Uploads backups. Event loop only. `announce` records an event for a failure, and may raise CloudlessError."""
 
     def __init__(
         self,
@@ -123,7 +124,7 @@ class BackupUploads:
 
 
 async def in_daemon_thread(work: Callable[[], T]) -> T:
-    """The loop's own threads are joined at exit, so a hanging endpoint would keep the process alive."""
+    """Runs `work` in a daemon thread. The loop's threads are joined at exit, so a hanging endpoint would block that."""
     done: concurrent.futures.Future[T] = concurrent.futures.Future()
 
     def run() -> None:

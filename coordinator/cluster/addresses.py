@@ -37,25 +37,26 @@ class Directory:
         self._seen = None
 
     def api_addresses(self) -> tuple[str, ...]:
-        """The host:port of each coordinator's mTLS listener: this coordinator first, then the others by id."""
-        self._look()
+        """Returns the host:port of each coordinator's mTLS listener: this one first, then the others by id."""
+        self._refresh_cache()
         return self._api
 
     def enroll_addresses(self) -> tuple[str, ...]:
-        """The host:port of each coordinator's enrolment listener: this coordinator first, then the others by id."""
-        self._look()
+        """Returns the host:port of each coordinator's enrolment listener: this one first, then the others by id."""
+        self._refresh_cache()
         return self._enroll
 
     def others(self) -> tuple[Coordinator, ...]:
-        """The other coordinators that are not removed, by id. Each has no addresses until it announces itself."""
-        self._look()
+        """Returns the other coordinators that are not removed, by id. Each has no addresses until it announces
+        itself."""
+        self._refresh_cache()
         return self._others
 
     def others_enroll(self) -> tuple[str, ...]:
-        """host:port of the enrolment listeners of the other coordinators, by id."""
+        """Returns the host:port of the other coordinators' enrolment listeners, by id."""
         return _unique(*(other.enroll_addresses for other in self.others()))
 
-    def _look(self) -> None:
+    def _refresh_cache(self) -> None:
         known = self._state().coordinators
         if known is self._seen:
             return

@@ -21,7 +21,8 @@ log = structlog.get_logger(__name__)
 
 
 def administrators(state: State) -> list[str]:
-    """In order of preference: the first admin, then those who were not invited, then the oldest."""
+    """Returns the cluster admins' names by preference: the first admin, then those who were not invited, then the
+    oldest."""
     users = [user for user in state.users.values() if rbac.is_cluster_admin(user)]
     users.sort(key=lambda u: (u.name != admin_context.FIRST_ADMIN, bool(u.invited_by), u.created_at_ms, u.name))
     return [user.name for user in users]
@@ -39,7 +40,8 @@ class AdministratorsFile:
             await self.update()
 
     async def update(self) -> None:
-        """A failed write is repeated at the next change of a user, or the next start."""
+        """Rewrites the file if the names have changed. A failed write is retried at the next change of a user, or the
+        next start."""
         state = self._state()
         if state.users is self._users:
             return

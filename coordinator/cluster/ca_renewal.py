@@ -33,8 +33,9 @@ log = structlog.get_logger(__name__)
 
 @dataclass(eq=False)
 class IssuerRenewer:
-    """`others` returns the current host:port of the other coordinators' enrolment listeners. `on_renewed` is called for
-    a new issuing certificate, so that this coordinator presents it to the others."""
+    """Renews the issuing certificate when it is due. `others` returns the current host:port of the other coordinators'
+    enrolment listeners. `on_renewed` is called for a new issuing certificate, so that this coordinator presents it to
+    the others."""
 
     authority: CertificateAuthority
     _: KW_ONLY
@@ -44,7 +45,7 @@ class IssuerRenewer:
     _warned: tuple[str, int] | None = field(default=None, init=False)  # the last warning's cause and monotonic time
 
     async def run(self) -> None:
-        """Runs until cancelled."""
+        """Checks the issuing certificate every minute until cancelled."""
         while True:
             await self.look()
             await asyncio.sleep(LOOK_INTERVAL_S)
@@ -67,6 +68,7 @@ class IssuerRenewer:
             self._warn(cause or "ca/root.key is missing", left_ms=left_ms)
 
     async def _adopt(self) -> bool:
+        """Adopts a renewed issuing certificate from another coordinator's chain. Returns whether it found one."""
         for address in self.others():
             try:
                 chain = await asyncio.to_thread(fetch_chain, address, self.authority.trust_domain)
@@ -77,6 +79,7 @@ class IssuerRenewer:
         return False
 
     def _warn(self, cause: str, *, left_ms: int) -> None:
+        """Logs that the certificate was not renewed, at most once a day for the same cause."""
         now_ms = self.clock.monotonic_ms()
         if self._warned is not None and self._warned[0] == cause and now_ms - self._warned[1] < WARN_INTERVAL_MS:
             return

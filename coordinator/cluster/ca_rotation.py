@@ -42,8 +42,8 @@ log = structlog.get_logger(__name__)
 
 @dataclass(eq=False)
 class RotationFollower:
-    """`renewer` keeps this coordinator's own certificate. `on_changed` is called when the accepted roots may have
-    changed."""
+    """Applies each step of a CA rotation on this coordinator. `renewer` keeps this coordinator's own certificate.
+    `on_changed` is called when the accepted roots may have changed."""
 
     config: CoordinatorConfig
     authority: CertificateAuthority
@@ -61,7 +61,7 @@ class RotationFollower:
         return self.config.data_dir / join.AUTHORITY
 
     async def run(self) -> None:
-        """Runs until cancelled."""
+        """Calls `reconcile` until cancelled, with backoff after a failure."""
         backoff = Backoff(first_s=LOOK_INTERVAL_S, max_s=10.0)
         while True:
             try:
@@ -73,7 +73,8 @@ class RotationFollower:
             await asyncio.sleep(backoff.delay_s)
 
     async def reconcile(self) -> None:
-        """Runs one round. Raises CloudlessError, OSError or TimeoutError, after which it should be retried."""
+        """Follows and acknowledges the rotation's current step, and records pending certificates. Raises
+        CloudlessError, OSError or TimeoutError, after which it should be retried."""
         wanted = authority_of(self.store.snapshot.state)
         if not wanted.step or wanted.step < self.authority.rotation.step:
             return  # never rotated, or the log is still being replayed
@@ -87,6 +88,7 @@ class RotationFollower:
             await self.recorder.flush()
 
     async def _follow(self, wanted: Authority) -> None:
+        """Brings the CA's files, this coordinator's certificate and the admin context up to the wanted phase."""
         directory, authority = self._ca_directory, self.authority
         await self._obtain(wanted.root(wanted.signing))
         if ca_files.as_stored(wanted) != authority.rotation:
@@ -127,7 +129,8 @@ class RotationFollower:
         )
 
     async def _renew_admin_context(self, path: Path) -> None:
-        """Keeps the key and expiry time. Records the old certificate, because copies of the file may still use it."""
+        """Updates the admin context's bundle, and reissues its certificate under the signing root with the same key and
+        expiry time. Records the old certificate, because copies of the file may still use it."""
         authority = self.authority
         try:
             stored = await asyncio.to_thread(contexts.load, path)

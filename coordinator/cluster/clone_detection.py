@@ -51,6 +51,7 @@ async def refuse_second(config: CoordinatorConfig) -> None:
 
 
 def _look_for_second(config: CoordinatorConfig) -> None:
+    """Raises FailedPrecondition if a process at one of this coordinator's last addresses has its id."""
     root = config.data_dir / join.AUTHORITY / "root.pem"
     try:
         addresses = [str(address) for address in json.loads(_path(config).read_bytes())]

@@ -81,8 +81,7 @@ log = structlog.get_logger(__name__)
 
 @dataclass(frozen=True, slots=True)
 class JoinPlan:
-    """A join in progress: `coordinators` are the mTLS listeners (host:port) of the fabric, `root_sha256` is its
-    root."""
+    """Describes a join in progress: the fabric's mTLS listeners (host:port) and the digest of its root."""
 
     coordinators: tuple[str, ...]
     root_sha256: str
@@ -116,7 +115,8 @@ def claim_id(config: CoordinatorConfig) -> None:
 
 
 def joined(config: CoordinatorConfig) -> bool:
-    """Whether this directory's identity was fetched from another coordinator. If so, it never bootstraps a new log."""
+    """Returns whether this directory's identity was fetched from another coordinator. If so, it never bootstraps a new
+    log."""
     try:
         return (config.data_dir / DONE_FILE).read_text().startswith(_JOINED)
     except FileNotFoundError:
@@ -124,21 +124,21 @@ def joined(config: CoordinatorConfig) -> bool:
 
 
 def log_begun(config: CoordinatorConfig) -> bool:
-    """Whether this coordinator has ever had a log, and so may have acknowledged entries."""
+    """Returns whether this coordinator has ever had a log, and so may have acknowledged entries."""
     return (directory(config) / _LOG_FILE).exists() or (
         (config.data_dir / DONE_FILE).exists() and under_way(config) is None
     )
 
 
 def mark_log_begun(config: CoordinatorConfig) -> None:
-    """Idempotent."""
+    """Creates the file that marks that a log exists. Idempotent."""
     path = directory(config) / _LOG_FILE
     if not path.exists():
         write_private(path, b"")
 
 
 def under_way(config: CoordinatorConfig) -> JoinPlan | None:
-    """The join that the other coordinators have not completed yet. Raises Corrupt (JoiningDamaged)."""
+    """Returns the join that the other coordinators have not completed yet, or None. Raises Corrupt (JoiningDamaged)."""
     path = directory(config) / _PLAN_FILE
     try:
         document = json.loads(path.read_bytes())
@@ -165,7 +165,7 @@ def remember_others(config: CoordinatorConfig, addresses: Sequence[str]) -> None
 
 
 def remembered_others(config: CoordinatorConfig) -> tuple[str, ...]:
-    """The addresses stored last; empty if they cannot be read."""
+    """Returns the peers' addresses that were stored last; empty if they cannot be read."""
     try:
         return tuple(map(str, json.loads((directory(config) / _OTHERS_FILE).read_bytes())))
     except (OSError, ValueError, TypeError):
@@ -232,11 +232,12 @@ async def _admission(
 
 
 def _token(config: CoordinatorConfig) -> tuple[str, TokenClaims]:
+    """Reads the join token and its claims. Raises InvalidArgument (BadSetting, WrongTrustDomain)."""
     path = config.join_token_file
     try:
         token = path.read_text("ascii").strip()
     except (OSError, ValueError) as error:
-        raise _unreadable(config, error) from None
+        raise _unreadable_token_error(config, error) from None
     claims = peek(token)
     if config.identity.trust_domain not in ("", claims.trust_domain):
         raise InvalidArgument(
@@ -248,7 +249,7 @@ def _token(config: CoordinatorConfig) -> tuple[str, TokenClaims]:
     return token, claims
 
 
-def _unreadable(config: CoordinatorConfig, error: OSError | ValueError) -> InvalidArgument:
+def _unreadable_token_error(config: CoordinatorConfig, error: OSError | ValueError) -> InvalidArgument:
     path = config.join_token_file
     cause = error.strerror if isinstance(error, OSError) else "it is not a text file"
     remedy = "write the token from `cloudlessctl cluster add` into it"
@@ -260,6 +261,7 @@ def _unreadable(config: CoordinatorConfig, error: OSError | ValueError) -> Inval
 
 
 async def _ask_to_join(config: CoordinatorConfig, token: str, claims: TokenClaims) -> tuple[Credentials, JoinPlan]:
+    """Exchanges the token and a CSR for credentials and a join plan. Raises InvalidArgument (WrongEngine)."""
     key = ensure_private_key(directory(config) / _KEY_FILE)
     who = SpiffeId(claims.trust_domain, COORDINATOR, config.id)
     request = control_pb2.JoinCoordinatorRequest(
@@ -331,7 +333,8 @@ async def first_answer(
 
 
 def read_identity(data_dir: Path) -> dict[str, bytes]:
-    """The identity files that all coordinators share, by path within the data directory. Blocks. Raises OSError."""
+    """Reads the identity files that all coordinators share, by path within the data directory. Blocks. Raises
+    OSError."""
     found: dict[str, bytes] = {}
     for name in IDENTITY_FILES:
         with contextlib.suppress(FileNotFoundError):
@@ -414,6 +417,7 @@ async def check_not_left_behind(addresses: Iterable[str], credentials: Credentia
 
 
 async def _refusal(address: str, credentials: Credentials) -> CloudlessError | None:
+    """Returns the error with which a coordinator's health check fails, or None if it succeeds."""
     async with open_channel(address, credentials) as channel:
         try:
             await _check_health(health_pb2_grpc.HealthStub(channel), {"timeout": _CENSUS_TIMEOUT_S})
@@ -423,6 +427,7 @@ async def _refusal(address: str, credentials: Credentials) -> CloudlessError | N
 
 
 def _removed(error: CloudlessError) -> FailedPrecondition:
+    """Returns the error that reports this coordinator's removal."""
     return FailedPrecondition(
         f"this coordinator was removed from the fabric: {error.message}",
         reason="MemberRemoved",
@@ -432,6 +437,7 @@ def _removed(error: CloudlessError) -> FailedPrecondition:
 
 
 async def _add(addresses: Iterable[str], credentials: Credentials, member_address: str, replaces: str = "") -> Any:
+    """Calls `AddLearner` on the first coordinator that responds."""
     request = member_pb2.AddLearnerRequest(member_address=member_address, replaces=replaces)
     return await first_answer(addresses, credentials, lambda stub, options: stub.AddLearner(request, **options))
 

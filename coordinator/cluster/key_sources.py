@@ -32,23 +32,25 @@ class RootKey:
     _key: bytes = field(repr=False)
 
     def derive(self, purpose: str) -> bytes:
-        """32 bytes for this purpose (HKDF). They reveal neither the key nor the bytes of another purpose."""
+        """Derives 32 bytes for this purpose (HKDF). They reveal neither the key nor the bytes of another purpose."""
         return HKDF(hashes.SHA256(), length=KEY_BYTES, salt=None, info=purpose.encode()).derive(self._key)
 
     @property
     def check(self) -> bytes:
+        """Returns the check value, which identifies the key without revealing it."""
         return self.derive("cloudless secrets, check value")
 
 
 @dataclass(frozen=True, slots=True)
 class KeyMaterial:
-    """The key or the passphrase that a source returned."""
+    """Holds the key or the passphrase that a source returned."""
 
     _value: bytes = field(repr=False)
     passphrase: bool = False
 
     def root_key(self, salt: bytes) -> RootKey:
-        """Blocks for a passphrase. Stored secrets depend on these parameters (RFC 9106, second recommendation)."""
+        """Derives the root key, which blocks for a passphrase. Stored secrets depend on these parameters (RFC 9106,
+        second recommendation)."""
         if self.passphrase:
             argon = Argon2id(salt=salt, length=KEY_BYTES, iterations=3, lanes=4, memory_cost=64 * 1024)
             return RootKey(argon.derive(self._value))
@@ -60,7 +62,8 @@ def kind_of(source: str) -> str:
 
 
 async def read(source: str, *, data_dir: Path, trust_domain: str, timeout_ms: int) -> KeyMaterial:
-    """`source`: a valid `master_key.source`. Raises FailedPrecondition (MasterKeySourceFailed)."""
+    """Reads the key or passphrase from a valid `master_key.source`. Raises FailedPrecondition
+    (MasterKeySourceFailed)."""
     kind, _, place = source.partition(":")
     what = {"command": "the key command", "env": f"variable {place}", "passphrase-env": f"variable {place}"}.get(
         kind, f"file {place}"
@@ -90,6 +93,7 @@ async def read(source: str, *, data_dir: Path, trust_domain: str, timeout_ms: in
 
 
 def _decode(value: bytes, what: str, *, raw: bool) -> bytes:
+    """Returns the 32-byte key from hex or base64, or with `raw` also from binary. Raises FailedPrecondition."""
     # 32 characters of text are a password, or the hex of a key that is too short.
     if raw and len(value) == KEY_BYTES and not (value.isascii() and value.decode().strip().isprintable()):
         return value
@@ -111,7 +115,8 @@ def _read_file(path: Path, data_dir: Path) -> bytes:
 
 
 async def _run(argv: list[str], trust_domain: str) -> bytes:
-    """The command's stdout. Its stderr goes to the coordinator's stderr, and never into an API response."""
+    """Runs the key command and returns its stdout. Its stderr goes to the coordinator's stderr, and never into an API
+    response."""
     process = await asyncio.create_subprocess_exec(
         *argv,
         stdin=asyncio.subprocess.DEVNULL,

@@ -35,7 +35,8 @@ log = structlog.get_logger(__name__)
 
 
 class Keyring:
-    """The `derive` argument derives keys from the join token key. Event loop only."""
+    """Holds the root keys and derives keys from them. The `derive` argument derives keys from the join token key. Event
+    loop only."""
 
     def __init__(self, config: CoordinatorConfig, state: Callable[[], State], derive: Callable[[str], bytes]) -> None:
         self._config = config
@@ -51,22 +52,25 @@ class Keyring:
 
     @property
     def source(self) -> str:
-        """The kind of source of the fabric's root key."""
+        """Returns the kind of source of the fabric's root key."""
         external = self._keys.external
         return external[-1].source if external else DERIVED
 
     @property
     def problem(self) -> str:
-        """Why this coordinator cannot read or write all secrets; empty if it can."""
-        return next((self._lacks(key) for key in reversed(self._keys.external) if key.check not in self._loaded), "")
+        """Returns why this coordinator cannot read or write all secrets, or "" if it can."""
+        return next(
+            (self._missing_key_message(key) for key in reversed(self._keys.external) if key.check not in self._loaded),
+            "",
+        )
 
     @property
     def notice(self) -> str:
-        """Why the data directory still yields secrets although an external key is configured; or empty."""
+        """Returns why the data directory still yields secrets although an external key is configured, or ""."""
         keys, own = self._keys, self._config.id
         if self._config.master_key.source and not keys.external:
             return f"{own} has master_key.source set, but the fabric still derives its master key from tokens.key"
-        if keys.migrating or (keys.purge_index and all(each.coordinator_id != own for each in keys.purged)):
+        if keys.migrating or (keys.purge_index and all(purge.coordinator_id != own for purge in keys.purged)):
             return f"{own} has not finished the migration, and may still store data under the former key"
         return ""
 
@@ -83,7 +87,7 @@ class Keyring:
             return known
         if key is not None and check not in self._loaded:
             raise Unavailable(
-                self._lacks(key),
+                self._missing_key_message(key),
                 reason="MasterKeyUnavailable",
                 remedy="give it the fabric's key in master_key.source; it reads the source again automatically",
             )
@@ -92,7 +96,8 @@ class Keyring:
         return derived
 
     async def candidate(self) -> ExternalKey:
-        """The current key from `master_key.source`, which may be new to the fabric. Raises FailedPrecondition."""
+        """Reads the key from `master_key.source` and returns its record, which may be new to the fabric. Raises
+        FailedPrecondition."""
         source = self._config.master_key.source
         if not source:
             raise FailedPrecondition(
@@ -150,7 +155,7 @@ class Keyring:
         return complete
 
     async def run(self) -> None:
-        """Runs until cancelled. Retries a failed source with backoff."""
+        """Calls `refresh` until cancelled, with backoff while a key is missing."""
         backoff = Backoff(first_s=_LOOK_INTERVAL_S, max_s=15.0)
         while True:
             await asyncio.sleep(backoff.delay_s)
@@ -165,11 +170,11 @@ class Keyring:
             timeout_ms=config.master_key.timeout_ms,
         )
 
-    def _lacks(self, key: ExternalKey) -> str:
+    def _missing_key_message(self, key: ExternalKey) -> str:
         cause = self._causes.get(key.check) or "it is still being loaded"
         return f"coordinator {self._config.id} lacks the external master key {key_id(key)} ({key.source}): {cause}"
 
 
 def key_id(key: ExternalKey) -> str:
-    """A display name for the key. It comes from the salt, so that it cannot be used to test a passphrase."""
+    """Returns a display name for the key. It comes from the salt, so that it cannot be used to test a passphrase."""
     return key.salt[:4].hex()

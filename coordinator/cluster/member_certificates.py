@@ -42,7 +42,7 @@ def record_of(certificate: CertificateInfo, root_sha256: str) -> MemberCertifica
 
 
 def described(certificate: CertificateInfo, root_sha256: str) -> MemberCertificate:
-    """As `record_of`, with the fields that need `lineage.SCHEMA`."""
+    """Returns the record of `record_of` with the fields that need `lineage.SCHEMA`."""
     record = record_of(certificate, root_sha256)
     return replace(record, description=certificate.description, created_at_ms=issued_at_ms(certificate))
 
@@ -69,6 +69,7 @@ class CertificateRecorder:
         self._pending: dict[MemberCertificate, None] = {}
 
     def saw(self, certificate: CertificateInfo, root_sha256: str) -> None:
+        """Queues a presented certificate for `flush`, if a rotation has ever begun and its record would change."""
         state = self._store.snapshot.state
         if authority_of(state).step and len(self._pending) < PENDING_MAX:
             record = record_of(certificate, root_sha256)
@@ -76,7 +77,7 @@ class CertificateRecorder:
                 self._pending[record] = None
 
     async def flush(self) -> None:
-        """Raises the errors of `Store.propose`; the certificates then stay pending."""
+        """Writes the pending certificates to the log. Raises the errors of `Store.propose`; they then stay pending."""
         while batch := tuple(islice(self._pending, BATCH_MAX)):
             await self._store.propose(RecordCertificates(batch), actor=_ACTOR)
             for record in batch:

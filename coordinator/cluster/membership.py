@@ -46,6 +46,7 @@ async def keep(
     """
 
     def elsewhere() -> list[str]:
+        """Returns the API addresses of the other coordinators."""
         return [address for other in directory.others() for address in other.api_addresses]
 
     if (plan := join.under_way(config)) is not None:

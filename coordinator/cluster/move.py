@@ -41,30 +41,31 @@ Send = Callable[[pb.BequeathRequest], Awaitable[pb.BequeathResponse]]
 
 @dataclass
 class MoveStatus:
-    """Event loop only."""
+    """Holds the progress of a move. Event loop only."""
 
     copied_bytes: int = 0
     problem: str = ""  # why the last attempt failed
     is_closing: bool = False  # the last pass over the files has begun
 
     def heir(self, status: EngineStatus) -> str:
-        """The successor, if a file that is written now would miss the move; otherwise empty."""
+        """Returns the successor if a file that is written now would miss the move, and "" otherwise."""
         return status.successor if self.is_closing or has_left(status) else ""
 
 
 def pending_successor(status: EngineStatus) -> str:
-    """The learner that is to replace the only voter; empty if there is none."""
+    """Returns the learner that is to replace the only voter, or "" if there is none."""
     return next((member.id for member in status.members if member.id == status.successor and not member.voter), "")
 
 
 def has_left(status: EngineStatus) -> bool:
-    """Whether this member's log has the entry that replaces it with its successor."""
+    """Returns whether this member's log has the entry that replaces it with its successor."""
     return bool(status.successor) and all(member.id != status.member for member in status.members)
 
 
 class Mover(LeaderLoop):
-    """`send` calls `Bequeath` on a coordinator. `usage` returns the usage history, and `node_addresses` the address at
-    which each node takes calls."""
+    """Hands the fabric over to a pending successor, and on the successor removes the predecessor. `send` calls
+    `Bequeath` on a coordinator. `usage` returns the usage history, and `node_addresses` the address at which each node
+    takes calls."""
 
     def __init__(
         self,
@@ -96,6 +97,7 @@ class Mover(LeaderLoop):
         self._status.problem = error.message
 
     async def _hand_over(self, successor: str) -> None:
+        """Copies the files and the usage history to the successor, and then makes it the voter."""
         send, status = partial(self._send, successor), self._status
         await send(pb.BequeathRequest())  # fails until the successor is ready
         status.problem, status.copied_bytes = "", 0
@@ -131,7 +133,7 @@ class Mover(LeaderLoop):
         return files
 
     async def _copy_usage(self, send: Send) -> None:
-        """A damaged history must not keep the fabric from moving."""
+        """Sends the usage history. A read error is only logged, so that a damaged history cannot block the move."""
         parts = self._usage()
         while True:
             try:
@@ -144,7 +146,7 @@ class Mover(LeaderLoop):
             await send(pb.BequeathRequest(usage=part))
 
     async def _retire_predecessor(self, own_id: str, term: int) -> None:
-        """A coordinator without addresses is one that is joining."""
+        """Removes the other coordinators from the state, except those without addresses, which are joining."""
         for other in self._store.snapshot.state.coordinators.values():
             if other.id != own_id and other.api_addresses and not other.removed:
                 await self._store.propose(RemoveCoordinator(other.id), actor=f"coordinator/{own_id}", term=term)

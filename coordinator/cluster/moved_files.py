@@ -25,7 +25,7 @@ _SHA256: Final = re.compile(r"[0-9a-f]{64}")
 
 
 class File(NamedTuple):
-    """One version of a file. `path` is relative to the data directory."""
+    """Identifies one version of a file. `path` is relative to the data directory."""
 
     path: str
     size_bytes: int
@@ -33,7 +33,7 @@ class File(NamedTuple):
 
 
 def listed(data_dir: Path) -> set[File]:
-    """Blocks. Raises Unavailable (FileUnusable)."""
+    """Lists the non-empty files that move with the coordinator. Blocks. Raises Unavailable (FileUnusable)."""
 
     def fail(error: OSError) -> None:
         if not isinstance(error, FileNotFoundError):
@@ -41,7 +41,7 @@ def listed(data_dir: Path) -> set[File]:
 
     found = set()
     with _explained():
-        for directory, _, names in (each for top in DIRECTORIES for each in os.walk(data_dir / top, onerror=fail)):
+        for directory, _, names in (walked for top in DIRECTORIES for walked in os.walk(data_dir / top, onerror=fail)):
             for file in (Path(directory, name) for name in names):
                 with contextlib.suppress(FileNotFoundError):
                     status, path = file.stat(), file.relative_to(data_dir).as_posix()
@@ -53,7 +53,8 @@ def listed(data_dir: Path) -> set[File]:
 async def send(
     data_dir: Path, path: str, call: Callable[[pb.BequeathRequest], Awaitable[pb.BequeathResponse]]
 ) -> AsyncIterator[int]:
-    """Yields the bytes that the successor has gained. Skips a file that was deleted. Raises CloudlessError."""
+    """Sends a file in pieces, and yields the number of bytes that the successor has gained with each. Skips a file that
+    was deleted. Raises CloudlessError."""
     with _explained(), contextlib.suppress(FileNotFoundError), (data_dir / path).open("rb") as file:
         piece = pb.FilePiece(path=path, sha256=await asyncio.to_thread(_digest, file), size_bytes=file.tell())
         while True:
@@ -65,7 +66,8 @@ async def send(
 
 
 def receive(data_dir: Path, piece: pb.FilePiece) -> int:
-    """Returns the offset of the next piece. Blocks. Raises InvalidArgument, DiskFull, Unavailable."""
+    """Appends a piece, and puts the file in place once it is complete and matches its digest. Returns the offset of the
+    next piece. Blocks. Raises InvalidArgument, DiskFull or Unavailable."""
     if not _PATH.fullmatch(piece.path) or not _SHA256.fullmatch(piece.sha256):
         raise InvalidArgument(f"{piece.path[:200]!r} is not a file that moves with a coordinator", reason="BadValue")
     path = data_dir / piece.path
@@ -103,6 +105,7 @@ def _has_digest(path: Path, sha256: str) -> bool:
 
 @contextlib.contextmanager
 def _explained() -> Iterator[None]:
+    """Turns an OSError into Unavailable (FileUnusable)."""
     try:
         yield
     except OSError as error:

@@ -33,8 +33,9 @@ log = structlog.get_logger(__name__)
 
 
 class Readiness:
-    """`log_schema` is the newest log schema that this coordinator understands. `on_ready` is called whenever readiness
-    changes. `on_trial`: whether the updater may still go back to the previous release. Event loop only."""
+    """Tracks whether this coordinator is ready. `log_schema` is the newest log schema that this coordinator
+    understands. `on_ready` is called whenever readiness changes. `on_trial`: whether the updater may still go back to
+    the previous release. Event loop only."""
 
     def __init__(
         self,
@@ -61,7 +62,7 @@ class Readiness:
 
     @property
     def leaderless_ms(self) -> int:
-        """The time since a leader was last known; 0 while there is a leader."""
+        """Returns the time since a leader was last known; 0 while there is a leader."""
         return 0 if self._store.leader_id else self._clock.monotonic_ms() - self._leader_seen_at_ms
 
     async def wait_ready(self) -> None:
@@ -69,8 +70,9 @@ class Readiness:
         await self._first.wait()
 
     async def run(self) -> None:
-        """Runs until cancelled. Raises FailedPrecondition: WrongTrustDomain (the log belongs to another fabric),
-        CoordinatorTooOld (the log may hold entries that this version does not understand), CoordinatorRemoved."""
+        """Catches up, then keeps the readiness and the announcement current until cancelled. Raises FailedPrecondition:
+        WrongTrustDomain (the log belongs to another fabric), CoordinatorTooOld (the log may hold entries that this
+        version does not understand), CoordinatorRemoved."""
         await self._catch_up()
         await self._announce()  # before readiness, so that a caller that waited for it sees no further startup write
         await self._set(True)
@@ -88,6 +90,7 @@ class Readiness:
             await asyncio.sleep(_LOOK_INTERVAL_S)
 
     async def _catch_up(self) -> None:
+        """Waits until all committed entries are applied. Raises FailedPrecondition if the log is another fabric's."""
         while True:
             try:
                 await self._store.read_barrier()
@@ -126,7 +129,7 @@ class Readiness:
         await self._on_ready(ready)
 
     def _announcement(self) -> AnnounceCoordinator | None:
-        """The announcement to propose; None if the log's record is current."""
+        """Returns the announcement to propose, or None if the log's record is current."""
         directory = self._directory
         wanted = AnnounceCoordinator(
             coordinator_id=directory.coordinator_id,

@@ -32,8 +32,8 @@ log = structlog.get_logger(__name__)
 
 @dataclass(frozen=True, slots=True)
 class Refusal:
-    """`who`: the certificate's SPIFFE id, or empty. `peer`: the remote address. `reason` is CamelCase. `before`: how
-    many rejections were suppressed since the last recorded rejection."""
+    """Describes one rejected connection. `who`: the certificate's SPIFFE id, or empty. `peer`: the remote address.
+    `reason` is CamelCase. `before`: how many rejections were suppressed since the last recorded rejection."""
 
     peer: str
     who: str
@@ -43,7 +43,7 @@ class Refusal:
 
 
 class MemberRefusals:
-    """Event loop only."""
+    """Counts rejections, and queues a rate-limited number of them as events. Event loop only."""
 
     def __init__(self, coordinator_id: str, clock: Clock) -> None:
         self._coordinator_id = coordinator_id
@@ -80,6 +80,7 @@ class MemberRefusals:
                 await asyncio.sleep(_RETRY_DELAY_S)
 
     async def _written(self, store: Store[State], refusal: Refusal) -> bool:
+        """Proposes the rejection's event. Returns False if that must be retried."""
         metadata = {"peer": refusal.peer[:256], "reason": refusal.reason[:256], "certificate": refusal.who[:256]}
         if refusal.before:
             metadata["before"] = str(refusal.before)

@@ -47,5 +47,5 @@ def refuse_running(state: State, data_dir: Path, *, root: Path, instead: str = "
 
 
 def who_listens(root: Path, trust_domain: str, address: str) -> str:
-    """The id of this CA's coordinator at host:port; "" if there is none. Blocks."""
+    """Returns the id of this CA's coordinator at host:port, or "" if there is none. Blocks."""
     return asyncio.run(coordinator_at(address, roots_pem=root.read_bytes(), trust_domain=trust_domain))

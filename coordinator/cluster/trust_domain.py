@@ -14,8 +14,8 @@ OF_NEW_FABRICS: Final = "cloudless.local"
 
 
 def with_trust_domain(config: CoordinatorConfig, clock: Clock) -> CoordinatorConfig:
-    """The settings with a trust domain. A configured one is kept, and checked when the CA is opened. Call it after a
-    join or a restore has installed the fabric's CA. Blocks. Raises Corrupt (CaMissing, CaDamaged, BadKey)."""
+    """Returns the settings with a trust domain. A configured one is kept, and checked when the CA is opened. Call it
+    after a join or a restore has installed the fabric's CA. Blocks. Raises Corrupt (CaMissing, CaDamaged, BadKey)."""
     if config.identity.trust_domain:
         return config
     directory = config.data_dir / AUTHORITY

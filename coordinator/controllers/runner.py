@@ -1,4 +1,4 @@
-"""The generic reconcile loop: watches the store, calls a reconciler and proposes its commands.
+"""Implements the generic reconcile loop, which watches the store, calls a reconciler and proposes its commands.
 
     watch the store -> mark keys dirty -> plan = reconcile(state, key, now_ms, seed) -> propose its commands
 
@@ -70,13 +70,13 @@ K = TypeVar("K", bound="Key")
 class Plan(Protocol):
     @property
     def commands(self) -> tuple[Any, ...]:
-        """The commands to propose, in order; empty if the key has converged. A `planned_at_index` field is set to the
-        index of the state that the plan was based on."""
+        """Returns the commands to propose, in order; empty if the key has converged. A `planned_at_index` field is set
+        to the index of the state that the plan was based on."""
         ...
 
     @property
     def wake_at_ms(self) -> int | None:
-        """The fabric time at which to reconcile again even without a change, or None."""
+        """Returns the fabric time at which to reconcile again even without a change, or None."""
         ...
 
 
@@ -86,7 +86,7 @@ the fabric (`Store.now_ms`)."""
 
 
 class ReconcileLoop(LeaderLoop, Generic[S, K]):
-    """A reconcile loop for one kind of key. Event loop only."""
+    """Reconciles one kind of key. Event loop only."""
 
     def __init__(
         self,
@@ -127,7 +127,7 @@ class ReconcileLoop(LeaderLoop, Generic[S, K]):
         self.spawn(self._queue.watch())
 
     def led_ms(self) -> int:
-        """How long this term has lasted."""
+        """Returns how long this term has lasted."""
         return round((asyncio.get_running_loop().time() - self._began_s) * 1000)
 
     def end_term(self) -> None:
@@ -151,7 +151,7 @@ class ReconcileLoop(LeaderLoop, Generic[S, K]):
 
 
 class _WorkQueue(Generic[S, K]):
-    """The dirty keys and the timers of one term."""
+    """Holds the dirty keys and the timers of one term."""
 
     def __init__(self, owner: ReconcileLoop[S, K]) -> None:
         self._owner = owner
@@ -175,7 +175,8 @@ class _WorkQueue(Generic[S, K]):
         self._depth.set(0)
 
     def mark(self, key: K, cause: str | None = None) -> None:
-        """`cause` is the traceparent, possibly empty, of the triggering log entry; None for other triggers."""
+        """Queues a key. `cause` is the traceparent, possibly empty, of the triggering log entry; None for other
+        triggers."""
         if cause is not None and not self._causes.get(key):
             self._causes[key] = cause
         if key in self._busy:
@@ -334,6 +335,7 @@ class _WorkQueue(Generic[S, K]):
             self._progress(key, plan.wake_at_ms)
 
     def _progress(self, key: K, wake_at_ms: int | None) -> None:
+        """Schedules a key's next reconcile after a change, with backoff if it keeps changing."""
         streak = self._streaks[key] = self._streaks.get(key, 0) + 1
         if streak > UNSETTLED_PLANS:
             if streak == UNSETTLED_PLANS + 1:
@@ -368,6 +370,7 @@ class _WorkQueue(Generic[S, K]):
 
 
 def _at_index(command: Any, index: int) -> Any:
+    """Returns the command with `planned_at_index` set to `index`, if it has that field and it is 0."""
     if getattr(command, "planned_at_index", None) == 0:
         return dataclasses.replace(command, planned_at_index=index)
     return command

@@ -56,6 +56,7 @@ def workload_loop(
         return plan
 
     def dirty(batch: Batch[State]) -> Iterable[WorkloadKey]:
+        """Returns the workloads that a batch of changes affects, in processing order."""
         state = batch.state
         keys = dirty_keys(batch.changes, state)
         return in_order(keys, state) if keys else ()
@@ -74,13 +75,14 @@ def workload_loop(
 
 
 def _is_batch(plan: workload.Plan) -> bool:
-    """Whether the plan places many replicas. Plans based on the same state choose the same nodes, so most of a
+    """Returns whether the plan places many replicas. Plans based on the same state choose the same nodes, so most of a
     concurrent second batch would be rejected."""
-    planned = (each for command in plan.commands if isinstance(command, ApplyPlan) for each in command.replicas)
-    return sum(bool(each.placement.node_id) for each in planned) >= _BATCH_MIN
+    planned = (replica for command in plan.commands if isinstance(command, ApplyPlan) for replica in command.replicas)
+    return sum(bool(replica.placement.node_id) for replica in planned) >= _BATCH_MIN
 
 
 def _described(plan: workload.Plan) -> Mapping[str, str | int]:
+    """Returns the attributes of a plan's tracing span."""
     decided = [command for command in plan.commands if isinstance(command, ApplyPlan)]
     nodes = [planned.placement.node_id for command in decided for planned in command.replicas]
     return {
@@ -92,6 +94,7 @@ def _described(plan: workload.Plan) -> Mapping[str, str | int]:
 
 
 def _count(plan: ApplyPlan) -> None:
+    """Adds a plan's placements and preemptions to the scheduling metrics."""
     PREEMPTIONS.inc(len(plan.preemptions))
     for planned in plan.replicas:
         if planned.placement.node_id:
@@ -102,7 +105,7 @@ def _count(plan: ApplyPlan) -> None:
 
 
 def _count_score(placement: PlacementDecision) -> None:
-    chosen = next((each for each in placement.candidates if each.node_id == placement.node_id), None)
+    chosen = next((candidate for candidate in placement.candidates if candidate.node_id == placement.node_id), None)
     for term in chosen.terms if chosen is not None else ():
         _score_of(term.name).observe(term.value)
 

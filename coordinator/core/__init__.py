@@ -1,4 +1,4 @@
-"""The coordinator's pure core: the replicated state, its commands, and the decisions made from it.
+"""Holds the coordinator's pure core: the replicated state, its commands, and the decisions made from it.
 
     entry ──► fsm.machine.apply ──► State ──► reconcile ──► ApplyPlan ──► (log) ──► fsm.machine.apply ...
                                       │           └─ scheduler: selects a node and explains the choice

@@ -1,4 +1,4 @@
-"""The replicated state of CA rotation, and the members that depend on a root that is being replaced."""
+"""Defines the replicated state of CA rotation, and finds the members that depend on a root that is being replaced."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ SINCE: Final = 15  # the log schema
 
 @quick_frozen
 class MemberCertificate:
-    """The newest known certificate for one key. A node has one record, and a user has one for each key."""
+    """Records the newest known certificate for one key. A node has one record, and a user has one for each key."""
 
     member: str = ""  # node/NAME or user/NAME
     public_key_sha256: str = ""
@@ -81,17 +81,18 @@ _NEVER_ROTATED: Final = Authority()
 
 
 def authority_of(state: State) -> Authority:
-    """Before the first rotation: step 0, and no roots."""
+    """Returns the state of CA rotation. Before the first rotation, it has step 0 and no roots."""
     return state.table(Authority).get(("", _NAME.name), _NEVER_ROTATED)
 
 
 def recorded(state: State, member: str, public_key_sha256: str) -> MemberCertificate | None:
-    """The record for this key. A node has only one record, which may belong to another key."""
+    """Returns the certificate record for this key, or None. A node has only one record, which may belong to another
+    key."""
     return state.table(MemberCertificate).get(_key(member, public_key_sha256))
 
 
 def is_member(state: State, certificate: MemberCertificate) -> bool:
-    """Whether the certificate belongs to a node with that key, or to a user and a key that are not revoked."""
+    """Returns whether the certificate belongs to a node with that key, or to a user and a key that are not revoked."""
     kind, _, name = certificate.member.partition("/")
     if kind == "node":
         return name in state.nodes and state.nodes[name].public_key_sha256 == certificate.public_key_sha256
@@ -103,7 +104,7 @@ def is_member(state: State, certificate: MemberCertificate) -> bool:
 
 
 def certificate_id(public_key_sha256: str) -> str:
-    """As a credential, a certificate is identified by its key, which a renewal keeps."""
+    """Returns a certificate's id as a credential. It derives from the key, which a renewal keeps."""
     return public_key_sha256[:16]
 
 
@@ -115,7 +116,8 @@ def is_key_revoked(state: State, user: User, public_key_sha256: str, *, issued_a
 
 
 def changes_record(state: State, certificate: MemberCertificate) -> bool:
-    """Whether recording the certificate would change anything. A key never goes back to a root that does not sign."""
+    """Returns whether recording the certificate would change anything. A key never goes back to a root that does not
+    sign."""
     if not is_member(state, certificate):
         return False
     known = recorded(state, certificate.member, certificate.public_key_sha256)
@@ -127,8 +129,8 @@ def changes_record(state: State, certificate: MemberCertificate) -> bool:
 
 
 def reissuable(state: State, member: str, public_key_sha256: str) -> MemberCertificate | None:
-    """The record that entitles this key to a new certificate. The entitlement ends once the key is seen with a
-    certificate from the signing root."""
+    """Returns the record that entitles this key to a new certificate, or None. The entitlement ends once the key is
+    seen with a certificate from the signing root."""
     known = recorded(state, member, public_key_sha256)
     if known is None or known.public_key_sha256 != public_key_sha256 or not known.reissuable:
         return None
@@ -136,7 +138,8 @@ def reissuable(state: State, member: str, public_key_sha256: str) -> MemberCerti
 
 
 def is_certified(state: State, member: str, public_key_sha256: str, *, now_ms: int) -> bool:
-    """Whether a user's key has a valid certificate from the signing root. Other copies of the context may be older."""
+    """Returns whether a user's key has a valid certificate from the signing root. Other copies of the context may be
+    older."""
     known = recorded(state, member, public_key_sha256) if member.startswith("user/") else None
     if known is None or known.root_sha256 != authority_of(state).signing:
         return False
@@ -152,7 +155,8 @@ class Dependent:
 
 
 def dependents(state: State) -> list[Dependent]:
-    """The members that have not moved to the signing root. After a rotation, only members that may still return."""
+    """Returns the members that have not moved to the signing root; after a rotation, only those that may still
+    return."""
     authority = authority_of(state)
     found = []
     if authority.phase != STABLE:
@@ -164,16 +168,17 @@ def dependents(state: State) -> list[Dependent]:
         ]
     if authority.phase != PREPARING:
         found += _members(state, rotating=authority.phase != STABLE)
-    named = {each.member for each in found}
+    named = {dependent.member for dependent in found}
     found += [
         Dependent(f"node/{name}", "", False, "older agent: still trusts the old root; upgrade it")
         for name in stuck_agents(state)
         if f"node/{name}" not in named
     ]
-    return sorted(found, key=lambda each: (each.member, each.public_key_sha256))
+    return sorted(found, key=lambda dependent: (dependent.member, dependent.public_key_sha256))
 
 
 def _members(state: State, *, rotating: bool) -> Iterator[Dependent]:
+    """Yields the nodes and users that still need a certificate from the signing root."""
     records = list(state.table(MemberCertificate).values())
     for record in records:
         if reissuable(state, record.member, record.public_key_sha256) is None:
@@ -192,7 +197,7 @@ def _members(state: State, *, rotating: bool) -> Iterator[Dependent]:
 
 
 def stuck_agents(state: State) -> list[str]:
-    """Nodes whose agent cannot replace its trust bundle, in a fabric whose first root no longer signs."""
+    """Returns the nodes whose agent cannot replace its trust bundle, once the fabric's first root no longer signs."""
     authority = authority_of(state)
     if not authority.step or authority.signing == authority.roots[0].sha256:
         return []
@@ -200,10 +205,12 @@ def stuck_agents(state: State) -> list[str]:
 
 
 def _follows(node: Node) -> bool:
+    """Returns whether the node's agent can follow a CA rotation."""
     return node.device.has_feature(FEATURE)
 
 
 def _of_node(node: Node) -> tuple[bool, str]:
+    """Returns whether a node with an old certificate blocks the rotation, and a description of its status."""
     if not _follows(node):
         return True, "older agent: upgrade it, or wait until it renews its certificate"
     if node.state is NodeState.READY:

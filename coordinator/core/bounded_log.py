@@ -1,4 +1,4 @@
-"""A persistent log that keeps only its newest entries. An append does not copy it."""
+"""Implements a persistent log that keeps only its newest entries. An append does not copy it."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ _PART: Final = 1024  # entries per part; the last part may have fewer
 
 @quick_frozen
 class BoundedLog(Generic[T]):
-    """An immutable sequence of the last `limit` entries, oldest first.
+    """Holds an immutable sequence of the last `limit` entries, oldest first.
 
     A log shares its parts with the logs that it was derived from. An append writes past the end of all of them, and
     each log reads only up to its own end. The last part is copied only if another log was already extended from the
@@ -55,7 +55,7 @@ class BoundedLog(Generic[T]):
 
     @property
     def oldest(self) -> T:
-        """The oldest entry. The log must not be empty."""
+        """Returns the oldest entry. The log must not be empty."""
         return self.parts[0][self.first]
 
     @property
@@ -64,11 +64,11 @@ class BoundedLog(Generic[T]):
 
     @property
     def is_last(self) -> bool:
-        """Whether no other log has been extended from this log's end."""
+        """Returns whether no other log has been extended from this log's end."""
         return len(self.parts[-1]) == self.end
 
     def appended(self, entry: T) -> BoundedLog[T]:
-        """This log with `entry` appended, and without the oldest entry if it is full."""
+        """Returns this log with `entry` appended, and without the oldest entry if it is full."""
         parts, first, end, length = self.parts, self.first, self.end, self.length
         last = parts[-1]
         if len(last) != end:
@@ -87,7 +87,7 @@ class BoundedLog(Generic[T]):
         return BoundedLog(self.limit, parts, first, end, length)
 
     def extended(self, entries: Iterable[T]) -> BoundedLog[T]:
-        """Like `appended`, for each of `entries` in order."""
+        """Returns this log with all of `entries` appended in order, as by `appended`."""
         log = self
         for entry in entries:
             log = log.appended(entry)

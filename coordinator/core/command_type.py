@@ -1,4 +1,4 @@
-"""How a command is declared to the state machine. `fsm.registry` collects the declarations."""
+"""Defines how a command is declared to the state machine. `fsm.registry` collects the declarations."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ C = TypeVar("C", bound=Command)
 
 @dataclass(frozen=True, slots=True)
 class CommandType(Generic[C]):
-    """One field of `RaftEntry.command` in log.proto: the field whose message has the same name as `cls`."""
+    """Declares a command for the field of `RaftEntry.command` in log.proto whose message has the same name as `cls`."""
 
     cls: type[C]
     apply: Callable[[Transition, C], ApplyResult]  # deterministic; rejects a command by raising a CloudlessError

@@ -1,4 +1,5 @@
-"""The built-in commands of the replicated log. A subsystem defines its own in its `state` modules (see `subsystems`).
+"""Defines the built-in commands of the replicated log. A subsystem defines its own in its `state` modules (see
+`subsystems`).
 
 The proposer puts times, ids and random numbers into the command, because apply functions must be deterministic.
 `fsm.log_entry` encodes commands, and a `CommandType` declares each one's apply function and log schema.
@@ -37,7 +38,7 @@ EXISTS: Final = -1  # the expected revision that accepts any existing resource
 
 
 class Command:
-    """The base class of all commands. Each is frozen, and has the name and fields of its message in log.proto."""
+    """Serves as the base of all commands. Each is frozen, and has the name and fields of its message in log.proto."""
 
     __slots__ = ()
 
@@ -190,7 +191,7 @@ class RestartWorkload(Command):
 
 @quick_frozen
 class StopWorkloads(Command):
-    """See `workloads.core.stops.stop_workloads`."""
+    """Stops workloads or single containers; see `workloads.core.stops.stop_workloads`."""
 
     namespace: str = ""
     names: tuple[str, ...] = ()
@@ -201,7 +202,7 @@ class StopWorkloads(Command):
 
 @quick_frozen
 class ChangeSleep(Command):
-    """See `workloads.sleep.state`."""
+    """Changes the sleep phase of workloads; see `workloads.sleep.state`."""
 
     namespace: str = ""
     names: tuple[str, ...] = ()
@@ -213,7 +214,7 @@ class ChangeSleep(Command):
 
 @quick_frozen
 class StartWorkloads(Command):
-    """See `workloads.core.stops.start_workloads`."""
+    """Starts workloads or single containers; see `workloads.core.stops.start_workloads`."""
 
     namespace: str = ""
     names: tuple[str, ...] = ()
@@ -226,7 +227,7 @@ class StartWorkloads(Command):
 
 @quick_frozen
 class PlannedReplica:
-    """A new or pending replica and its placement. A placement without a node leaves the replica pending."""
+    """Describes a new or pending replica and its placement. A placement without a node leaves the replica pending."""
 
     replica_id: str = ""
     generation: int = 0
@@ -246,7 +247,7 @@ class PlannedStop:
 
 @quick_frozen
 class ApplyPlan(Command):
-    """The reconciler's decisions for one workload.
+    """Applies the reconciler's decisions for one workload.
 
     Apply checks everything again: placements that still fit are committed, and the rest stay pending.
 
@@ -275,7 +276,7 @@ class ApplyPlan(Command):
 
 @quick_frozen
 class ControlRollout(Command):
-    """A user's action on a rollout. For an undo, a `to_generation` of 0 means the previous generation."""
+    """Applies a user's action to a rollout. For an undo, a `to_generation` of 0 means the previous generation."""
 
     namespace: str = ""
     name: str = ""
@@ -301,7 +302,7 @@ class ReportedReplica:
 
 @quick_frozen
 class ReportReplicas(Command):
-    """A node's status report for its replicas. The proposer has authenticated the node."""
+    """Records a node's status report for its replicas. The proposer has authenticated the node."""
 
     node_id: str = ""
     replicas: tuple[ReportedReplica, ...] = ()
@@ -309,7 +310,7 @@ class ReportReplicas(Command):
 
 @quick_frozen
 class VolumeGrowth:
-    """A larger size for a volume that has no size of its own and is filling up."""
+    """Holds a larger size for a volume that has no size of its own and is filling up."""
 
     namespace: str = ""
     name: str = ""
@@ -318,7 +319,7 @@ class VolumeGrowth:
 
 @quick_frozen
 class ReportVolumes(Command):
-    """A node's volume observations that differ from the records."""
+    """Records a node's volume observations that differ from the records."""
 
     node_id: str = ""
     volumes: tuple[VolumeObservation, ...] = ()
@@ -356,7 +357,7 @@ class EnrollCoordinator(Command):
 
 @quick_frozen
 class AnnounceCoordinator(Command):
-    """A coordinator's description of itself, sent at each start. Creates its record if there is none."""
+    """Records a coordinator's description of itself, sent at each start. Creates its record if there is none."""
 
     coordinator_id: str = ""
     version: str = ""
@@ -390,9 +391,9 @@ class RecordEvent(Command):
 
 @quick_frozen
 class ReportNetwork(Command):
-    """A node's overlay network report. A node without a subnet gets the lowest free one in `replicas`, the fabric's
-    network. `subnet`: the operator's configured subnet. If that is not allowed, `subnet` is empty and `subnet_refused`
-    gives the reason (schema 11). `held`: the subnets in which its replicas still have addresses."""
+    """Records a node's overlay network report. A node without a subnet gets the lowest free one in `replicas`, the
+    fabric's network. `subnet`: the operator's configured subnet. If that is not allowed, `subnet` is empty and
+    `subnet_refused` gives the reason (schema 11). `held`: the subnets in which its replicas still have addresses."""
 
     node_id: str = ""
     replicas: str = ""

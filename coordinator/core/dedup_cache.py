@@ -1,4 +1,4 @@
-"""A persistent cache of recent responses by request id, for deduplication. An append does not copy it."""
+"""Implements a persistent cache of recent responses by request id, for deduplication. An append does not copy it."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ _KNOWN: Final = 16_384  # answers per dictionary; evicted answers are freed a wh
 
 @quick_frozen
 class DedupCache:
-    """An immutable mapping from request id to answer, for the last `log.limit` answers, in order.
+    """Maps request ids to the last `log.limit` answers, immutably and in order.
 
     Instances derived from each other share their dictionaries, so a dictionary may hold evicted or later answers. A
     lookup excludes these answers by their ascending log index.
@@ -27,7 +27,7 @@ class DedupCache:
         return len(self.log)
 
     def __iter__(self) -> Iterator[str]:
-        """The request ids, in eviction order."""
+        """Iterates over the request ids, in eviction order."""
         return (answer.request_id for answer in self.log)
 
     def __eq__(self, other: object) -> bool:
@@ -52,7 +52,8 @@ class DedupCache:
         return answer
 
     def appended(self, answer: RememberedResult) -> DedupCache:
-        """A copy with `answer` appended, and without the oldest if the cache is full. Its request id must be new."""
+        """Returns a copy with `answer` appended, and without the oldest if the cache is full. Its request id must be
+        new."""
         log, known = self.log, self.known
         if not log.is_last:  # another instance has added its answers to the shared dictionaries
             known = ({answer.request_id: answer for answer in log},)
@@ -66,7 +67,7 @@ class DedupCache:
         return DedupCache(log.appended(answer), known)
 
     def extended(self, answers: Iterable[RememberedResult]) -> DedupCache:
-        """Like `appended`, for each of `answers` in order."""
+        """Returns a copy with all of `answers` appended in order, as by `appended`."""
         all_of_them = self
         for answer in answers:
             all_of_them = all_of_them.appended(answer)

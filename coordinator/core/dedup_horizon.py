@@ -40,7 +40,7 @@ class IndexTimeline:
         return timeline
 
     def note(self, index: int, at_s: float) -> None:
-        """The entry at `index` is in the log at this time."""
+        """Records that the entry at `index` is in the log at this time."""
         if at_s < self._next_s:
             self._marks[-1] = at_s, index  # keep the last entry of each step: a long idle period may follow
         else:
@@ -48,6 +48,6 @@ class IndexTimeline:
             self._next_s = at_s + _STEP_S
 
     def since(self, sent_s: float) -> int:
-        """The earliest index at which a request first sent at `sent_s` can be in the log; at least 1."""
+        """Returns the earliest index at which a request first sent at `sent_s` can be in the log; at least 1."""
         until_s = sent_s - TRANSIT_S
         return next((index + 1 for at_s, index in reversed(self._marks) if at_s < until_s), 1)

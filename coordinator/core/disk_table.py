@@ -30,8 +30,8 @@ _NAME: Final = re.compile(r"[a-z][a-z0-9_]{0,62}")
 
 @dataclass(frozen=True, slots=True, eq=False)
 class DiskTable:
-    """`columns` have the type int (signed, 64 bits), str or bytes. Rows are ordered by `key`, text and bytes bytewise.
-    Each of `indexes` names the columns of a secondary index.
+    """Declares an on-disk table. `columns` have the type int (signed, 64 bits), str or bytes. Rows are ordered by
+    `key`, text and bytes bytewise. Each of `indexes` names the columns of a secondary index.
 
     Migration is declarative: a later release may append columns and add indexes. They are added when a file is opened,
     and existing rows get 0 or empty values. Names, types and the key never change.
@@ -110,5 +110,5 @@ RowChange: TypeAlias = PutRow | AppendRow | DeleteRow | DeleteRowUnlessNewer | D
 
 
 def columns_of(record: Any, **renamed: str) -> dict[str, type]:
-    """One column for each field of a record class. Its fields and their order thus become a stored format."""
+    """Returns one column for each field of a record class. Its fields and their order thus become a stored format."""
     return {renamed.get(field.name, field.name): type(field.default) for field in dataclasses.fields(record)}

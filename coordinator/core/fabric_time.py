@@ -1,4 +1,4 @@
-"""Fabric time: a wall clock that coordinators share closely enough for deadlines.
+"""Keeps fabric time: a wall clock that coordinators share closely enough for deadlines.
 
 A deadline compares a time that one leader wrote to the log with another leader's clock. If the clocks disagree, it can
 expire hours late or minutes early. A follower therefore learns the leader's time from the timestamps of the leader's
@@ -32,15 +32,15 @@ _APART_MS: Final = 500  # minimum time between two observations, because replaye
 
 
 def has_leader_time(event: Event) -> bool:
-    """Whether an event comes from leader-only work, and therefore carries the leader's time."""
+    """Returns whether an event comes from leader-only work, and therefore carries the leader's time."""
     return event.actor == LEADER_ACTOR or event.type in _DETECTOR_EVENTS
 
 
 @dataclass(frozen=True, slots=True)
 class ClockStability:
-    """`since_ms`: the start of this member's current period without a jump beyond FAR_MS; 0 if unknown. `before_ms`:
-    the start and end of the period before that jump; None if this member saw no jump, though another coordinator may
-    have."""
+    """Records the last jump of the clock. `since_ms`: the start of this member's current period without a jump beyond
+    FAR_MS; 0 if unknown. `before_ms`: the start and end of the period before that jump; None if this member saw no
+    jump, though another coordinator may have."""
 
     since_ms: int = 0
     before_ms: tuple[int, int] | None = None
@@ -55,7 +55,8 @@ class ClockStability:
 
 
 class FabricTime:
-    """One per store. All times are ms; `wall_ms` since the epoch, `monotonic_ms` from any origin."""
+    """Tracks the fabric time of one store. All times are ms; `wall_ms` since the epoch, `monotonic_ms` from any
+    origin."""
 
     def __init__(self) -> None:
         self._time_ms = 0
@@ -65,7 +66,7 @@ class FabricTime:
         self.clock_stability = ClockStability()
 
     def now_ms(self, *, wall_ms: int, monotonic_ms: int) -> int:
-        """The fabric time. It goes back only if it was more than FAR_MS ahead of the wall clock."""
+        """Returns the fabric time. It goes back only if it was more than FAR_MS ahead of the wall clock."""
         if monotonic_ms == self._at_ms and -FAR_MS <= wall_ms - self._time_ms <= FAR_MS:
             return self._time_ms  # a repeated call within one millisecond
         if self._at_ms is None:

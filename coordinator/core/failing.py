@@ -38,7 +38,7 @@ _TRANSIENT: Final = frozenset(
 
 
 def failing_reason(replica: Replica) -> str:
-    """The reason, such as CrashLoopBackOff or ImagePullBackOff; empty if the replica does not keep failing."""
+    """Returns why the replica keeps failing, such as CrashLoopBackOff or ImagePullBackOff; empty if it does not."""
     status = replica.status
     if status.phase not in _ON_A_NODE:
         return ""
@@ -48,13 +48,13 @@ def failing_reason(replica: Replica) -> str:
 
 
 def failing(state: State, replicas: Iterable[Replica]) -> list[Replica]:
-    """The replicas that keep failing, crash loops first. Ignores the stale reports of unreachable nodes."""
+    """Returns the replicas that keep failing, crash loops first. Ignores the stale reports of unreachable nodes."""
     found = [replica for replica in replicas if failing_reason(replica) and state.is_ready(replica.node_id)]
     return sorted(found, key=lambda replica: failing_reason(replica) != CRASH_LOOP)
 
 
 def describe_failure(replica: Replica) -> str:
-    looping = next((each for each in replica.status.containers if each.reason == CRASH_LOOP), None)
+    looping = next((container for container in replica.status.containers if container.reason == CRASH_LOOP), None)
     if looping is not None and looping.message:
         return f"{replica.id}: {looping.name}: {looping.message}"
     return f"{replica.id}: {replica.status.message or failing_reason(replica)}"

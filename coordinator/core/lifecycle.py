@@ -1,4 +1,4 @@
-"""The allowed state transitions of nodes and replicas. Any other transition is rejected or ignored with a reason.
+"""Defines the allowed state transitions of nodes and replicas. Any other is rejected or ignored with a reason.
 
     replica   Pending -> Assigned -> Preparing -> Starting -> Running <-> Ready
               any running phase -> Succeeded | Failed -> Stopping -> (deleted);  any placed phase -> Lost -> (deleted)

@@ -19,7 +19,7 @@ _PLAIN: Final = frozenset({UNOWNED})
 
 
 class LinkIndex(NamedTuple):
-    """An immutable index of `changes.links`. Neither map has empty entries."""
+    """Holds an immutable index of `changes.links`. Neither map has empty entries."""
 
     names: Map[tuple[str, str, Link], Map[str, bool]]  # by kind, namespace and link
     links: Map[_Record, frozenset[Link]]
@@ -29,11 +29,12 @@ class LinkIndex(NamedTuple):
         return cls(Map(), Map())
 
     def find(self, kind: str, namespace: str, link: Link) -> Collection[str]:
-        """Returns the names in no particular order."""
+        """Returns the names of the namespace's records of this kind that have the link, in no particular order."""
         return self.names.get((kind, namespace, link), ())
 
     def with_workload(self, record: WorkloadRecord) -> LinkIndex:
-        """A workload also has the links of its earlier versions, because one of them may still run."""
+        """Returns the index with a workload's links, including those of its earlier versions, one of which may still
+        run."""
         key = "Workload", record.metadata.namespace, record.metadata.name
         links = links_of("Workload", record.metadata, record.spec)
         if links == _PLAIN == self.links.get(key):  # no version has other links, so the history need not be read
@@ -41,7 +42,7 @@ class LinkIndex(NamedTuple):
         return self.updated(key, links.union(*(used_by(key[2], earlier.spec) for earlier in record.history[:-1])))
 
     def with_record(self, table: Table[Any], key: Key, record: Any | None) -> LinkIndex:
-        """`record` is None if it is deleted."""
+        """Returns the index with a record's current links. `record` is None if it is deleted."""
         kind = INDEXED[table.kind]
         links = _NONE if record is None else links_of(kind, table.metadata(record), getattr(record, "spec", None))
         return self.updated((kind, *key), links)

@@ -40,7 +40,8 @@ class Maintenance:
     scrubs: tuple[ScrubResult, ...] = ()
 
     def suspended(self, index: int) -> bool:
-        """Whether collection is suspended at this log index, because no admin has resumed it since the last restore."""
+        """Returns whether collection is suspended at this log index, because no admin has resumed it since the last
+        restore."""
         return restored_since(self.resumed, index)
 
 

@@ -1,4 +1,4 @@
-"""The outcome of a log entry: the result for its proposer, and the objects that changed."""
+"""Describes the outcome of a log entry: the result for its proposer, and the objects that changed."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from cloudless.core.quick import quick_frozen
 
 @quick_frozen
 class ApplyResult:
-    """The answer to the proposer; the shape of `log.proto`'s ApplyResult.
+    """Holds the answer to the proposer, in the shape of `log.proto`'s ApplyResult.
 
     Accepted: `revision` is the revision of the object that the command is about and `changed` says created, updated,
     unchanged or deleted. Refused: `code` is the code of a class in `cloudless.errors`, `reason` the CamelCase case,
@@ -25,7 +25,7 @@ class ApplyResult:
 
 @quick_frozen
 class RememberedResult:
-    """The first result for a request id; every retry gets the same result. `index` is the entry that produced it."""
+    """Holds the first result for a request id, which every retry gets too. `index` is the entry that produced it."""
 
     request_id: str = ""
     index: int = 0
@@ -34,7 +34,7 @@ class RememberedResult:
 
 @quick_frozen
 class Change:
-    """An object that an entry created, updated or deleted. It names the object, not the changed fields.
+    """Names an object that an entry created, updated or deleted, but not the changed fields.
 
     `key` is the id or name, and `namespace` is empty for cluster-wide kinds. `workload` names a replica's owner, even
     after the replica is deleted. For workloads, `metadata_only` means that only labels and annotations changed, and

@@ -1,4 +1,5 @@
-"""The apply functions of a kind that is only stored. Their messages are replicated state and must not change."""
+"""Provides the apply functions of a kind that is only stored. Their messages are replicated state and must not
+change."""
 
 from __future__ import annotations
 
@@ -17,8 +18,9 @@ R = TypeVar("R")
 
 @dataclass(frozen=True, slots=True)
 class PlainKind(Generic[R]):
-    """Its records have `metadata`, `spec`, `revision`, `created_at_ms` and `updated_at_ms`. The reasons of its errors
-    follow from its nouns: `ServiceAccountNotFound`, `TooManyServiceAccounts`."""
+    """Stores and deletes the records of one kind. They have `metadata`, `spec`, `revision`, `created_at_ms` and
+    `updated_at_ms`. The reasons of its errors follow from its nouns: `ServiceAccountNotFound`,
+    `TooManyServiceAccounts`."""
 
     table: Table[R]
     noun: str
@@ -29,7 +31,7 @@ class PlainKind(Generic[R]):
     prepare: Callable[[Transition, R | None, R], R] = lambda t, before, record: record
 
     def put(self, t: Transition, command: Any) -> ApplyResult:
-        """`command` has `metadata`, `spec` and `expected_revision`."""
+        """Creates or replaces a record from a `command` that has `metadata`, `spec` and `expected_revision`."""
         metadata, spec, records = command.metadata, command.spec, t.state.table(self.table.record)
         before: Any = records.get((metadata.namespace, metadata.name))
         expect_revision(before, command.expected_revision, resource=f"{self.noun} {metadata.namespace}/{metadata.name}")
@@ -45,7 +47,7 @@ class PlainKind(Generic[R]):
         return t.accepted("created" if before is None else "updated")
 
     def delete(self, t: Transition, command: Any) -> ApplyResult:
-        """`command` has `namespace` and `name`."""
+        """Deletes the record that `command` names by `namespace` and `name`. Raises NotFound."""
         namespace, name = key = command.namespace, command.name
         if key not in t.state.table(self.table.record):
             raise NotFound(f"{self.noun} {namespace}/{name} does not exist", reason=f"{_camel_case(self.noun)}NotFound")

@@ -1,4 +1,4 @@
-"""Optimistic concurrency for apply functions. The messages are replicated state and must not change."""
+"""Implements optimistic concurrency for apply functions. The messages are replicated state and must not change."""
 
 from __future__ import annotations
 

@@ -1,4 +1,5 @@
-"""The interface of `immutables.Map` on `rpds.HashTrieMap`, which is also a hash array mapped trie. See `persistent`."""
+"""Implements the interface of `immutables.Map` on `rpds.HashTrieMap`, also a hash array mapped trie. See
+`persistent`."""
 
 from __future__ import annotations
 
@@ -39,7 +40,7 @@ class _Lookup(Generic[K, V]):
 
 
 class Map(_Lookup[K, V], Mapping[K, V]):
-    """An immutable mapping. `set` and `delete` take O(log n) and return a new one."""
+    """Implements an immutable mapping. `set` and `delete` take O(log n) and return a new one."""
 
     __slots__ = ()
 
@@ -67,7 +68,7 @@ class Map(_Lookup[K, V], Mapping[K, V]):
         return self if self._trie.get(key, _ABSENT) is value else _wrap(self._trie.insert(key, value))
 
     def delete(self, key: K) -> Map[K, V]:
-        """Raises KeyError."""
+        """Returns the map without the key. Raises KeyError."""
         return _wrap(self._trie.remove(key))
 
     def update(self, items: Mapping[K, V] | Iterable[tuple[K, V]]) -> Map[K, V]:
@@ -97,7 +98,7 @@ class Map(_Lookup[K, V], Mapping[K, V]):
 
 
 class MapMutation(_Lookup[K, V]):
-    """A batch of changes to a `Map`. The original is not modified."""
+    """Collects a batch of changes to a `Map`. The original is not modified."""
 
     __slots__ = ()
 

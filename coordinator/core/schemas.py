@@ -1,4 +1,4 @@
-"""Log schema versions, and the `CommandType.needs` functions of the built-in commands.
+"""Defines log schema versions, and the `CommandType.needs` functions that return the schema a built-in command needs.
 
 A log schema is a version of the entry format. Each entry carries the oldest schema that can represent it, so members of
 different versions agree on which entries they understand. `versions` keeps a command out of the log until every member
@@ -101,7 +101,7 @@ def of_network_report(command: ReportNetwork) -> int:
 
 
 def device_for_schema_13(device: DeviceInfo) -> DeviceInfo:
-    """The description without the fields that schema 13 would lose."""
+    """Returns the device's description without the fields that schema 13 would lose."""
     owner = device.owner and replace(device.owner, volume_bytes=0, host_paths=(), devices=())
     return replace(device, owner=owner, spec_schema=0)
 
@@ -130,7 +130,7 @@ def of_token(command: CreateToken) -> int:
 
 
 def _uses_schema_3(spec: WorkloadSpec) -> bool:
-    """Whether the spec has a part that schema 2 would lose."""
+    """Returns whether the spec has a part that schema 2 would lose."""
     placement, rollout = spec.placement, spec.rollout
     return bool(
         spec.type in (WorkloadType.JOB, WorkloadType.CRON)
@@ -146,7 +146,7 @@ def _uses_schema_3(spec: WorkloadSpec) -> bool:
 
 
 def _uses_schema_13(spec: WorkloadSpec) -> bool:
-    """Whether the spec has a part that schema 12 would lose or misread."""
+    """Returns whether the spec has a part that schema 12 would lose or misread."""
     return bool(
         spec.disruption.offline_grace_ms == AUTO
         or spec.shm_size_bytes
@@ -157,17 +157,19 @@ def _uses_schema_13(spec: WorkloadSpec) -> bool:
 
 
 def _uses_schema_5(spec: WorkloadSpec) -> bool:
-    """Whether the spec has a part that schema 4 would lose."""
+    """Returns whether the spec has a part that schema 4 would lose."""
     contexts = (spec.security_context, *(container.security_context for container in spec.containers))
-    return bool(spec.image_pull_secrets) or any(each is not None and each.host_users is not None for each in contexts)
+    return bool(spec.image_pull_secrets) or any(own is not None and own.host_users is not None for own in contexts)
 
 
 def _uses_schema_4(spec: WorkloadSpec) -> bool:
-    """Whether the spec has a part that schema 3 would lose."""
+    """Returns whether the spec has a part that schema 3 would lose."""
     contexts = (spec.security_context, *(container.security_context for container in spec.containers))
     return bool(
         spec.volumes
-        or any(c.image_pull_policy or c.module or c.volume_mounts for c in spec.containers)
+        or any(
+            container.image_pull_policy or container.module or container.volume_mounts for container in spec.containers
+        )
         or any(context is not None and _context_uses_schema_4(context) for context in contexts)
     )
 
@@ -193,5 +195,5 @@ def _plan_uses_schema_3(plan: ApplyPlan) -> bool:
         plan.scheduled_until_ms
         or plan.roll_back
         or plan.expired
-        or any(r.run or r.shares_host_ports or r.replaces for r in plan.replicas)
+        or any(planned.run or planned.shares_host_ports or planned.replaces for planned in plan.replicas)
     )

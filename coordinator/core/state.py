@@ -1,4 +1,4 @@
-"""The replicated state: persistent maps and the indexes that the scheduler and the reconciler need.
+"""Defines the replicated state: persistent maps and the indexes that the scheduler and the reconciler need.
 
 A `State` is immutable. Each `with_*` method returns a new state that shares all unchanged data, so a snapshot is just a
 reference. Map iteration order is arbitrary; code whose result depends on order must iterate over sorted keys.
@@ -69,7 +69,7 @@ _LINKS_MAX: Final = 8192  # a chain keeps at least this many links, and at most 
 
 
 class Touched:
-    """A link in the chain of changes: the key of a node, workload or replica, and the previous link.
+    """Holds one link in the chain of changes: the key of a node, workload or replica, and the previous link.
 
     A cache finds the changes since its state by following a later state's links back to its own. Old links are dropped.
     If the cache's link is gone, anything may have changed.
@@ -85,6 +85,7 @@ class Touched:
             self._cut()
 
     def _cut(self) -> None:
+        """Drops the links that are more than `_LINKS_MAX` before this one."""
         link = self
         for _ in range(_LINKS_MAX):
             link = link.before or link
@@ -92,8 +93,8 @@ class Touched:
 
 
 def touched_since(newest: Touched | None, known: Touched | None, *, links_max: int | None = None) -> list[Any] | None:
-    """The keys that changed after `known`, newest first and possibly repeated. None if that is unknown, or if there are
-    more than `links_max`."""
+    """Returns the keys that changed after `known`, newest first and possibly repeated; None if that is unknown, or if
+    there are more than `links_max`."""
     if newest is None or known is None:
         return None
     distance = newest.length - known.length
@@ -111,7 +112,7 @@ def touched_since(newest: Touched | None, known: Touched | None, *, links_max: i
 
 @quick_frozen
 class State:
-    """The result of all log entries so far.
+    """Holds the result of all log entries so far.
 
     Holds nodes, workloads, replicas, tokens, users, coordinators, the newest events, the newest results by request id,
     and one table for each registered kind. The fields after `tables` are indexes: they are derived from the other
@@ -180,17 +181,17 @@ class State:
         )
 
     def table(self, record_type: type[R]) -> Map[Key, R]:
-        """The records of a registered kind, by namespace and name: see `Table`."""
+        """Returns the records of a registered kind, by namespace and name; see `Table`."""
         contents = self.tables.get(record_type)
         return _NO_RECORDS if contents is None else contents.records
 
     def totals(self, record_type: type) -> Map[Any, int]:
-        """The sums of `Table.tally` over the records of a registered kind."""
+        """Returns the sums of `Table.tally` over the records of a registered kind."""
         contents = self.tables.get(record_type)
         return _NO_RECORDS if contents is None else contents.totals
 
     def epoch(self, record_type: type) -> int:
-        """The epoch of a registered kind's table (see `Table`); 0 until it is first set."""
+        """Returns the epoch of a registered kind's table (see `Table`); 0 until it is first set."""
         contents = self.tables.get(record_type)
         return 0 if contents is None else contents.epoch
 
@@ -199,22 +200,21 @@ class State:
         return node is not None and node.state is NodeState.READY
 
     def replicas_on(self, node_id: str) -> list[Replica]:
-        """The replicas of a node, including stopping and lost ones, sorted by id."""
+        """Returns the replicas of a node, including stopping and lost ones, sorted by id."""
         return [self.replicas[i] for i in sorted(self.replicas_by_node.get(node_id, ()))]
 
     def replicas_of(self, namespace: str, name: str) -> list[Replica]:
-        """The replicas of a workload, sorted by id."""
+        """Returns the replicas of a workload, sorted by id."""
         return [self.replicas[i] for i in sorted(self.replicas_by_workload.get((namespace, name), ()))]
 
     def spec_of(self, replica: Replica) -> WorkloadSpec | None:
-        """The spec of the replica's generation; None if its workload is gone."""
+        """Returns the spec of the replica's generation, or None if its workload is gone."""
         record = self.workloads.get((replica.namespace, replica.workload))
         return None if record is None else spec_of_generation(record, replica.generation)
 
     def host_ports_on(self, node_id: str, *, sharing: WorkloadKey | None = None) -> set[tuple[int, str]]:
-        """The (port, protocol) pairs that a node's replicas hold, including stopping ones. Excludes the shareable ports
-        of the workload `sharing`.
-        """
+        """Returns the (port, protocol) pairs that a node's replicas hold, including stopping ones. Excludes the
+        shareable ports of the workload `sharing`."""
         taken: set[tuple[int, str]] = set()
         for replica_id in self.replicas_by_node.get(node_id, ()):
             replica = self.replicas[replica_id]
@@ -227,7 +227,8 @@ class State:
 
     @property
     def answers_since(self) -> int:
-        """The log index from which all results are still in the deduplication cache; 0 if none was evicted yet."""
+        """Returns the log index from which all results are still in the deduplication cache; 0 if none was evicted
+        yet."""
         log = self.results.log
         return log.oldest.index if len(log) >= log.limit else 0
 
@@ -246,7 +247,7 @@ class State:
     def _with_network(self, node_id: str, old: NodeNetwork, new: NodeNetwork) -> State:
         """Updates the indexes for a change of a node's network."""
         subnets = self.subnets
-        released, taken = ([block for subnet in each.subnets for block in blocks(subnet)] for each in (old, new))
+        released, taken = ([block for subnet in network.subnets for block in blocks(subnet)] for network in (old, new))
         for block in released:
             if subnets.get(block) == node_id:
                 subnets = subnets.delete(block)
@@ -352,6 +353,7 @@ class State:
         return replace(self, events=log, results=results, rows_index=rows_index or self.rows_index)
 
     def _with_index(self, replica: Replica) -> State:
+        """Returns the state with the replica added to the indexes."""
         key = (replica.namespace, replica.workload)
         by_workload = _add(self.replicas_by_workload, key, replica.id)
         if not replica.node_id:
@@ -370,6 +372,7 @@ class State:
         )
 
     def _unindexed(self, replica: Replica) -> State:
+        """Returns the state with the replica removed from the indexes."""
         key = (replica.namespace, replica.workload)
         by_workload = _discard(self.replicas_by_workload, key, replica.id)
         if not replica.node_id:
@@ -415,8 +418,8 @@ class State:
             here, there = getattr(self, index), getattr(rebuilt, index)
             assert here == there, f"index {index} is {here}, and should be {there}"
         for node in self.nodes.values():
-            held = [r for r in self.replicas_on(node.id) if not r.stopping]
-            over = resources.exceeded(resources.total(r.fragment for r in held), node.device.capacity)
+            held = [replica for replica in self.replicas_on(node.id) if not replica.stopping]
+            over = resources.exceeded(resources.total(replica.fragment for replica in held), node.device.capacity)
             assert not over, f"node {node.id} is over-committed in {over}: {[(r.id, r.fragment) for r in held]}"
         for key, record in self.workloads.items():
             assert key == (record.metadata.namespace, record.metadata.name), f"{key} holds {record.metadata}"
@@ -451,7 +454,7 @@ class State:
 
 
 def spec_of_generation(record: WorkloadRecord, generation: int) -> WorkloadSpec | None:
-    """The spec of a generation of a workload; None when it is no longer kept."""
+    """Returns the spec of a generation of a workload, or None if it is no longer kept."""
     if generation == record.generation:
         return record.spec
     return next((revision.spec for revision in record.history if revision.generation == generation), None)
@@ -466,21 +469,23 @@ def _with_host_networks(
 
 
 def is_preempted(replica: Replica) -> bool:
-    """Whether a replica was preempted and has not stopped yet."""
+    """Returns whether a replica was preempted and has not stopped yet."""
     return replica.stopping and replica.stop_reason == PREEMPTED and replica.status.phase is not ReplicaPhase.LOST
 
 
 def _indexed(replica: Replica) -> tuple[str, str, str, ResourceAmounts, bool, bool]:
+    """Returns the replica's fields that the indexes depend on."""
     lost = replica.status.phase is ReplicaPhase.LOST  # a lost replica holds no host ports
     return replica.namespace, replica.workload, replica.node_id, replica.fragment, lost, is_preempted(replica)
 
 
 def awaits_other_workloads(spec: WorkloadSpec) -> bool:
-    """Whether a replica can be placed only after another workload's replicas."""
+    """Returns whether a replica can be placed only after another workload's replicas."""
     return bool(spec.depends_on) or any(term.required for term in spec.placement.affinity)
 
 
 def _listed(index: Map[WorkloadKey, bool], key: WorkloadKey, wanted: bool) -> Map[WorkloadKey, bool]:
+    """Returns the set `index` with the key if `wanted`, and else without it."""
     if wanted is (key in index):
         return index
     return index.set(key, True) if wanted else index.delete(key)

@@ -36,7 +36,7 @@ class Loop(Protocol):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Subsystem:
-    """`state`, `api` and `routes` list the packages that have a module of that name."""
+    """Declares a subsystem's parts. `state`, `api` and `routes` list the packages that have a module of that name."""
 
     state: tuple[str, ...] = ()  # pure modules with `COMMANDS`, and optionally `TABLE`, `TABLES`, `DISK_TABLES`
     api: tuple[str, ...] = ()  # modules that define `SERVICERS`
@@ -55,7 +55,9 @@ def loops(backend: object) -> list[Loop]:
 
 
 def module_names(part: Part) -> tuple[str, ...]:
-    return tuple(f"{name}.{package}.{part}" for name, each in _declared().items() for package in getattr(each, part))
+    return tuple(
+        f"{name}.{package}.{part}" for name, subsystem in _declared().items() for package in getattr(subsystem, part)
+    )
 
 
 def load(part: Part) -> tuple[ModuleType, ...]:

@@ -1,4 +1,4 @@
-"""How a resource kind is stored. `fsm.registry` collects the declarations, and snapshots follow from them."""
+"""Defines how a resource kind is stored. `fsm.registry` collects the declarations, and snapshots follow from them."""
 
 from __future__ import annotations
 
@@ -26,8 +26,8 @@ def _with_own_revision(record: R, revision: int) -> R:
 
 @dataclass(frozen=True, slots=True, kw_only=True, eq=False)
 class Table(Generic[R]):
-    """The records of one kind, by namespace and name. Read them with `State.table(record type)`; write them with
-    `Transition.put` and `Transition.remove`.
+    """Declares the records of one kind, by namespace and name. Read them with `State.table(record type)`; write them
+    with `Transition.put` and `Transition.remove`.
 
     A table may also store one integer, its epoch, such as the number of the key that encrypts all its records. Read it
     with `State.epoch(record type)`; write it with `Transition.set_epoch`.
@@ -78,7 +78,7 @@ class TableContents(Generic[R]):
 
     @property
     def schema(self) -> int:
-        """The oldest snapshot schema that holds all records."""
+        """Returns the oldest snapshot schema that holds all records."""
         since, needs = self.table.since, self.table.needs
         return since if needs is None else max([since, *map(needs, self.records.values())])
 

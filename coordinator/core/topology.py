@@ -14,12 +14,13 @@ _NODE_KEYS: Final = ("node", "hostname")
 
 
 def labels_of(node: Node) -> Mapping[str, str]:
-    """The labels for listing a node: the device's own, overridden by those of administrators."""
+    """Returns the labels for listing a node: the device's own, overridden by those of administrators."""
     return {**node.device.labels, **node.labels} if node.device.labels else node.labels
 
 
 def domain_of(node: Node, topology_key: str) -> str:
-    """A node's domain for a topology key. Nodes without a value share one domain, because they may be co-located."""
+    """Returns a node's domain for a topology key. Nodes without a value share one domain, because they may be
+    co-located."""
     if topology_key in _NODE_KEYS:
         return node.id
     if topology_key == "zone":

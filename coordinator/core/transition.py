@@ -40,25 +40,26 @@ class Transition:
 
     @property
     def changes(self) -> tuple[Change, ...]:
-        """One change per object, in the order in which the objects were first touched."""
+        """Returns one change per object, in the order in which the objects were first touched."""
         return tuple(self._changes.values())
 
     def accepted(self, changed: str, *, revision: int | None = None) -> ApplyResult:
         return ApplyResult(accepted=True, revision=self.index if revision is None else revision, changed=changed)
 
     def outcome(self, before: State, *, revision: int) -> ApplyResult:
-        """`updated` if anything was written since `before`, else `unchanged` at the object's `revision`."""
+        """Returns the result `updated` if anything was written since `before`, else `unchanged` at the object's
+        `revision`."""
         return self.accepted("unchanged", revision=revision) if self.state is before else self.accepted("updated")
 
     def node(self, node_id: str) -> Node:
-        """Raises NotFound (NodeUnknown)."""
+        """Returns the node with this id. Raises NotFound (NodeUnknown)."""
         node = self.state.nodes.get(node_id)
         if node is None:
             raise NotFound(f"node {node_id} does not exist", reason="NodeUnknown")
         return node
 
     def workload(self, namespace: str, name: str, *, even_if_deleting: bool = False) -> WorkloadRecord:
-        """Raises NotFound (WorkloadUnknown), FailedPrecondition (WorkloadDeleting)."""
+        """Returns a workload's record. Raises NotFound (WorkloadUnknown), FailedPrecondition (WorkloadDeleting)."""
         record = self.state.workloads.get((namespace, name))
         if record is None:
             raise NotFound(f"workload {namespace}/{name} does not exist", reason="WorkloadUnknown")
@@ -75,13 +76,13 @@ class Transition:
         self._touch(Change("node", node_id, deleted=True))
 
     def put_workload(self, record: WorkloadRecord, *, metadata_only: bool = False) -> None:
-        """`metadata_only`: the spec is unchanged."""
+        """Stores a workload with a new revision. `metadata_only`: the spec is unchanged."""
         metadata = record.metadata
-        fell = not metadata_only and self._falls(record)
+        fell = not metadata_only and self._lowers_priority(record)
         self.state = self.state.with_workload(replace(record, revision=self.index))
         self._touch(Change("workload", metadata.name, metadata.namespace, False, "", metadata_only, fell))
 
-    def _falls(self, record: WorkloadRecord) -> bool:
+    def _lowers_priority(self, record: WorkloadRecord) -> bool:
         before = self.state.workloads.get((record.metadata.namespace, record.metadata.name))
         return before is not None and record.spec.priority < before.spec.priority
 

@@ -28,35 +28,35 @@ from cloudless.errors import FailedPrecondition
 
 
 def level(state: State) -> int:
-    """The schema that every coordinator has announced support for; 0 if none has announced yet."""
+    """Returns the schema that every coordinator has announced support for; 0 if none has announced yet."""
     return _level_of(state.coordinators)
 
 
 def schema_of_all(state: State, *, known: int = SCHEMA) -> int:
-    """The newest schema that may be proposed. Without coordinator records, this coordinator is alone and the result is
-    `known`. A joining coordinator proposes nothing until it has applied its own announcement."""
+    """Returns the newest schema that may be proposed. Without coordinator records, this coordinator is alone and the
+    result is `known`. A joining coordinator proposes nothing until it has applied its own announcement."""
     understood = _level_of(state.coordinators)
     return understood if 0 < understood < known else known
 
 
 def keep_runs(state: State) -> bool:
-    """Whether every coordinator keeps the results and version of runs. Safe to use in apply: unlike `schema_of_all`, it
-    depends only on the log, so members agree on it at every entry."""
+    """Returns whether every coordinator keeps the results and version of runs. It is safe to use in apply: unlike
+    `schema_of_all`, it depends only on the log, so members agree on it at every entry."""
     return level(state) >= KEPT_RUNS_SCHEMA
 
 
 def forget_plans(state: State) -> bool:
-    """Like `keep_runs`: whether the results of plans are left out of the deduplication cache."""
+    """Returns whether the results of plans are left out of the deduplication cache. Safe in apply, like `keep_runs`."""
     return level(state) >= REPEATS_SCHEMA
 
 
 def correct_times(state: State) -> bool:
-    """Like `keep_runs`: whether times that a wrong clock wrote may be set back."""
+    """Returns whether times that a wrong clock wrote may be set back. Safe in apply, like `keep_runs`."""
     return level(state) >= CORRECTED_TIMES_SCHEMA
 
 
 def recount(state: State) -> bool:
-    """Like `keep_runs`: whether apply rechecks a plan for replicas lost with their device or its capacity."""
+    """Returns whether apply rechecks a plan for replicas lost with their device or its capacity; see `keep_runs`."""
     return level(state) >= RECOUNTED_SCHEMA
 
 
@@ -66,7 +66,8 @@ def reworded(state: State, text: str, *, formerly: str) -> str:
 
 
 def refusal(command: Command, state: State, *, needed: int, known: int = SCHEMA) -> FailedPrecondition | None:
-    """Why this command, which needs log schema `needed`, must not be proposed yet (UpgradeNotFinished), or None."""
+    """Returns the error (UpgradeNotFinished) if this command, of log schema `needed`, must not be proposed yet, else
+    None."""
     if needed <= schema_of_all(state, known=known) or type(command) in FOUNDATION:
         return None
     behind = _furthest_behind(state.coordinators)
@@ -85,8 +86,8 @@ def refusal(command: Command, state: State, *, needed: int, known: int = SCHEMA)
 
 
 def too_old(state: State, coordinator_id: str, *, schema: int) -> FailedPrecondition | None:
-    """The error (CoordinatorTooOld) if a joining or starting coordinator's `schema` is too old for the entries that the
-    log may contain; otherwise None."""
+    """Returns the error (CoordinatorTooOld) if a joining or starting coordinator's `schema` is too old for the entries
+    that the log may contain, else None."""
     needed = level(state)
     if schema >= needed:
         return None

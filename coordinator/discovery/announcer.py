@@ -26,6 +26,7 @@ async def announce(own: OwnAddress, directory: Directory, credentials: Callable[
     """Runs until cancelled. A failure is logged once, and retried: the coordinator works without mDNS."""
 
     def wanted() -> tuple[list[str], bytes]:
+        """Returns the LAN hosts to announce, and the fabric's root certificates."""
         # An advertised address names a second interface on which a wildcard listener is meant to be found.
         further = directory.own_api if addresses.is_wildcard(own.api) else ()
         hosts = dict.fromkeys(map(choice.host_of, (own.here, *further)))
@@ -48,6 +49,7 @@ async def announce(own: OwnAddress, directory: Directory, credentials: Callable[
 
 
 async def _start(stack: contextlib.AsyncExitStack, name: str, hosts: list[str], bound: str, roots_pem: bytes) -> None:
+    """Announces the coordinator over mDNS on these hosts, until `stack` closes."""
     mdns = await asyncio.to_thread(importlib.import_module, "cloudless.discovery.mdns")
     if hosts := [host for host in mdns.lan_hosts() if host in hosts]:
         port, tags = addresses.split(bound, "listen.api")[1], choice.fabric_tags(roots_pem)

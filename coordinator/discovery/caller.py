@@ -35,7 +35,7 @@ log = structlog.get_logger(__name__)
 
 
 class Caller:
-    """Event loop only. `nodes` returns the fabric's nodes."""
+    """Calls the nodes that lost this coordinator. Event loop only. `nodes` returns the fabric's nodes."""
 
     def __init__(self, config: CoordinatorConfig, clock: Clock, nodes: Callable[[], Mapping[str, Node]]) -> None:
         self._config, self._clock, self._nodes = config, clock, nodes
@@ -47,7 +47,7 @@ class Caller:
         self._changed = asyncio.Event()
 
     def connected(self, node_id: str, peer: str, port: int) -> None:
-        """Call when a session begins. `peer` is its source, as gRPC writes it, and `port` is from Hello."""
+        """Records the address of a node whose session begins. `peer` is as gRPC writes it, and `port` is from Hello."""
         if host := host_of_peer(peer):
             self._contacts[node_id] = Contact(host, port if 0 < port <= _PORT_MAX else 0, self._here)
             self._changed.set()
@@ -61,22 +61,26 @@ class Caller:
                 self._contacts.setdefault(name, Contact(str(host), port & _PORT_MAX, through))
 
     def contacts(self) -> dict[str, str]:
-        """Each node's host:port for calls. That of a node on another coordinator is its first overlay endpoint."""
+        """Returns each node's host:port for calls. That of a node on another coordinator is its first overlay
+        endpoint."""
         nodes = self._nodes()
         found = {
             name: node.network.endpoints[0] for name, node in nodes.items() if node.network and node.network.endpoints
         }
-        return found | {name: joined(c.host, c.port) for name, c in self._contacts.items() if c.port and name in nodes}
+        callable_at = {name: contact for name, contact in self._contacts.items() if contact.port and name in nodes}
+        return found | {name: joined(contact.host, contact.port) for name, contact in callable_at.items()}
 
     def left_behind(self) -> dict[str, str]:
-        """The nodes that have not connected since this coordinator moved, each with the address that it used."""
+        """Returns the nodes that have not connected since this coordinator moved, each with the address that it
+        used."""
         names = calls.left_behind(self._contacts, here=self._here, connected=self._connected)
         return {name: self._contacts[name].through for name in names if self._contacts[name].through}
 
     async def run(
         self, hub: SessionHub, here: Callable[[], str], port: int, send: Callable[[bytes, Endpoint], None]
     ) -> None:
-        """Runs until cancelled. `here` returns this coordinator's address, and `port` is the advertised one."""
+        """Calls the nodes that are left behind and saves their addresses, until cancelled. `here` returns this
+        coordinator's address, and `port` is the advertised one."""
         called: dict[str, tuple[int, float]] = {}
         next_s = 0.0
         while True:
@@ -96,6 +100,7 @@ class Caller:
                 await wait_for_event(self._changed, 1.0)
 
     def _update(self, hub: SessionHub, here: str) -> None:
+        """Refreshes the contacts and the set of connected nodes from the session hub."""
         if here != self._here:
             self._here, self._since_ms = here, self._clock.monotonic_ms()
         self._connected = hub.connected()
@@ -119,7 +124,10 @@ class Caller:
     def _load(self) -> dict[str, Contact]:
         try:
             stored = json.loads(self._path.read_bytes())
-            return {name: Contact(str(ip_address(a)), int(b) & _PORT_MAX, str(c)) for name, (a, b, c) in stored.items()}
+            return {
+                name: Contact(str(ip_address(host)), int(port) & _PORT_MAX, str(through))
+                for name, (host, port, through) in stored.items()
+            }
         except FileNotFoundError:
             return {}
         except (OSError, ValueError, TypeError, AttributeError) as error:
@@ -127,9 +135,12 @@ class Caller:
             return {}
 
     async def _save(self) -> None:
-        """A failed write is not repeated before the next change: a full disk must not fill the log too."""
+        """Saves the contacts. A failed write is not repeated before the next change: a full disk must not fill the
+        log."""
         self._saved = dict(self._contacts)
-        data = json.dumps({name: (each.host, each.port, each.through) for name, each in self._saved.items()})
+        data = json.dumps(
+            {name: (contact.host, contact.port, contact.through) for name, contact in self._saved.items()}
+        )
         try:
             await asyncio.to_thread(write_private, self._path, data.encode())
         except OSError as error:

@@ -29,7 +29,8 @@ async def find_members(
     methods: Collection[str],
     readdress: Callable[[str, str], None],
 ) -> None:
-    """Runs until cancelled. `readdress` makes the engine dial a member at this address, until the log has a new one."""
+    """Searches for the other members whenever there is no leader, until cancelled. `readdress` makes the engine dial a
+    member at this address, until the log has a new one."""
     searches = 0
     redirected: set[str] = set()
     while True:
@@ -55,12 +56,12 @@ async def find_members(
 
 
 def _has_one_host(member: Coordinator) -> bool:
-    """Whether its API address shows where its member listener is."""
+    """Returns whether the member's API and member listeners have the same host."""
     return choice.host_of(member.member_address) in map(choice.host_of, member.api_addresses)
 
 
 async def _recorded_address(member: Coordinator, own: Credentials) -> str:
-    """The first address in the log at which the member is; its host name may lead to a new place."""
+    """Returns the first recorded address at which the member answers, or ""; its host name may lead to a new place."""
     for address in member.api_addresses:
         if await coordinator_at(address, roots_pem=own.bundle_pem, trust_domain=own.trust_domain) == member.id:
             return address

@@ -22,8 +22,9 @@ log = structlog.get_logger(__name__)
 
 
 class OwnAddress:
-    """Event loop only. `api`, `enroll` and `member` are the bound addresses; `member` is empty without that listener.
-    `recorded`: the API addresses that the log has for this coordinator. `member_moved` gets each new member address.
+    """Publishes this coordinator's addresses. Event loop only. `api`, `enroll` and `member` are the bound addresses;
+    `member` is empty without that listener. `recorded` holds the API addresses that the log has for this coordinator.
+    `member_moved` gets each new member address.
 
     `here` is the API listener's address on this machine, which differs from the advertised one behind NAT.
     """
@@ -50,7 +51,7 @@ class OwnAddress:
         self._publish()
 
     async def run(self) -> None:
-        """Runs until cancelled."""
+        """Publishes the addresses again whenever the machine's address or name changes, until cancelled."""
         async with asyncio.TaskGroup() as group:
             if self._names and not self._listen.advertise:
                 group.create_task(self._follow_name())
@@ -93,9 +94,10 @@ class OwnAddress:
 
 
 def name_of(host: str) -> str:
-    """This machine's host name, in a form that resolves to this IP address; "" if there is none. Blocks.
+    """Returns this machine's host name, in a form that resolves to this IP address; "" if there is none. Blocks.
 
-    Debian resolves the plain name to 127.0.1.1, so the reverse lookup supplies the name that the router registered."""
+    Debian resolves the plain name to 127.0.1.1, so the reverse lookup supplies the name that the router registered.
+    """
     names = [socket.gethostname()]
     with contextlib.suppress(OSError):
         names.insert(0, socket.gethostbyaddr(host)[0])
@@ -107,5 +109,6 @@ def name_of(host: str) -> str:
 
 
 def _is_host_name(name: str) -> bool:
-    """A provider's reverse name, such as host-203-0-113-7.example.net, does not move with the machine."""
+    """Returns whether the name's first label is this machine's host name. A provider's reverse name, such as
+    host-203-0-113-7.example.net, does not move with the machine."""
     return name.isascii() and name.partition(".")[0].lower() == socket.gethostname().partition(".")[0].lower()

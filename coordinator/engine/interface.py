@@ -1,4 +1,4 @@
-"""The interface between the store and an engine. The engine commits entries; the store applies them.
+"""Defines the interface between the store and an engine. The engine commits entries; the store applies them.
 
 Three engines implement `ConsensusEngine`: `engine.single` (one member), `raft` (one, three or five) and `etcd`. One
 conformance and fault suite runs against all of them (`test/conformance/test_engine.py`). Code above the store does not
@@ -27,7 +27,7 @@ RunBlocking = Callable[[Callable[[], Any]], Awaitable[Any]]
 
 @quick_frozen
 class Committed:
-    """An entry's position in the log, and the result of applying it on this member."""
+    """Holds an entry's position in the log, and the result of applying it on this member."""
 
     index: int
     term: int
@@ -36,10 +36,10 @@ class Committed:
 
 @dataclass(frozen=True, slots=True)
 class MemberStatus:
-    """One coordinator, as the local engine sees it. `address`: its member listener (host:port). `match_index`: the
-    newest entry known to be on its disk, or -1 if only the leader knows. `contact_age_ms`: the time since its last
-    response, or -1 if unknown. `round_trip_us`: its usual response time, including any disk write, or 0 if not
-    measured."""
+    """Describes one coordinator, as the local engine sees it. `address`: its member listener (host:port).
+    `match_index`: the newest entry known to be on its disk, or -1 if only the leader knows. `contact_age_ms`: the time
+    since its last response, or -1 if unknown. `round_trip_us`: its usual response time, including any disk write, or 0
+    if not measured."""
 
     id: str
     address: str = ""
@@ -52,8 +52,9 @@ class MemberStatus:
 
 @dataclass(frozen=True, slots=True)
 class EngineStatus:
-    """`role`: leader, follower, candidate, learner or removed. `leader`: the known leader's id, or "". `successor`: the
-    learner that is to replace the only voter, or the voter that has just done so."""
+    """Describes an engine's role and log. `role`: leader, follower, candidate, learner or removed. `leader`: the known
+    leader's id, or "". `successor`: the learner that is to replace the only voter, or the voter that has just done
+    so."""
 
     engine: str
     member: str
@@ -69,7 +70,7 @@ class EngineStatus:
 
 
 class StateHost(Protocol):
-    """The state that an engine feeds; `store.Store` implements it. All methods belong to the event loop."""
+    """Holds the state that an engine feeds; `store.Store` implements it. All methods belong to the event loop."""
 
     @property
     def applied_index(self) -> int: ...
@@ -89,14 +90,15 @@ class StateHost(Protocol):
         ...
 
     async def install(self, body: bytes) -> tuple[int, int]:
-        """As `load`, on a running store: decodes in a thread, then replaces the state. Watchers get Compacted."""
+        """Loads a snapshot on a running store: decodes in a thread, then replaces the state. Watchers get Compacted.
+        Returns and raises as `load`."""
         ...
 
 
 @dataclass(frozen=True, slots=True)
 class EngineDependencies:
-    """An engine's dependencies. `directory` is the store's, and is locked. `seconds` is a monotonic timer. The engine
-    must call `on_failure` once when it fails permanently. `real_io`: neither `filesystem` nor `run_blocking` is
+    """Holds an engine's dependencies. `directory` is the store's, and is locked. `seconds` is a monotonic timer. The
+    engine must call `on_failure` once when it fails permanently. `real_io`: neither `filesystem` nor `run_blocking` is
     simulated, so the engine may bypass them (`wal.syncer`).
 
     `tables` are the host's. An engine sends a copy with each snapshot, installs the copy before the snapshot, and
@@ -146,12 +148,12 @@ class ConsensusEngine(Protocol):
 
     @property
     def leader(self) -> str:
-        """The known leader's id, or ""."""
+        """Returns the known leader's id, or ""."""
         ...
 
     @property
     def failure(self) -> CloudlessError | None:
-        """Why this engine can never commit again (a failed disk, removed from the cluster), or None."""
+        """Returns why this engine can never commit again (a failed disk, removed from the cluster), or None."""
         ...
 
     def on_leadership(self, listener: Callable[[bool], None]) -> None:
@@ -174,7 +176,7 @@ class ConsensusEngine(Protocol):
 
 @runtime_checkable
 class Purgeable(Protocol):
-    """An engine that can remove old entries and snapshots ahead of time. `Store.purge` drives it."""
+    """Removes an engine's old entries and snapshots ahead of time. `Store.purge` drives it."""
 
     def begin_purge(self) -> None:
         """Stores later entries separately, so that the earlier entries can be removed."""
@@ -192,8 +194,8 @@ def purge_incomplete(index: int) -> Unavailable:
 
 @runtime_checkable
 class Membership(Protocol):
-    """Membership changes. Any member accepts them and forwards them to the leader. An engine without members of its own
-    (single, etcd) raises FailedPrecondition (NotReplicated). All are idempotent.
+    """Changes the membership. Any member accepts changes and forwards them to the leader. An engine without members of
+    its own (single, etcd) raises FailedPrecondition (NotReplicated). All methods are idempotent.
 
     Raises FailedPrecondition: ChangeUnderWay, UnknownMember, NotCaughtUp, LastVoter, MajoritySilent, MemberIdUsed,
     MoveUnderWay, SeveralMembers; Unavailable.
@@ -220,7 +222,7 @@ class Membership(Protocol):
 
 
 class NotReplicated:
-    """The `Membership` of an engine that has no members of its own."""
+    """Refuses every membership change, for an engine that has no members of its own."""
 
     def __init__(self, engine: str) -> None:
         self._engine = engine

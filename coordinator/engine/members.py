@@ -19,8 +19,7 @@ CONFIGURATION: Final = b"\x00c"
 
 
 def other_members(own_id: str, start: StoredSnapshot | None, internal: Sequence[LogEntry]) -> tuple[str, ...]:
-    """The other members' ids, from the newest configuration in the snapshot or the log's internal entries. Raises
-    Corrupt."""
+    """Returns the other members' ids, from the newest configuration in the snapshot or the log. Raises Corrupt."""
     newest, behind = (start.configuration, start.index) if start is not None and start.configuration else (b"", 0)
     for entry in internal:
         if entry.index > behind and entry.data.startswith(CONFIGURATION):
@@ -35,8 +34,7 @@ def other_members(own_id: str, start: StoredSnapshot | None, internal: Sequence[
 
 
 def one_of_several(others: Iterable[str]) -> InvalidArgument:
-    """The single-member engine's error for a data directory from a larger cluster. `others`: the known other
-    members."""
+    """Returns the single-member engine's error for a data directory from a larger cluster with the members `others`."""
     named = f" (others: {', '.join(sorted(others))})" if others else ""
     return InvalidArgument(
         f"store.engine is single, but this is one of several coordinators{named}",

@@ -1,4 +1,4 @@
-"""The single-member engine: an entry is committed once it is on the local disk."""
+"""Implements the single-member engine: an entry is committed once it is on the local disk."""
 
 from __future__ import annotations
 
@@ -74,9 +74,9 @@ class _Pending:
 
 
 async def open_single(parts: EngineDependencies, host: StateHost) -> SingleEngine:
-    """An `OpenEngine`: recovers the host to the end of the log, all of which is committed. Also raises InvalidArgument
-    (WrongEngine), without changing anything, for a data directory from a larger cluster, where the end of the log may
-    be uncommitted."""
+    """Opens the single-member engine, and recovers the host to the end of the log, all of which is committed. Raises as
+    an `OpenEngine`, and InvalidArgument (WrongEngine), without changing anything, for a data directory from a larger
+    cluster, where the end of the log may be uncommitted."""
 
     def check(start: StoredSnapshot | None, internal: Sequence[LogEntry]) -> None:
         if others := other_members(parts.member, start, internal):
@@ -92,7 +92,7 @@ async def open_single(parts: EngineDependencies, host: StateHost) -> SingleEngin
 
 
 class SingleEngine:
-    """The only member: see `interface.ConsensusEngine`. Every start begins a new term, and it leads from the start.
+    """Implements `interface.ConsensusEngine` for a single member. Every start begins a new term, which it leads.
 
     Proposals that arrive while one group is being synced form the next group. Proposals of one caller keep their order.
     """
@@ -246,11 +246,11 @@ class SingleEngine:
                 self._committed(group)
             self._flushed()
             return
-        task = self._loop.create_task(self._write_outside(group))
+        task = self._loop.create_task(self._write_off_loop(group))
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
 
-    async def _write_outside(self, group: list[_Pending]) -> None:
+    async def _write_off_loop(self, group: list[_Pending]) -> None:
         try:
             await self._run_blocking(lambda: self._write(group))
         except Exception as error:
@@ -281,6 +281,7 @@ class SingleEngine:
         self._new_term = None
 
     def _flushed(self) -> None:
+        """Ends a flush, and schedules the next if proposals are waiting."""
         self._flushing = False
         if self._queue:
             self._schedule()
@@ -288,6 +289,7 @@ class SingleEngine:
             self._settle()
 
     def _committed(self, group: list[_Pending]) -> None:
+        """Marks a written group as committed, and applies it."""
         self._pace.took(self._wal.last_sync_s)
         self._durable.extend(group)
         self._commit_index = self._wal.last_index
@@ -324,6 +326,7 @@ class SingleEngine:
         self._settle()
 
     def _refuse(self, group: list[_Pending], error: Exception) -> None:
+        """Fails a group's proposals after a write error. Any error but DiskFull also fails the engine."""
         if isinstance(error, DiskFull):
             for pending in group:
                 self._answer(pending, error)
@@ -348,6 +351,7 @@ class SingleEngine:
         self._settle()
 
     def _answer(self, pending: _Pending, error: CloudlessError) -> None:
+        """Fails one proposal with the error."""
         self._release(pending)
         if not pending.future.done():
             pending.future.set_exception(error.copy())
@@ -357,5 +361,6 @@ class SingleEngine:
         self._held_bytes -= len(pending.data)
 
     def _settle(self) -> None:
+        """Signals that the engine is idle, if no proposal or flush is pending."""
         if not self._held_entries and not self._flushing and not self._durable:
             self._idle.set()

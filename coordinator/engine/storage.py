@@ -1,4 +1,4 @@
-"""The disk storage that the single and Raft engines share: the log and snapshots in one directory."""
+"""Implements the disk storage that the single and Raft engines share: the log and snapshots in one directory."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ log = structlog.get_logger(__name__)
 
 @dataclass(eq=False)
 class Storage:
-    """One member's log and snapshots. Created by `Storage.open`."""
+    """Holds one member's log and snapshots. Created by `Storage.open`."""
 
     wal: Log
     snapshots: Snapshots
@@ -86,7 +86,7 @@ class Storage:
         return size, self.wal.compact(self.snapshots.compactable_index())
 
     def is_purged(self, index: int) -> bool:
-        """Whether no file holds an entry at or below `index`, or an earlier state. Blocks."""
+        """Returns whether no file holds an entry at or below `index`, or an earlier state. Blocks."""
         return self.wal.is_purged(index) and min(self.snapshots.indexes(), default=0) >= index
 
     def incoming(self, index: int, total_bytes: int) -> IncomingSnapshotFile:
@@ -106,7 +106,7 @@ class Storage:
 
 
 def _is_behind(content: LogContent, start: StoredSnapshot, *, installs: bool) -> bool:
-    """Whether the log has no valid entries after this snapshot, and must be emptied.
+    """Returns whether the log has no valid entries after this snapshot, and must be emptied.
 
     A conflicting entry at the snapshot's index was never committed, nor was any after it. It may have a later term
     (figure 3.7 of the dissertation). In that case the snapshot's entry was committed in a still later term, by a leader

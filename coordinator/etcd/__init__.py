@@ -1,4 +1,4 @@
-"""The etcd engine: stores the log and snapshots in an etcd cluster that the operator already runs.
+"""Implements the etcd engine, which stores the log and snapshots in an etcd cluster that the operator runs.
 
 May import: `engine` and the layers below it; never `store` or `raft`.
 """

@@ -58,7 +58,7 @@ class Appender:
         self.idle.set()
 
     async def append(self, data: bytes, term: int | None) -> Committed:
-        """As `ConsensusEngine.propose`."""
+        """Queues an entry and waits until it is committed and applied, as `ConsensusEngine.propose` does."""
         if self._held_entries >= QUEUE_ENTRIES_MAX or self._held_bytes + len(data) > QUEUE_BYTES_MAX:
             raise ResourceExhausted(
                 f"{self._held_entries} writes are waiting for etcd",
@@ -80,7 +80,7 @@ class Appender:
                 self.idle.set()
 
     def stop(self) -> None:
-        """Queued proposals are still appended, but the appender no longer waits for an unresponsive etcd."""
+        """Stops waiting for an unresponsive etcd. Queued proposals are still appended."""
         self._stopping = True
 
     def refuse_waiting(self, error: CloudlessError) -> None:
@@ -89,7 +89,7 @@ class Appender:
         self._queue.clear()
 
     async def run(self) -> None:
-        """Runs until cancelled. On exit, fails the proposals of the batch in flight."""
+        """Appends the queued batches until cancelled. On exit, fails the proposals of the batch in flight."""
         while True:
             await self._due.wait()
             self._due.clear()
@@ -161,7 +161,8 @@ class Appender:
         self._replica.accept([LogEntry(first + offset, entry_term, data) for offset, data in enumerate(datas)])
 
     def _after_refusal(self, group: list[_Pending], answer: rpc_pb2.TxnResponse) -> None:
-        heads, leaders = (r.response_range.kvs for r in answer.responses)
+        """Requeues a batch whose comparison failed, with the new head, or fails it if its term has ended."""
+        heads, leaders = (response.response_range.kvs for response in answer.responses)
         fence = group[0].term
         if fence is not None and (not leaders or leaders[0].create_revision != fence):
             self._refuse(group, no_longer_leads(fence))
@@ -184,6 +185,7 @@ class Appender:
         return int(answer.kvs[0].mod_revision) if answer.kvs[0].value == value else 0
 
     async def _after_silence(self, group: list[_Pending], error: CloudlessError) -> None:
+        """Fails a batch as of unknown outcome, and rereads the log head."""
         self._refuse(group, _outcome_unknown(error.message, remedy=error.remedy))
         await self._refresh_head()
 
@@ -209,6 +211,7 @@ class Appender:
 
 
 def _answer(pending: _Pending, index: int, term: int, done: asyncio.Future[object]) -> None:
+    """Completes a proposal with the result or the error of applying its entry."""
     if pending.future.done() or done.cancelled():
         return
     if (error := done.exception()) is not None:

@@ -24,7 +24,7 @@ _PAUSE_S: Final = 5.0  # etcd's password check is deliberately slow
 
 
 class Authenticator:
-    """The authentication state of one client. Does nothing without a user name."""
+    """Holds the authentication state of one client. Does nothing without a user name."""
 
     def __init__(self, username: str, password_file: Path) -> None:
         """Raises InvalidArgument (BadSetting) if only one argument is set, or the password file is unreadable."""
@@ -48,7 +48,7 @@ class Authenticator:
             return self._metadata
         now_s = asyncio.get_running_loop().time()
         if now_s < self._refused_until_s:
-            raise self._wrong()
+            raise self._wrong_password()
         try:
             request = pb.AuthenticateRequest(name=self._username, password=self._password())
         except InvalidArgument as error:
@@ -59,7 +59,7 @@ class Authenticator:
             details = str(error.details() or "")
             if _WRONG in details:
                 self._refused_until_s = now_s + _PAUSE_S
-                raise self._wrong() from None
+                raise self._wrong_password() from None
             if _NOT_ENABLED not in details:
                 raise
             self._metadata = ()
@@ -68,8 +68,8 @@ class Authenticator:
         return self._metadata
 
     def outdated(self, details: str, metadata: Metadata) -> bool:
-        """Whether etcd rejected a call, without executing it, because this token is stale. If so, drops the token; the
-        call can be retried."""
+        """Returns whether etcd rejected a call, without executing it, because this token is stale. If so, drops the
+        token; the call can be retried."""
         if not self._username or not any(words in details for words in _OUTDATED):
             return False
         self.forget(metadata)
@@ -91,7 +91,7 @@ class Authenticator:
                 remedy="correct store.etcd.password_file, or let the coordinator's user read that file",
             ) from None
 
-    def _wrong(self) -> Unavailable:
+    def _wrong_password(self) -> Unavailable:
         return Unavailable(
             f"etcd rejected the password of user {self._username}",
             reason="EtcdRefused",

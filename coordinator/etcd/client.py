@@ -1,4 +1,4 @@
-"""The etcd client: endpoint selection, timeouts, and translation of errors to Cloudless errors.
+"""Implements the etcd client: endpoint selection, timeouts, and translation of errors to Cloudless errors.
 
 It uses gRPC's asynchronous client for the few RPCs that the engine needs. Calls go to the endpoint that last responded,
 and move to the next endpoint after a call without a response.
@@ -68,25 +68,27 @@ _RIGHTS_CHANGED: Final = "revision of auth store is old"  # any user's permissio
 
 
 def after_prefix(prefix: bytes) -> bytes:
-    """The end of the range of all keys that begin with `prefix`, which does not end in 0xff."""
+    """Returns the end of the range of all keys that begin with `prefix`, which does not end in 0xff."""
     return prefix[:-1] + bytes((prefix[-1] + 1,))
 
 
 def put(key: bytes, value: bytes, *, lease: int = 0) -> pb.RequestOp:
-    """An operation of a transaction."""
+    """Returns a transaction's put operation."""
     return pb.RequestOp(request_put=pb.PutRequest(key=key, value=value, lease=lease))
 
 
 def get(key: bytes, end: bytes = b"") -> Any:
+    """Returns a transaction's read operation."""
     return pb.RequestOp(request_range=pb.RangeRequest(key=key, range_end=end))
 
 
 def delete(key: bytes, end: bytes = b"") -> pb.RequestOp:
+    """Returns a transaction's delete operation."""
     return pb.RequestOp(request_delete_range=pb.DeleteRangeRequest(key=key, range_end=end))
 
 
 def if_modified_at(key: bytes, revision: int) -> pb.Compare:
-    """A comparison that is true if the key was last written at `revision`, or, for 0, if the key does not exist."""
+    """Returns a comparison that holds if the key was last written at `revision`, or, for 0, does not exist."""
     return pb.Compare(result=pb.Compare.EQUAL, target=pb.Compare.MOD, key=key, mod_revision=revision)
 
 
@@ -95,7 +97,7 @@ def if_created_at(key: bytes, revision: int) -> pb.Compare:
 
 
 class EtcdClient:
-    """One etcd cluster. Belongs to one event loop."""
+    """Calls one etcd cluster. Belongs to one event loop."""
 
     def __init__(self, config: EtcdConfig) -> None:
         """Raises InvalidArgument (BadSetting) if a TLS file cannot be read or the set of files is incomplete."""
@@ -131,8 +133,8 @@ class EtcdClient:
     async def range(
         self, key: bytes, end: bytes = b"", *, revision: int = 0, limit: int = 0, newest_first: bool = False
     ) -> Any:
-        """A linearizable read in key order, at `revision` if given. Raises Compacted if etcd has compacted that
-        revision."""
+        """Reads keys linearizably, in key order, at `revision` if given. Raises Compacted if etcd has compacted
+        that."""
         order = pb.RangeRequest.DESCEND if newest_first else pb.RangeRequest.ASCEND
         request = pb.RangeRequest(key=key, range_end=end, revision=revision, limit=limit, sort_order=order)
         return await self._call(stubs.KVStub, "Range", request)
@@ -140,12 +142,12 @@ class EtcdClient:
     async def txn(
         self, compare: Sequence[pb.Compare], success: Sequence[pb.RequestOp], failure: Sequence[pb.RequestOp] = ()
     ) -> Any:
-        """Raises Unavailable if the outcome is unknown. After DiskFull the transaction may also have been applied: etcd
-        applies the write that exceeds its quota, but still reports "no space"."""
+        """Runs a transaction. Raises Unavailable if the outcome is unknown. After DiskFull the transaction may also
+        have been applied: etcd applies the write that exceeds its quota, but still reports "no space"."""
         return await self._call(stubs.KVStub, "Txn", pb.TxnRequest(compare=compare, success=success, failure=failure))
 
     async def delete(self, key: bytes, end: bytes = b"") -> int:
-        """Returns the number of deleted keys."""
+        """Deletes a key or a range, and returns the number of deleted keys."""
         answer = await self._call(stubs.KVStub, "DeleteRange", pb.DeleteRangeRequest(key=key, range_end=end))
         return int(answer.deleted)
 

@@ -23,7 +23,7 @@ SNAPSHOTS_MAX: Final = 3  # maximum snapshots kept in etcd's history
 
 
 class Compactor:
-    """Event loop only. `tasks` holds the pending compactions, for the owner to cancel."""
+    """Compacts etcd's history. Event loop only. `tasks` holds the pending compactions, for the owner to cancel."""
 
     def __init__(self, client: EtcdClient) -> None:
         self._client = client
@@ -31,7 +31,7 @@ class Compactor:
         self.tasks: set[asyncio.Task[None]] = set()
 
     def replaced(self, revision: int) -> None:
-        """A snapshot was stored at this revision of etcd."""
+        """Schedules a delayed compaction up to the revision at which a snapshot was stored."""
         due = asyncio.Event()
         self._due.append(due)
         if len(self._due) > SNAPSHOTS_MAX:
@@ -41,7 +41,7 @@ class Compactor:
         task.add_done_callback(self.tasks.discard)
 
     async def _compact(self, revision: int, due: asyncio.Event) -> None:
-        """A failure is harmless: the compaction after the next snapshot covers this revision too."""
+        """Compacts once it is due. A failure is harmless: the next snapshot's compaction covers this revision too."""
         await wait_for_event(due, HISTORY_S)
         self._due.remove(due)
         try:

@@ -40,8 +40,8 @@ log = structlog.get_logger(__name__)
 
 @dataclass(frozen=True, slots=True)
 class FabricIdentity:
-    """`name` identifies the fabric uniquely and is the same on all its coordinators. `begun`: this coordinator knows
-    that the fabric has a log."""
+    """Identifies a fabric. `name` is unique, and the same on all its coordinators. `begun` is set if this coordinator
+    knows that the fabric has a log."""
 
     name: str
     machine: Machine[Any]
@@ -49,7 +49,7 @@ class FabricIdentity:
 
 
 class IndexFile:
-    """The coordinator's applied index, stored on its local disk. `index` is 0 if there is no file. Blocking."""
+    """Stores the coordinator's applied index on its local disk. `index` is 0 if there is no file. Blocks."""
 
     def __init__(self, filesystem: Filesystem, directory: Path) -> None:
         self._filesystem = filesystem
@@ -62,7 +62,8 @@ class IndexFile:
                 log.warning("etcd.note_unreadable", file=str(self._path), cause=str(error))
 
     def write(self, index: int) -> None:
-        """Only logs disk errors: the log is in etcd, so a full or broken disk must not stop the coordinator."""
+        """Stores a higher index. Only logs disk errors: the log is in etcd, so a bad disk must not stop the
+        coordinator."""
         if index <= self.index:
             return
         temporary = self._path.with_suffix(".tmp")
@@ -132,7 +133,8 @@ async def check_consistency(
 
 
 def _missing(keys: Keys, parts: EngineDependencies) -> Corrupt | InvalidArgument:
-    if _has_log(parts):
+    """Returns the error for a log that etcd lacks: WrongEngine if it is on the local disk, else LogMissing."""
+    if _has_local_log(parts):
         return InvalidArgument(
             f"store.engine is etcd, but the log of this coordinator is on its disk ({parts.directory})",
             reason="WrongEngine",
@@ -146,7 +148,7 @@ def _missing(keys: Keys, parts: EngineDependencies) -> Corrupt | InvalidArgument
     )
 
 
-def _has_log(parts: EngineDependencies) -> bool:
+def _has_local_log(parts: EngineDependencies) -> bool:
     return any(name.endswith(".wal") for name in parts.filesystem.list_names(parts.directory / "wal"))
 
 
@@ -213,7 +215,7 @@ def _tables_lost() -> Corrupt:
 
 
 class _Reader:
-    """A minimal `StateHost` with only a state and tables."""
+    """Implements a minimal `StateHost` with only a state and tables."""
 
     def __init__(self, machine: Machine[object], tables: Tables | None) -> None:
         self._tables = tables

@@ -1,4 +1,4 @@
-"""The engine for an existing etcd (3.4 or later), which stores the log, its snapshots and the leader key.
+"""Implements the engine for an existing etcd (3.4 or later), which stores the log, snapshots and the leader key.
 
 Any member can append, with a compare-and-swap transaction on the log head; entries proposed meanwhile are batched into
 the next transaction. Every member follows the log with a watch and applies it. The local disk holds only the applied
@@ -54,8 +54,8 @@ async def open_etcd(
     client: EtcdClient | None = None,
     fabric: FabricIdentity | None = None,
 ) -> EtcdEngine:
-    """An `OpenEngine`. The engine takes ownership of `client`, which is created from the settings if not given. The log
-    must belong to `fabric`; None skips that check.
+    """Opens the etcd engine, as an `OpenEngine`. The engine takes ownership of `client`, which is created from the
+    settings if not given. The log must belong to `fabric`; None skips that check.
 
     Raises Unavailable when etcd does not answer, Corrupt for keys that are not the engine's, InvalidArgument, and the
     errors of `consistency_check.check_consistency`.
@@ -75,7 +75,7 @@ async def open_etcd(
 
 
 class EtcdEngine:
-    """The etcd engine. Created by `open_etcd`."""
+    """Implements `ConsensusEngine` on etcd. Created by `open_etcd`."""
 
     def __init__(self, parts: EngineDependencies, host: StateHost, client: EtcdClient, note: IndexFile) -> None:
         self._parts = parts
@@ -139,6 +139,7 @@ class EtcdEngine:
             await asyncio.sleep(NOTE_S)
 
     async def _write_note(self) -> None:
+        """Writes the applied index to disk."""
         index = self._host.applied_index
         await self._parts.run_blocking(lambda: self._note.write(index))
 
@@ -159,6 +160,7 @@ class EtcdEngine:
         listener(self._told)
 
     def _tell(self) -> None:
+        """Notifies the listeners if this member has gained or lost leadership."""
         leads = self._leadership.term > 0
         if leads == self._told:
             return
@@ -168,6 +170,7 @@ class EtcdEngine:
             listener(leads)
 
     def _show_role(self) -> None:
+        """Sets the metrics of this member's role."""
         STATE.labels("leader").set(self._told)
         STATE.labels("follower").set(not self._told)
 
@@ -188,7 +191,8 @@ class EtcdEngine:
         return committed
 
     async def read_index(self) -> int:
-        """Callers in the same event loop iteration share one read. A read that was already sent is never shared."""
+        """Returns the log head's index once it is applied here. Callers in the same event loop iteration share one
+        read. A read that was already sent is never shared."""
         if self._failure is not None:
             raise self._failure.copy()
         if self._closed:
@@ -215,7 +219,7 @@ class EtcdEngine:
 
     @property
     def leader(self) -> str:
-        """Empty once etcd has been unreachable for the lease TTL, because the last known leader's lease may have
+        """Returns the leader's id, or "" once etcd has been unreachable for the lease TTL: its lease may have
         expired."""
         away = self._replica.silent_s * 1000 > self._parts.config.etcd.lease_ttl_ms
         return "" if away and not self._leadership.elected else self._leadership.holder
@@ -266,7 +270,7 @@ class EtcdEngine:
         self._parts.on_failure(error)
 
     async def save_snapshot(self, snapshot: StoredSnapshot) -> tuple[int, int]:
-        """Only the leader stores snapshots."""
+        """Stores a snapshot in etcd, and returns its size and the number of keys removed. Only the leader does so."""
         if not self.leading:
             return 0, 0
         term = self._leadership.term
@@ -289,7 +293,8 @@ class EtcdEngine:
         self._purging = True
 
     async def finish_purge(self, index: int) -> tuple[str, ...]:
-        """Only the leader's snapshots remove anything; every member verifies the result."""
+        """Verifies the purge up to `index`, compacts etcd if allowed, and returns what the operator must still remove.
+        Only the leader's snapshots remove anything."""
         self._purging = False
         client, keys = self._client, self._keys
         stored = (await client.range(keys.snapshot)).kvs

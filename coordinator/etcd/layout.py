@@ -1,4 +1,4 @@
-"""The key layout in etcd. All keys start with the setting `store.etcd.prefix`.
+"""Defines the key layout in etcd. All keys start with the setting `store.etcd.prefix`.
 
 PREFIX fabric                        identifies the fabric that owns the log
 PREFIX head                          "INDEX TERM" of the newest entry; every append compares and swaps it
@@ -30,7 +30,7 @@ _HEAD: Final = struct.Struct("<QII")  # term, number of entries, CRC-32 of the r
 
 @dataclass(frozen=True, slots=True)
 class Head:
-    """The newest entry. `revision` is the etcd revision of the last append, or 0 before the first."""
+    """Identifies the newest entry. `revision` is the etcd revision of the last append, or 0 before the first."""
 
     index: int = 0
     term: int = 0
@@ -50,8 +50,8 @@ class Head:
 
 @dataclass(frozen=True, slots=True)
 class SnapshotPointer:
-    """`tables_*` describe the table file. Without a table file they are 0, and are omitted from the JSON so that
-    earlier releases can read it."""
+    """Points to a snapshot in etcd. `tables_*` describe the table file. Without a table file they are 0, and are
+    omitted from the JSON so that earlier releases can read it."""
 
     index: int
     term: int
@@ -76,7 +76,7 @@ class SnapshotPointer:
 
 
 class Keys:
-    """Raises InvalidArgument (BadSetting) for an empty prefix: this etcd may have other users."""
+    """Builds the keys under a prefix. Raises InvalidArgument (BadSetting) if it is empty: etcd may have other users."""
 
     def __init__(self, prefix: str) -> None:
         if not prefix:
@@ -116,7 +116,7 @@ def encode_entries(term: int, datas: Sequence[bytes]) -> bytes:
 
 
 def decode_entries(value: bytes, *, first_index: int) -> list[LogEntry]:
-    """Raises Corrupt, and no other error, for a value that `encode_entries` did not produce."""
+    """Decodes a batch of entries. Raises Corrupt, and no other error, for a value not from `encode_entries`."""
     if len(value) < _HEAD.size:
         raise _damaged(f"the entries from {first_index} on")
     term, count, checksum = _HEAD.unpack_from(value)

@@ -1,4 +1,4 @@
-"""Leader election through an etcd key that is bound to its holder's lease.
+"""Elects the leader through an etcd key that is bound to its holder's lease.
 
 The key's create revision is the term: it only increases, and a transaction can compare it. The holder counts its lease
 from before the request and shortens it by a tenth, so it steps down by its own clock before etcd releases the key.
@@ -70,7 +70,7 @@ class Leadership:
 
     @property
     def elected(self) -> bool:
-        """Whether this member holds the key; it leads once it has caught up."""
+        """Returns whether this member holds the key; it leads once it has caught up."""
         return self._held_term > 0 and self._loop.time() < self._deadline_s
 
     def seen(self, holder: str, term: int) -> None:
@@ -98,8 +98,8 @@ class Leadership:
             self._lost.set()
 
     async def run(self) -> None:
-        """Runs until cancelled, then releases leadership immediately. After a failure, pauses so that others
-        can win."""
+        """Campaigns until cancelled, then releases leadership immediately. After a failure, pauses so that others can
+        win."""
         while True:
             try:
                 await self._campaign()
@@ -108,6 +108,7 @@ class Leadership:
                 await asyncio.sleep(_RETRY_S)
 
     async def _campaign(self) -> None:
+        """Tries once to take the leader key, and leads until it is lost. If it is taken, waits for its release."""
         began_s = self._loop.time()
         self._vacant.clear()
         lease, ttl_s = await self._client.grant(self._ttl_s)
@@ -147,6 +148,7 @@ class Leadership:
             raise
 
     async def _lead(self, lease: int, ttl_s: int) -> None:
+        """Catches up with the log, and renews the lease until leadership is lost."""
         caught_up = asyncio.ensure_future(self._catch_up())
         caught_up.add_done_callback(self._caught_up)
         give_up_at = self._loop.time() + _CATCH_UP_S
@@ -180,6 +182,7 @@ class Leadership:
             caught_up.cancel()
 
     def _caught_up(self, task: asyncio.Future[object]) -> None:
+        """Begins to lead once this member has caught up, or gives up the term if that failed."""
         if task.cancelled():
             return
         if (error := task.exception()) is not None:
@@ -191,6 +194,7 @@ class Leadership:
             self._on_change()
 
     def _extend(self, deadline_s: float) -> None:
+        """Sets the time at which this member steps down unless the lease is renewed."""
         self._deadline_s = deadline_s
         if self._watchdog is not None:
             self._watchdog.cancel()

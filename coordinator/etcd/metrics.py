@@ -1,4 +1,4 @@
-"""Metrics specific to the etcd engine. Those that all engines share are in `engine.single`."""
+"""Defines the metrics specific to the etcd engine. Those that all engines share are in `engine.single`."""
 
 from __future__ import annotations
 

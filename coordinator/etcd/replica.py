@@ -1,4 +1,4 @@
-"""This member's replica of the log in etcd: loaded at start, updated by a watch, and applied in order."""
+"""Keeps this member's replica of the log in etcd: loads it at start, watches it, and applies it in order."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ _RETRY_S: Final = 0.2
 
 @dataclass(eq=False, repr=False)
 class LogFollower:
-    """`head` is the newest entry that this member knows to be in etcd. Event loop only."""
+    """Follows the log in etcd. `head` is the newest entry that this member knows to be there. Event loop only."""
 
     client: EtcdClient
     keys: Keys
@@ -66,7 +66,7 @@ class LogFollower:
 
     @property
     def silent_s(self) -> float:
-        """Seconds for which etcd has been unreachable; 0 while it is reachable."""
+        """Returns the seconds for which etcd has been unreachable; 0 while it is reachable."""
         return 0.0 if self._silent_since_s is None else self._loop.time() - self._silent_since_s
 
     async def load(self) -> None:
@@ -101,7 +101,7 @@ class LogFollower:
             await asyncio.sleep(_RETRY_S)
 
     async def _drained(self) -> None:
-        """Backpressure: waits until the table writer has caught up."""
+        """Waits until the table writer has caught up, as backpressure."""
         if self.tables is not None:
             await self.tables.tables.drained()
 
@@ -248,6 +248,7 @@ class LogFollower:
             self._drain()
 
     def _drain(self) -> None:
+        """Applies the queued entries in order, in time slices, and completes their waiters."""
         self._draining = False
         if self._failure.done():
             return

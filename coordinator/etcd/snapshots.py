@@ -100,7 +100,8 @@ async def _store_parts(
     crc32: int,
     nonce: str,
 ) -> SnapshotPointer | None:
-    """Returns None if one of the `unchanged` conditions fails."""
+    """Writes the snapshot's body and tables in parts, and returns their pointer; None if an `unchanged` condition
+    fails."""
     parts = [snapshot.body[at : at + PART_BYTES] for at in range(0, len(snapshot.body), PART_BYTES)]
     pointer = SnapshotPointer(snapshot.index, snapshot.term, len(parts), len(snapshot.body), crc32, nonce)
     for number, part in enumerate(parts):

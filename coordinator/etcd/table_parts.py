@@ -45,7 +45,8 @@ class TableTransfer:
 
     @asynccontextmanager
     async def copied(self) -> AsyncIterator[TableCopy | None]:
-        """The copy is None if there are no tables or they are too large. Raises the errors of `Tables.copy`."""
+        """Yields a temporary copy of the tables, or None if there are none or they are too large. Raises as
+        `Tables.copy`."""
         size = await self.tables.read(View.used_bytes)
         OMITTED.set(size > self.bytes_max)
         if size > self.bytes_max:
@@ -65,6 +66,7 @@ class TableTransfer:
             self.tables.discard(copy)
 
     async def parts(self, copy: TableCopy) -> AsyncIterator[bytes]:
+        """Yields the copy in compressed parts."""
         for offset in range(0, copy.size_bytes, _PIECE_BYTES):
             yield await self.run_blocking(functools.partial(_compressed, copy, offset))
 
@@ -99,4 +101,5 @@ def _compressed(copy: TableCopy, offset: int) -> bytes:
 
 
 def _append(incoming: IncomingCopy, part: bytes) -> None:
+    """Decompresses a part, and appends it to the incoming copy."""
     incoming.append(zlib.decompressobj().decompress(part, _PIECE_BYTES))

@@ -22,7 +22,7 @@ _PUTS: Final = {cls: kind for cls in COMMANDS for kind in planner.KINDS if cls._
 
 
 class StoredState:
-    """`changes.change.Stored`."""
+    """Implements `changes.change.Stored` on the state."""
 
     def __init__(self, state: State) -> None:
         self._state = state
@@ -31,7 +31,9 @@ class StoredState:
         return _resource(key[0], self._records(key[0]).get(key[1:]))
 
     def all(self, kind: str, namespace: str) -> Iterator[Resource]:
-        return filter(None, (_resource(kind, each) for key, each in self._records(kind).items() if key[0] == namespace))
+        return filter(
+            None, (_resource(kind, record) for key, record in self._records(kind).items() if key[0] == namespace)
+        )
 
     def linked(self, kind: str, namespace: str, link: Link) -> Iterator[Resource]:
         records, names = self._records(kind), self._state.links.find(kind, namespace, link)
@@ -39,7 +41,7 @@ class StoredState:
         return filter(None, (_resource(kind, records[namespace, name]) for name in names))
 
     def everywhere(self, kind: str) -> Iterator[Resource]:
-        return filter(None, (_resource(kind, each) for each in self._records(kind).values()))
+        return filter(None, (_resource(kind, record) for record in self._records(kind).values()))
 
     def _records(self, kind: str) -> Mapping[tuple[str, str], object]:
         return self._state.workloads if kind == "Workload" else self._state.table(_RECORDS[kind.lower()])
@@ -47,12 +49,12 @@ class StoredState:
 
 @remembered
 def _in_order(names: Collection[str]) -> list[str]:
-    """Every plan asks whether its namespace has a restricted host, and there may be thousands."""
+    """Sorts the names, with a cache: every plan asks for its namespace's restricted hosts, which may be thousands."""
     return sorted(names)
 
 
 def _resource(kind: str, record: Any) -> Resource | None:
-    """Takes a record, or the command that puts one."""
+    """Converts a record, or the command that puts one, to a Resource; None if it is missing or being deleted."""
     if record is None or getattr(record, "deleting", False):
         return None
     if kind == "Secret":
@@ -67,20 +69,21 @@ def _resource(kind: str, record: Any) -> Resource | None:
 
 
 def put_by(command: Command) -> Resource | None:
-    """The resource that the command states as a whole, if it does."""
+    """Returns the resource that the command states as a whole, or None."""
     kind = _PUTS.get(type(command))
     return None if kind is None else _resource(kind, command)
 
 
 def changed_in(before: State, t: Transition) -> dict[Key, Resource | None]:
-    """The resources whose metadata or spec the transition has changed."""
+    """Returns the resources whose metadata or spec the transition has changed."""
     old, new = StoredState(before), StoredState(t.state)
-    keys = ((_KINDS[each.kind], each.namespace, each.key) for each in t.changes if each.kind in _KINDS)
+    keys = ((_KINDS[change.kind], change.namespace, change.key) for change in t.changes if change.kind in _KINDS)
     return {key: after for key in keys if (after := new.get(key)) != old.get(key)}
 
 
 def effect_of(command: Command, state: State, *, index: int, now_ms: int) -> dict[Key, Resource | None]:
-    """Tries the command, so that a new one needs no declaration. Empty if the log would refuse it."""
+    """Returns the resources that the command would change, or {} if the log would refuse it. It tries the command, so
+    that a new one needs no declaration."""
     t = Transition(state, index=index, now_ms=now_ms, actor="", request_id="")
     try:
         COMMANDS[type(command)].apply(t, command)

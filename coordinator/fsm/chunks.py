@@ -69,7 +69,7 @@ def _varint(data: bytes, at: int) -> tuple[int, int]:
 
 
 def in_order(keys: Iterable[K]) -> Iterator[K]:
-    """Like `sorted`, but in small runs: one sort of a million keys would hold the GIL too long."""
+    """Sorts the keys in small runs and merges them: one sort of a million keys would hold the GIL too long."""
     remaining: Any = iter(keys)
     runs: list[Any] = []
     while run := sorted(islice(remaining, _SORT_KEYS)):

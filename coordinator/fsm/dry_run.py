@@ -1,4 +1,4 @@
-"""Dry runs: runs the reconciler and the state machine on a snapshot until they converge.
+"""Performs dry runs: runs the reconciler and the state machine on a snapshot until they converge.
 
 A command is applied to the snapshot and the affected workloads are reconciled, with the same code as on the leader.
 Nodes are assumed to obey at once: assigned replicas become ready, and stopping replicas disappear. Time advances only
@@ -35,7 +35,8 @@ _MOVES: Final = frozenset({"NodeLost", "NodeDraining", "Evicted", "NoLongerMatch
 
 @dataclass(frozen=True, slots=True)
 class ReplicaChange:
-    """One difference. `change` is start, move, stop, preempt or pending; `replica_id` is empty for a new replica."""
+    """Describes one difference. `change` is start, move, stop, preempt or pending; a new replica has no
+    `replica_id`."""
 
     namespace: str
     workload: str
@@ -48,7 +49,7 @@ class ReplicaChange:
 
 @dataclass(frozen=True, slots=True)
 class WorkloadOutlook:
-    """A workload before and after. `message` describes any problem, or is empty."""
+    """Compares a workload before and after. `message` describes any problem, or is empty."""
 
     namespace: str
     name: str
@@ -67,8 +68,7 @@ class DryRunResult:
 
 
 class DryRun:
-    """A dry run on one snapshot. `index` is the snapshot's, and `now_ms` the wall clock time at which the run
-    starts."""
+    """Simulates commands on one snapshot. `index` is the snapshot's, and `now_ms` the wall clock time of the start."""
 
     def __init__(
         self, state: State, *, index: int, now_ms: int, weights: Weights, usage: Mapping[str, NodeUsage]
@@ -92,7 +92,7 @@ class DryRun:
         t = Transition(self.state, index=self._index, now_ms=self._now_ms, actor="system/what-if", request_id="")
         COMMANDS[type(command)].apply(t, command)
         check_quotas(self.state, t, command)
-        for change in [each for each in t.changes if each.kind == "workload"]:  # every preparation succeeds
+        for change in [entry for entry in t.changes if entry.kind == "workload"]:  # every preparation succeeds
             if (record := t.state.workloads.get((change.namespace, change.key))) and record.preparation:
                 t.note_workload(replace(record, preparation=None))
                 if record.preparation.restarts_dependents and not record.stopped_by:
@@ -120,7 +120,8 @@ class DryRun:
             self._enqueue(in_order(dirty_keys((Change("node", node_id),), self.state), self.state))
 
     def forecast(self) -> DryRunResult:
-        """Runs until nothing is left to do. Raises ResourceExhausted (ForecastTooLarge)."""
+        """Reconciles until nothing is left to do, and returns the differences. Raises ResourceExhausted
+        (ForecastTooLarge)."""
         plans = 0
         while self._queue or self._pass_time():
             key = self._queue.popleft()
@@ -156,11 +157,11 @@ class DryRun:
 
     def _enqueue(self, keys: Iterable[WorkloadKey]) -> None:
         for key in keys:
-            if key not in self._queued and not self._runs_by_clock(key):
+            if key not in self._queued and not self._is_active_cron(key):
                 self._queued.add(key)
                 self._queue.append(key)
 
-    def _runs_by_clock(self, key: WorkloadKey) -> bool:
+    def _is_active_cron(self, key: WorkloadKey) -> bool:
         record = self.state.workloads.get(key)
         return record is not None and record.spec.type is WorkloadType.CRON and not record.deleting
 
@@ -190,6 +191,7 @@ class DryRun:
             self.apply(ReportReplicas(node_id, tuple(by_node[node_id])))
 
     def _report(self, replica: Replica) -> ReportedReplica | None:
+        """Returns the report that an obedient node would send for a replica: gone, ready, or None."""
         if replica.stopping:
             return ReportedReplica(replica.id, replica.status, gone=True)
         if replica.status.phase is ReplicaPhase.ASSIGNED:
@@ -210,6 +212,7 @@ class DryRun:
         return DryRunResult(tuple(steps), tuple(outlook(before, after, key) for key in keys), after)
 
     def _steps_of(self, key: WorkloadKey) -> list[ReplicaChange]:
+        """Returns the moves, stops, starts and pending replicas of one workload, from before to after."""
         before = {r.id: r for r in self._before.replicas_of(*key)}
         after = {r.id: r for r in self.state.replicas_of(*key)}
         here = {i for i, r in after.items() if serves(r)}
@@ -237,7 +240,7 @@ class DryRun:
 
 
 def serves(replica: Replica) -> bool:
-    """Whether the replica is placed, and is not stopping, terminated or lost."""
+    """Returns whether the replica is placed, and is not stopping, terminated or lost."""
     return bool(replica.node_id) and not replica.stopping and replica.status.phase not in (*_ENDED, ReplicaPhase.LOST)
 
 

@@ -22,7 +22,7 @@ else:
 
 @quick_frozen
 class Entry:
-    """One entry of the log.
+    """Is one entry of the log.
 
     - `schema`: the value read from the log. `encode` writes the oldest schema that the command needs, so that an older
       member can read every command that it knows.
@@ -46,7 +46,7 @@ class Entry:
 
 
 def encode(entry: Entry) -> bytes:
-    """The entry's bytes for the log. Raises ValueError when a number does not fit its field."""
+    """Returns the entry's bytes for the log. Raises ValueError when a number does not fit its field."""
     schema = schema_of(entry.command)
     if entry.since_index:
         schema = max(schema, schemas.REPEATS_SCHEMA)

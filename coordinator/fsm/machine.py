@@ -1,4 +1,4 @@
-"""The state machine. The replicated state changes only through `apply`.
+"""Implements the state machine. The replicated state changes only through `apply`.
 
 `apply` is total and deterministic. It reads only the state and the entry: no clock, randomness or hash table order.
 Members that apply the same entries hold identical states. The text of a refusal is part of that state, so it cannot
@@ -29,8 +29,7 @@ _REMEDY_MAX: Final = 512
 
 @quick_frozen
 class Applied:
-    """The effects of one entry: its new `events`, its `changes` (one per object), its `traceparent`, and the `rows` for
-    the on-disk tables."""
+    """Holds one entry's effects: its `events`, `changes` (one per object), `traceparent`, and on-disk `rows`."""
 
     state: State
     result: ApplyResult
@@ -97,7 +96,7 @@ def _forgotten() -> FailedPrecondition:
 
 
 def _refused(state: State, t: Transition, error: Exception) -> tuple[Transition, ApplyResult]:
-    """An empty transition, and the result for a refused command."""
+    """Returns an empty transition, and the result for a refused command."""
     untouched = Transition(state, index=t.index, now_ms=t.now_ms, actor=t.actor, request_id=t.request_id)
     if isinstance(error, CloudlessError):
         # Tens of thousands of results are cached, so truncate errors that quote long input.

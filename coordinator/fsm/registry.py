@@ -105,7 +105,7 @@ _SCHEMA_USED: Final = finders(LAST_BY_FUNCTION)
 
 
 def schema_of(command: Command) -> int:
-    """The oldest log schema that can represent the whole command."""
+    """Returns the oldest log schema that can represent the whole command."""
     declared = COMMANDS[type(command)]
     since, needs = declared.since, declared.needs
     schema = _SCHEMA_USED[type(command)](command)

@@ -74,7 +74,7 @@ _Part: Final[Any] = quick_frozen(
 
 
 def encode(state: State, *, index: int, term: int, between: Between = lambda: None) -> bytes:
-    """The snapshot of `state` as of the log entry with this `index` and `term`."""
+    """Returns the snapshot of `state` as of the log entry with this `index` and `term`."""
     # `join` copies without the GIL. A growing buffer needs less memory, but holds the GIL each time it is moved.
     return b"".join(_chunks(state, index=index, term=term, between=between))
 
@@ -132,7 +132,7 @@ def _encoded(**fields: object) -> bytes:
 
 
 def decode(data: bytes, *, between: Between = lambda: None) -> tuple[State, int, int]:
-    """The state, its log index and term. Raises Corrupt if `data` is not a snapshot that this version can read."""
+    """Returns a snapshot's state, log index and term. Raises Corrupt if this version cannot read `data`."""
     builder = StateBuilder()
     schema, index, term, trust_domain = 0, 0, 0, ""
     rows_index, audit_sequence, checkpoint = 0, 0, AuditCheckpoint()
@@ -180,7 +180,7 @@ def _read(part: snapshot._Part, builder: StateBuilder) -> None:
 
 
 def log_schema_of(snapshot_schema: int) -> int:
-    """The log schema that was introduced with a snapshot schema; an upper bound for snapshot schemas up to 10."""
+    """Returns the log schema that came with a snapshot schema; an upper bound for snapshot schemas up to 10."""
     return snapshot_schema + _BEHIND_LOG
 
 
@@ -194,12 +194,14 @@ def _check_schema(schema: int) -> None:
 
 
 def _schema_of(state: State, between: Between) -> int:
-    """The oldest schema that can hold the whole state. A version that would drop a part then refuses the snapshot."""
+    """Returns the oldest schema that can hold the whole state. A version that would drop a part refuses the
+    snapshot."""
     declared = _declared_schema(state, between) - _BEHIND_LOG
     return max([declared, _built_in_schema(state), *(contents.schema for contents in state.tables.values())])
 
 
 def _declared_schema(state: State, between: Between) -> int:
+    """Returns the newest log schema that the state's field values need by their `Since` declarations, or 0."""
     newest = 0
     for field, records in _records(state).items():
         possible = newest_declared(get_args(_FIELDS[field])[0])
@@ -210,6 +212,7 @@ def _declared_schema(state: State, between: Between) -> int:
 
 
 def _built_in_schema(state: State) -> int:
+    """Returns the snapshot schema that the state needs for the features of early releases that declare none."""
     if state.rows_index:
         return disk_table.SNAPSHOT_SCHEMA
     if any(node.network for node in state.nodes.values()):
@@ -225,7 +228,7 @@ def _built_in_schema(state: State) -> int:
 
 
 def state_hash(state: State) -> str:
-    """SHA-256 (hex) of the state, without the index and term at which it was reached."""
+    """Returns the SHA-256 (hex) of the state, without the index and term at which it was reached."""
     digest = hashlib.sha256()
     for chunk in _chunks(state, index=0, term=0, between=lambda: None):
         digest.update(chunk)

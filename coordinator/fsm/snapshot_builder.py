@@ -32,7 +32,7 @@ R = TypeVar("R")
 
 
 class StateBuilder:
-    """Add every object once, then `finish`."""
+    """Builds a state from its objects. Add every object once, then call `finish`."""
 
     def __init__(self) -> None:
         self._nodes = Map[str, Node]().mutate()

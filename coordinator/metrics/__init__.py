@@ -1,4 +1,4 @@
-"""Fabric-wide Prometheus metrics, and the authenticated `/metrics` endpoint.
+"""Exports the fabric-wide Prometheus metrics, and serves the authenticated `/metrics` endpoint.
 
 May import: `rpc`, `sessions` and the layers below them.
 """

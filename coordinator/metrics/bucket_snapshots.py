@@ -1,4 +1,4 @@
-"""The leader's metrics about the off-site snapshots of buckets."""
+"""Computes the leader's metrics about the off-site snapshots of buckets."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ GAUGES: Final[Mapping[str, tuple[str, tuple[str, ...]]]] = {
 
 
 def samples(state: State, *, now_ms: int, named_max: int) -> Iterator[Sample]:
-    """Of the `named_max` most overdue buckets."""
+    """Yields the snapshot metrics of the `named_max` most overdue buckets."""
     for bucket in heapq.nsmallest(named_max, scheduled(state), key=_due_ms):
         last, labels = bucket.current_snapshots(), (bucket.metadata.namespace, bucket.metadata.name)
         yield "cloudless_bucket_snapshot_overdue_seconds", max(0, now_ms - _due_ms(bucket)) / 1000, labels

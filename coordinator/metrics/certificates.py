@@ -1,4 +1,4 @@
-"""The leader's metrics about the certificates of ingresses."""
+"""Computes the leader's metrics about the certificates of ingresses."""
 
 from __future__ import annotations
 
@@ -20,14 +20,15 @@ GAUGES: Final[Mapping[str, tuple[str, tuple[str, ...]]]] = {
 
 
 def samples(state: State, *, now_ms: int, named_max: int) -> Iterator[tuple[str, float, tuple[str, ...]]]:
-    """Name, value and labels. At most `named_max` hosts get their own series: those that expire first."""
-    records = [each for each in state.table(HostCertificate).values() if each.namespace]
-    states = Counter(status_of(state, each.namespace, each.host, now_ms=now_ms).state for each in records)
+    """Yields each metric's name, value and labels. Only the `named_max` hosts that expire first get their own
+    series."""
+    records = [record for record in state.table(HostCertificate).values() if record.namespace]
+    states = Counter(status_of(state, record.namespace, record.host, now_ms=now_ms).state for record in records)
     yield from (("cloudless_ingress_certificates", states[word], (word,)) for word in (PENDING, FAILED, READY, EXPIRED))
     lives = (
-        (stored.expires_at_ms, stored.not_before_ms, (each.namespace, each.ingress, each.host, stored.issuer))
-        for each in records
-        if (stored := each.stored) is not None
+        (stored.expires_at_ms, stored.not_before_ms, (record.namespace, record.ingress, record.host, stored.issuer))
+        for record in records
+        if (stored := record.stored) is not None
     )
     for end_ms, begin_ms, labels in heapq.nsmallest(named_max, lives):
         yield "cloudless_ingress_certificate_remaining_seconds", (end_ms - now_ms) / 1000, labels

@@ -96,7 +96,7 @@ async def measure_disk(log_directory: Path) -> None:
 
 
 class _Latest(Collector):
-    """The most recently collected metrics; empty on a follower."""
+    """Holds the most recently collected metrics; empty on a follower."""
 
     families: Iterable[GaugeMetricFamily] = ()
 
@@ -153,8 +153,8 @@ async def _count_nodes(gauges: _Gauges, state: State, live: Callable[[str], Live
             _add_node(gauges, node, report, {"offered": node.device.capacity, "reserved": holds, "used": uses})
         if number % _PER_TURN == 0:
             await asyncio.sleep(0)
-    for each in NodeState:
-        gauges.put("cloudless_nodes", states[each], each)
+    for node_state in NodeState:
+        gauges.put("cloudless_nodes", states[node_state], node_state)
     gauges.put("cloudless_nodes_cordoned", closed)
     for amount, of in (("offered", offered), ("reserved", reserved), ("used", used)):
         gauges.put("cloudless_cpu_cores", of.cpu_millis / 1000, amount)
@@ -164,15 +164,15 @@ async def _count_nodes(gauges: _Gauges, state: State, live: Callable[[str], Live
 
 
 def _named(nodes: Mapping[str, Node]) -> Container[str]:
-    """The ids of nodes with their own series. Above `NAMED_MAX`, only the normally most reliable of the nodes that are
-    not ready."""
+    """Returns the ids of the nodes with their own series. Above `NAMED_MAX`, these are only the normally most reliable
+    of the nodes that are not ready."""
     if len(nodes) <= NAMED_MAX:
         return nodes
     away = [node for node in nodes.values() if node.state is not NodeState.READY]
-    return {node.id for node in heapq.nlargest(NAMED_MAX, away, key=_clock_stability)}
+    return {node.id for node in heapq.nlargest(NAMED_MAX, away, key=_available_permille)}
 
 
-def _clock_stability(node: Node) -> int:
+def _available_permille(node: Node) -> int:
     return node.reliability.available_permille if node.reliability is not None else 0
 
 
@@ -201,7 +201,7 @@ def _add_node(gauges: _Gauges, node: Node, report: LiveNode | None, of: Mapping[
 
 
 def _count_volumes(gauges: _Gauges, state: State) -> None:
-    """At most `NAMED_MAX` volumes get their own series: the fullest."""
+    """Adds the volume gauges. Only the `NAMED_MAX` fullest volumes get their own series."""
     volumes = state.table(PersistentVolume).values()
     phases = Counter(volume.status.phase for volume in volumes)
     for phase in VolumePhase:
@@ -209,12 +209,13 @@ def _count_volumes(gauges: _Gauges, state: State) -> None:
     ready = (volume for volume in volumes if volume.status.phase is VolumePhase.READY)
     free = {
         node_id: free_bytes(state, state.nodes[node_id])
-        for node_id in {v.status.node_id for v in volumes}
+        for node_id in {volume.status.node_id for volume in volumes}
         if node_id in state.nodes
     }
 
     def size_of(volume: PersistentVolume) -> int:
-        """A thin volume can take all that its node has left, unless the node reports that it is short."""
+        """Returns the volume's size. A thin one can take all that its node has left, unless the node reports a
+        shortage."""
         status = volume.status
         return status.size_bytes + (free.get(status.node_id, 0) if status.thin and not status.message else 0)
 
@@ -244,5 +245,5 @@ async def _count_workloads(gauges: _Gauges, state: State) -> None:
             await asyncio.sleep(0)
     for phase in WorkloadPhase:
         gauges.put("cloudless_workloads", phases[phase], phase)
-    for each in ReplicaPhase:
-        gauges.put("cloudless_replicas", replicas[each], each)
+    for replica_phase in ReplicaPhase:
+        gauges.put("cloudless_replicas", replicas[replica_phase], replica_phase)

@@ -22,6 +22,7 @@ def guard(certificate: ServerCertificate, *, trust_domain: str, state: Callable[
     authentication = Authentication(trust_domain=trust_domain, state=state, clock=clock)
 
     def refusal(certificate_der: bytes) -> str:
+        """Returns why the client with this certificate is refused, or "" if it is admitted."""
         try:
             caller = authentication.principal(read_certificate(ssl.DER_cert_to_PEM_cert(certificate_der).encode()))
         except CloudlessError as error:

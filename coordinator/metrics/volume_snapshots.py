@@ -1,4 +1,4 @@
-"""The leader's metrics about volume snapshots, standbys and transfers."""
+"""Computes the leader's metrics about volume snapshots, standbys and transfers."""
 
 from __future__ import annotations
 
@@ -38,26 +38,27 @@ Sample = tuple[str, float, tuple[str, ...]]  # name, value and labels
 
 
 def samples(state: State, *, now_ms: int, named_max: int) -> Iterator[Sample]:
-    """Per-volume series are limited to `named_max` volumes: the most overdue, lagging or paused."""
-    phases = Counter(each.status.phase for each in state.table(VolumeSnapshot).values())
+    """Yields the metrics. Per-volume series are limited to `named_max` volumes: the most overdue, lagging or paused."""
+    phases = Counter(snapshot.status.phase for snapshot in state.table(VolumeSnapshot).values())
     yield from (("cloudless_volume_snapshots", phases[phase], (phase,)) for phase in SnapshotPhase)
     volumes = state.table(PersistentVolume)
-    transfers = {key: each.status.transfer for key, each in volumes.items() if each.status.transfer}
-    counts = Counter((each.kind, each.phase) for each in transfers.values())
+    transfers = {key: volume.status.transfer for key, volume in volumes.items() if volume.status.transfer}
+    counts = Counter((transfer.kind, transfer.phase) for transfer in transfers.values())
     for kind in TransferKind:
         yield from (("cloudless_volume_transfers", counts[kind, phase], (kind, phase)) for phase in TransferPhase)
-    for pause_ms, key in heapq.nlargest(named_max, ((t.pause_ms, key) for key, t in transfers.items() if t.pause_ms)):
+    pauses = ((transfer.pause_ms, key) for key, transfer in transfers.items() if transfer.pause_ms)
+    for pause_ms, key in heapq.nlargest(named_max, pauses):
         yield "cloudless_volume_transfer_pause_seconds", pause_ms / 1000, key
-    yield "cloudless_volume_kept_copies", sum(bool(each.status.kept_from) for each in volumes.values()), ()
-    wanting = {key: each for key, each in volumes.items() if each.status.uid and _has_standby(state, each)}
-    lags = ((_lag_ms(state, each, now_ms), key) for key, each in wanting.items())
+    yield "cloudless_volume_kept_copies", sum(bool(volume.status.kept_from) for volume in volumes.values()), ()
+    wanting = {key: volume for key, volume in volumes.items() if volume.status.uid and _has_standby(state, volume)}
+    lags = ((_lag_ms(state, volume, now_ms), key) for key, volume in wanting.items())
     for lag_ms, key in heapq.nlargest(named_max, lags):
         policy = volumes[key].spec.standby or StandbyPolicy()
         yield "cloudless_volume_standby_lag_seconds", lag_ms / 1000, key
         yield "cloudless_volume_standby_interval_seconds", (policy.interval_ms or INTERVAL_MS) / 1000, key
-    checks = (check_of(state, each) for each in volumes.values() if policy_of(state, each).schedule)
-    yield "cloudless_volume_checks_failed", sum(bool(each and each.failure) for each in checks), ()
-    scheduled = ((ms, key) for key, each in volumes.items() if (ms := _overdue_ms(state, each, now_ms)) is not None)
+    checks = (check_of(state, volume) for volume in volumes.values() if policy_of(state, volume).schedule)
+    yield "cloudless_volume_checks_failed", sum(bool(check and check.failure) for check in checks), ()
+    scheduled = ((ms, key) for key, volume in volumes.items() if (ms := _overdue_ms(state, volume, now_ms)) is not None)
     for overdue_ms, key in heapq.nlargest(named_max, scheduled):
         yield "cloudless_volume_snapshot_overdue_seconds", overdue_ms / 1000, key
         yield "cloudless_volume_snapshot_failed", _has_failed(state, volumes[key]), key
@@ -66,12 +67,14 @@ def samples(state: State, *, now_ms: int, named_max: int) -> Iterator[Sample]:
 
 
 def _has_standby(state: State, volume: PersistentVolume) -> bool:
-    """A default standby that no node can keep is not behind."""
+    """Returns whether the volume asks for a standby or has one. A default standby that no node can keep does not
+    count."""
     return volume.spec.standby is not None or latest_standby(state, volume) is not None
 
 
 def _lag_ms(state: State, volume: PersistentVolume, now_ms: int) -> int:
-    """Without a usable standby, the time since a user or a transfer last changed the volume."""
+    """Returns the standby's lag or, without a usable one, the time since a user or a transfer last changed the
+    volume."""
     standby, transfer = latest_standby(state, volume), volume.status.transfer
     if standby is not None and is_current(volume, standby) and is_available(state, volume):
         return 0
@@ -82,7 +85,8 @@ def _lag_ms(state: State, volume: PersistentVolume, now_ms: int) -> int:
 
 
 def _overdue_ms(state: State, volume: PersistentVolume, now_ms: int) -> int | None:
-    """None: no snapshot has been due yet, or there is no schedule."""
+    """Returns how long the volume's scheduled snapshot is overdue; None if none has been due or there is no
+    schedule."""
     policy, latest = policy_of(state, volume), latest_snapshot(state, volume)
     if (
         not policy.schedule
@@ -97,6 +101,9 @@ def _overdue_ms(state: State, volume: PersistentVolume, now_ms: int) -> int | No
 
 
 def _has_failed(state: State, volume: PersistentVolume) -> bool:
-    statuses = (each.status for each in reversed(own_snapshots(state, volume)))
-    last = next((each for each in statuses if each.finished_at_ms and each.trigger is not SnapshotTrigger.MOVE), None)
+    """Returns whether the volume's last finished snapshot, other than one for a move, has failed."""
+    statuses = (snapshot.status for snapshot in reversed(own_snapshots(state, volume)))
+    last = next(
+        (status for status in statuses if status.finished_at_ms and status.trigger is not SnapshotTrigger.MOVE), None
+    )
     return last is not None and last.phase is SnapshotPhase.FAILED

@@ -1,4 +1,4 @@
-"""The coordinator's side of networking. Nodes route the traffic; this package computes what they need to know.
+"""Implements the coordinator's side of networking. Nodes route the traffic; this package computes what they need.
 
 services      the Service kind, with its virtual IPs and node ports
 policies      the NetworkPolicy kind, which nodes evaluate

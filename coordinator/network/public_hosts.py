@@ -1,4 +1,4 @@
-"""The address at which clients reach a node, judged by the address from which its session comes."""
+"""Infers the address at which clients reach a node from the source address of its session."""
 
 from __future__ import annotations
 
@@ -7,8 +7,9 @@ from cloudless.core.syntax.host_names import parse_address
 
 
 def public_host(state: State, seen_at: str) -> str:
-    """A machine behind 1:1 NAT has only a private address, and its agent may connect to the coordinator beside it at
-    any advertised one. The first of them is the one at which the user reached that machine."""
+    """Returns `seen_at`, or the first address of the coordinator on the same machine if `seen_at` is private. A machine
+    behind 1:1 NAT has only a private address, and its agent may connect to the coordinator beside it at any advertised
+    one. The first of them is the one at which the user reached that machine."""
     if (seen := parse_address(seen_at)) is None or seen.is_global or seen.is_loopback:
         return seen_at
     for _, coordinator in sorted(state.coordinators.items()):

@@ -34,7 +34,8 @@ RELAY_NODES = Gauge("cloudless_relay_nodes", "Nodes that can be reached through 
 
 
 class RelayPort:
-    """Event loop only. `nodes` returns the fabric's current nodes; `bytes_per_s` limits the relayed traffic."""
+    """Reads the UDP port and answers or relays its datagrams. Event loop only. `nodes` returns the fabric's current
+    nodes; `bytes_per_s` limits the relayed traffic."""
 
     def __init__(self, listener: UdpSocket, nodes: Callable[[], Mapping[str, Node]], *, bytes_per_s: int) -> None:
         def is_key(node_id: str, key: bytes) -> bool:
@@ -77,6 +78,7 @@ class RelayPort:
         asyncio.get_running_loop().add_reader(self._socket.fileno(), self._read)
 
     def _read(self) -> None:
+        """Handles one burst of datagrams, and pauses reading if the burst was full."""
         now, read, relayed = time.monotonic(), 0, 0
         for datagram, source in self._socket.receive(_AT_ONCE):
             read += 1

@@ -1,4 +1,4 @@
-"""Notifications: the fabric tells its admins what goes wrong.
+"""Notifies the fabric's admins of what goes wrong.
 
 alerts     alerts and silences in the state and the API, and the leader's loop that sends the problems
 core       pure: the records, when a problem is an alert, what each channel is due, and the text of a message

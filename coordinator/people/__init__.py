@@ -1,5 +1,5 @@
-"""People: invitations, passwords, second factors and removal. It is above the subsystems whose records a removal ends
-or names."""
+"""Manages users' invitations, passwords, second factors and removal. It is above the subsystems whose records a removal
+ends or names."""
 
 from __future__ import annotations
 

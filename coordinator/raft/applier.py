@@ -29,8 +29,8 @@ _LOOK_AT_CLOCK: Final = 16  # entries applied between two clock checks
 
 @dataclass(eq=False, repr=False)
 class Applier:
-    """`index` is the last applied index. `on_applied(term)` is called after the first entry of each term,
-    `on_configuration` after a membership change, and `on_bug` if the host raises."""
+    """Applies committed entries to the host. `index` is the last applied index. `on_applied(term)` is called after the
+    first entry of each term, `on_configuration` after a membership change, and `on_bug` if the host raises."""
 
     host: StateHost
     wal: Log
@@ -112,7 +112,7 @@ class Applier:
         self.reads.applied(self.index)
 
     def _next(self) -> list[LogEntry]:
-        """The next few committed entries; empty if they must be read from the log first."""
+        """Returns the next few committed entries; empty if they must be read from the log first."""
         first, last = self.index + 1, min(self.index + _LOOK_AT_CLOCK, self._commit_index)
         if entries := self.cache.span(first, last):
             return entries
@@ -141,10 +141,12 @@ class Applier:
         self.run()
 
     def _hold_up(self) -> None:
+        """Pauses applying, for a log read or a snapshot installation."""
         self._held_up = True
         self._free.clear()
 
     def _go_on(self) -> None:
+        """Allows applying to continue after a pause."""
         self._held_up = False
         self._free.set()
 

@@ -25,8 +25,8 @@ ENOUGH: Final = 32
 
 
 class Batcher:
-    """`ready` is called on the event loop, a few iterations after a batch's first `begin`. `resting` returns whether no
-    earlier batch is in flight."""
+    """Decides when a batch of proposals is complete. `ready` is called on the event loop, a few iterations after a
+    batch's first `begin`. `resting` returns whether no earlier batch is in flight."""
 
     def __init__(self, *, seconds: Callable[[], float], ready: Callable[[], None], resting: Callable[[], bool]) -> None:
         self._resting = resting
@@ -43,7 +43,7 @@ class Batcher:
         self.under_way = False
 
     def begin(self) -> None:
-        """Called once per proposal."""
+        """Counts one proposal, and starts a batch if none is under way."""
         self._count += 1
         if not self.under_way:
             self.under_way = True
@@ -53,6 +53,7 @@ class Batcher:
             self._loop.call_soon(self._look)
 
     def _look(self) -> None:
+        """Calls `ready` if the batch has waited enough, or else checks again in the next loop iteration."""
         now_s = self._seconds()
         self._idle = self._idle + 1 if now_s - self._looked_s <= BUSY_S else 0
         self._looked_s = now_s

@@ -1,4 +1,4 @@
-"""The bytes of a snapshot transfer in a fabric with on-disk tables: the table file, then the snapshot file.
+"""Defines a snapshot transfer's bytes in a fabric with on-disk tables: the table file, then the snapshot file.
 
     offset  size  field (little-endian)
          0     8  magic
@@ -28,14 +28,14 @@ _HEAD: Final = struct.Struct("<8sIIQ")
 
 @dataclass(frozen=True, slots=True)
 class OutgoingBundle:
-    """The transfer of one snapshot. If `tables` is None, only the snapshot file is sent."""
+    """Reads the bytes of one snapshot transfer. If `tables` is None, only the snapshot file is sent."""
 
     snapshots: Snapshots
     index: int
     tables: TableCopy | None
 
     def total_bytes(self) -> int:
-        """Raises KeyError if the snapshot is gone."""
+        """Returns the size of the transfer. Raises KeyError if the snapshot is gone."""
         return self.snapshots.file_size(self.index) + (_HEAD.size + self.tables.size_bytes if self.tables else 0)
 
     def read(self, offset: int, length: int) -> bytes:

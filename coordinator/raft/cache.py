@@ -15,8 +15,8 @@ _SPARE_PLACES = 4096
 
 
 class RecentEntries:
-    """A contiguous suffix of the log, including entries that are not on disk yet. Only durable entries are evicted, so
-    every entry is in the cache or on disk."""
+    """Caches a contiguous suffix of the log, including entries that are not on disk yet. Only durable entries are
+    evicted, so every entry is in the cache or on disk."""
 
     def __init__(self, *, last_index: int, bytes_max: int = CACHE_BYTES_MAX) -> None:
         self._bytes_max = bytes_max
@@ -40,7 +40,7 @@ class RecentEntries:
 
     @property
     def crowded(self) -> bool:
-        """Whether the cache exceeds its size limit and needs `shrink`."""
+        """Returns whether the cache exceeds its size limit and needs `shrink`."""
         return self._bytes > self._bytes_max
 
     def extend(self, entries: Iterable[LogEntry]) -> None:
@@ -71,14 +71,14 @@ class RecentEntries:
         return self._entries[place] if self._dropped <= place < len(self._entries) else None
 
     def span(self, from_index: int, to_index: int) -> list[LogEntry]:
-        """The entries from `from_index` to `to_index` inclusive; empty if the first is not cached."""
+        """Returns the entries from `from_index` to `to_index` inclusive; empty if the first is not cached."""
         place = from_index - self._origin
         if place < self._dropped:
             return []
         return self._entries[place : to_index - self._origin + 1]  # type: ignore[return-value]
 
     def slice(self, from_index: int, to_index: int, *, bytes_max: int) -> tuple[LogEntry, ...]:
-        """Like `span`, but only as many entries as fit in `bytes_max`, and at least one. The last result is reused, so
+        """Returns the entries of `span` that fit in `bytes_max`, and at least one. The last result is reused, so
         followers at the same position share one tuple."""
         if self._sliced[:3] == (from_index, to_index, bytes_max):
             return self._sliced[3]

@@ -27,8 +27,8 @@ class ChunkSizer:
         self._bytes_per_s = 0.0
 
     def next_size(self, offset: int, now_s: float) -> int:
-        """The size of the chunk at `offset`. The previous chunk was requested at the previous call, and has arrived if
-        the offset advanced."""
+        """Returns the size of the chunk at `offset`. The previous chunk was requested at the previous call, and has
+        arrived if the offset advanced."""
         if offset > self._offset >= 0:
             took_s = max(now_s - self._asked_s, 0.0001)
             self._way_s = min(self._way_s or took_s, took_s)

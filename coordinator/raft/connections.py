@@ -35,12 +35,15 @@ class Connections:
         self._heard: set[str] = set()
 
     def update(self, state: State) -> None:
+        """Tells the transport which members to connect to and which to refuse, if that has changed."""
         committed = state.configuration_at(max(state.commit_index, state.log.base_index))
         wanted = _addresses(state)
-        self._moved = {m: (there, here) for m, (there, here) in self._moved.items() if wanted.get(m) == there}
-        wanted |= {m: here for m, (_, here) in self._moved.items()}
+        self._moved = {peer: (there, here) for peer, (there, here) in self._moved.items() if wanted.get(peer) == there}
+        wanted |= {peer: here for peer, (_, here) in self._moved.items()}
         refused = frozenset(committed.removed)
-        self._strangers = {m: at for m, at in self._strangers.items() if m not in wanted and m not in refused}
+        self._strangers = {
+            peer: at for peer, at in self._strangers.items() if peer not in wanted and peer not in refused
+        }
         wanted |= self._strangers
         wanted.pop(self._member, None)
         if wanted != self._connected:
@@ -75,6 +78,6 @@ class Connections:
 
 
 def _addresses(state: State) -> dict[str, str]:
-    """The addresses of the current members, and of the previous ones while a change is uncommitted."""
+    """Returns the addresses of the current members, and of the previous ones while a change is uncommitted."""
     committed = state.configuration_at(max(state.commit_index, state.log.base_index))
     return {member.id: member.address for member in (*committed.members, *state.configuration.members)}

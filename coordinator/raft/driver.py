@@ -250,6 +250,7 @@ class Driver:
         self.fail(Internal(f"bug in the replicated log: {error!r}", remedy="restart, and report this"))
 
     def wake(self) -> None:
+        """Schedules a turn, unless one is already scheduled."""
         if not self._scheduled and not self._stopped:
             self._scheduled = True
             self._loop.call_soon(self._turn)
@@ -259,16 +260,17 @@ class Driver:
         self.batcher.begin()
 
     def _resting(self) -> bool:
-        """Whether none of this member's proposals is in flight."""
+        """Returns whether none of this member's proposals is in flight."""
         return not (self.proposals.appended_count or self.forwarder.under_way)
 
     def _gathered(self) -> None:
+        """Takes a turn at once for a completed batch of proposals, unless one is scheduled."""
         if not self._scheduled:
             self._turn()
 
     @property
     def log_first_index(self) -> int:
-        """The index of the oldest readable entry. The core learns of a change slightly later."""
+        """Returns the index of the oldest readable entry. The core learns of a change slightly later."""
         return self._storage.wal.first_index
 
     def feed(self, event: events.Event) -> None:
@@ -421,6 +423,7 @@ class Driver:
             self.wake()
 
     def _on_durable(self, number: int, last_index: int, last_term: int) -> None:
+        """Sends the messages that waited for this write, and reports it to the core."""
         if self._stopped:
             return
         self._durable = number
@@ -444,12 +447,12 @@ class Driver:
         self.wake()
 
     def _on_applied(self, entry_term: int) -> None:
-        """Called when the first entry of a term is applied. The state of that term's leader is then up to date."""
+        """Rechecks leadership once the current term's first entry is applied: the leader's state is then up to date."""
         if entry_term == self.state.term:
             self._check_leading()
 
     def _on_configuration_applied(self) -> None:
-        """Called when a membership change is committed."""
+        """Schedules a reconnect after a committed membership change, or this member's stop if it was removed."""
         leaves = self._parts.member in self.state.configuration_at(self.applier.index).removed
         self._loop.call_later(GOODBYE_S, self._removed if leaves else self._reconnect)
 
@@ -459,10 +462,12 @@ class Driver:
             metrics.PEER_LAG.clear()  # drops the series of removed members; current members are set again
 
     def _removed(self) -> None:
+        """Stops this member because it was removed."""
         self.fail(removed(self._parts.member))
 
     def _on_installed(self, event: events.SnapshotInstalled) -> None:
-        """Called when the host has installed a durable snapshot. No other event may reach the core before this one."""
+        """Reports an installed snapshot to the core, and updates the log. No other event may reach the core before
+        it."""
         if self._stopped:
             return
         index, term = event.index, event.last_term
@@ -478,6 +483,7 @@ class Driver:
         self.wake()
 
     def _follow(self, index: int, term: int) -> None:
+        """Makes the log continue after an installed snapshot. Blocks."""
         with self.compacting:
             self._storage.follow(index, term)  # `maintenance` reports the removed entries to the core
 
@@ -485,6 +491,7 @@ class Driver:
         return self.state.role is Role.LEADER
 
     def _leads_in(self) -> int:
+        """Returns the term in which this member leads, or 0."""
         return self.state.term if self.state.role is Role.LEADER else 0
 
     def _check_leading(self) -> None:
@@ -500,6 +507,7 @@ class Driver:
         )
 
     def _show_role(self) -> None:
+        """Logs this member's role, and updates its metrics."""
         state = self.state
         TERM.set(state.term)
         name = role_name(state)

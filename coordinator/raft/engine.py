@@ -1,4 +1,4 @@
-"""The Raft engine: drives the pure `raft.core` with the log, a transport and the event loop.
+"""Implements the Raft engine, which drives the pure `raft.core` with the log, a transport and the event loop.
 
 engine     the interface for callers
 recovery   builds the core's initial state from disk
@@ -149,12 +149,12 @@ class RaftEngine:
 
     @property
     def state(self) -> State:
-        """The core's state, for tests and diagnosis."""
+        """Returns the core's state, for tests and diagnosis."""
         return self._driver.state
 
     @property
     def cluster_id(self) -> str:
-        """The current configuration's cluster id; "" on a member that has not learned it yet."""
+        """Returns the current configuration's cluster id; "" on a member that has not learned it yet."""
         return self._driver.state.configuration.cluster_id
 
     def on_leadership(self, listener: Callable[[bool], None]) -> None:
@@ -218,7 +218,8 @@ class RaftEngine:
         self._storage.wal.end_segment()
 
     async def finish_purge(self, index: int) -> tuple[str, ...]:
-        """Keeps no entries for members that lag: they get a snapshot."""
+        """Compacts the log and verifies the purge up to `index`. Keeps no entries for lagging members: they get a
+        snapshot."""
         async with self._saving:
             self._check_usable()
             driver, storage = self._driver, self._storage
@@ -234,7 +235,7 @@ class RaftEngine:
             return self._storage.wal.compact(to_index)
 
     def _needed_behind(self, snapshot_index: int) -> int:
-        """The index up to which the log may be compacted. A member that needs older entries gets a snapshot."""
+        """Returns the index up to which the log may be compacted. A member that needs older entries gets a snapshot."""
         state = self._driver.state
         if len(state.configuration.members) <= 1:
             return snapshot_index
@@ -289,7 +290,7 @@ class RaftEngine:
             await asyncio.sleep(0.001)
 
     async def close(self) -> None:
-        """See `ConsensusEngine.close`; may be repeated."""
+        """Transfers any leadership, lets pending proposals finish, and releases all resources. May be repeated."""
         if self._closing:
             await self._closed.wait()
             return

@@ -31,7 +31,7 @@ class _InFlight:
 
 
 class _Received:
-    """One Forward on the leader: answered when each of its entries is settled."""
+    """Collects the results of one Forward on the leader, and answers it once each of its entries is settled."""
 
     __slots__ = ("_answer", "_open", "_results")
 
@@ -48,7 +48,7 @@ class _Received:
 
 
 class Forwarder:
-    """`first_id` is random, so that a response to the previous process is never matched with a new request."""
+    """Forwards proposals. `first_id` is random, so that a response to the previous process matches no new request."""
 
     def __init__(
         self,
@@ -111,10 +111,11 @@ class Forwarder:
             self._give_up(lambda sent: sent.leader != leader, "the leader changed")
 
     def lost(self, member: str) -> None:
-        """The connection to this member broke."""
+        """Fails the requests in flight to a member whose connection broke."""
         self._give_up(lambda sent: sent.leader == member, "the connection to the leader broke")
 
     def sweep(self) -> None:
+        """Fails the requests in flight that have timed out."""
         now_s = self._seconds()
         self._give_up(lambda sent: sent.until_s <= now_s, "the leader did not answer")
 
@@ -154,6 +155,7 @@ class Forwarder:
         self._send(sender, ForwardResponse(number, results))  # a lost response appears as a broken connection
 
     def _repeated(self, sender: str, number: int) -> bool:
+        """Records a request id, and returns whether the sender has used it before."""
         order, known = self._seen.setdefault(sender, (deque(), set()))
         if number in known:
             return True

@@ -15,8 +15,8 @@ PING: Final = RequestVote(0, 0, 0, pre=True)  # a member in any term rejects thi
 
 
 class TailLatency:
-    """A high percentile of the newest samples, in milliseconds. A single outlier among several samples is ignored: the
-    member may have stalled."""
+    """Tracks a high percentile of the newest samples, in milliseconds. A single outlier among several samples is
+    ignored: the member may have stalled."""
 
     def __init__(self) -> None:
         self._samples: deque[tuple[float, float]] = deque(maxlen=SAMPLES)  # (time, duration)
@@ -31,7 +31,7 @@ class TailLatency:
 
     @property
     def value_ms(self) -> float:
-        """0 while nothing was measured."""
+        """Returns the percentile of the samples; 0 while nothing was measured."""
         if not self._samples:
             return 0.0
         ordered = sorted(sample_ms for _, sample_ms in self._samples)
@@ -68,12 +68,12 @@ class RoundTrips:
         self._sent.pop(member, None)
 
     def usual_ms(self, member: str) -> float:
-        """How long this member usually takes to answer; 0 while nothing was measured."""
+        """Returns how long this member usually takes to answer; 0 while nothing was measured."""
         latency = self._latencies.get(member)
         return 0.0 if latency is None else latency.value_ms
 
     def slowest_ms(self, members: tuple[str, ...], now_ms: float) -> float:
-        """The highest recent `usual_ms` among `members`."""
+        """Returns the highest recent `usual_ms` among `members`."""
         for latency in self._latencies.values():
             latency.forget(now_ms - ROUND_TRIPS_KEPT_MS)
-        return max((self._latencies[m].value_ms for m in members if m in self._latencies), default=0.0)
+        return max((self._latencies[member].value_ms for member in members if member in self._latencies), default=0.0)

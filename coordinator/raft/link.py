@@ -1,4 +1,4 @@
-"""The transport interface between members, and the messages that the shell adds to Raft's.
+"""Defines the transport interface between members, and the messages that the shell adds to Raft's.
 
 Raft's own messages are in `core.messages`. This module's messages carry the proposals and membership changes that a
 follower forwards to the leader.
@@ -18,7 +18,7 @@ from cloudless.coordinator.raft.core.messages import Message
 
 @dataclass(frozen=True, slots=True)
 class Forward:
-    """A follower's proposals, in order. The sender chooses `id`, and the response echoes it."""
+    """Carries a follower's proposals, in order. The sender chooses `id`, and the response echoes it."""
 
     id: int
     entries: tuple[bytes, ...]
@@ -26,7 +26,7 @@ class Forward:
 
 @dataclass(frozen=True, slots=True)
 class ForwardResult:
-    """The `index` and `term` of a committed entry, or the `code` (see `cloudless.errors`) and `reason` of a failure."""
+    """Holds a committed entry's `index` and `term`, or a failure's `code` (see `cloudless.errors`) and `reason`."""
 
     index: int = 0
     term: int = 0
@@ -38,7 +38,7 @@ class ForwardResult:
 
 @dataclass(frozen=True, slots=True)
 class ForwardResponse:
-    """One result for each entry of the Forward of this id, in order."""
+    """Carries one result for each entry of the Forward of this id, in order."""
 
     id: int
     results: tuple[ForwardResult, ...]
@@ -46,9 +46,9 @@ class ForwardResponse:
 
 @dataclass(frozen=True, slots=True)
 class ChangeRequest:
-    """`kind`: add, add-successor, promote, succeed, remove, check-removal or transfer; see
-    `engine.interface.Membership`. The kind introduce has no response: it announces that the sender, `member`, is at
-    `address`; see `connections`."""
+    """Asks the leader for a membership change. `kind`: add, add-successor, promote, succeed, remove, check-removal or
+    transfer; see `engine.interface.Membership`. The kind introduce has no response: it announces that the sender,
+    `member`, is at `address`; see `connections`."""
 
     id: int
     kind: str
@@ -58,7 +58,8 @@ class ChangeRequest:
 
 @dataclass(frozen=True, slots=True)
 class ChangeResponse:
-    """`reason` is "" on success, else as in `core.effects.ChangeAnswered`. `leader`: the leader after the change."""
+    """Answers a ChangeRequest. `reason` is "" on success, else as in `core.effects.ChangeAnswered`. `leader`: the
+    leader after the change."""
 
     id: int
     reason: str = ""
@@ -69,12 +70,12 @@ AnyMessage: TypeAlias = Message | Forward | ForwardResponse | ChangeRequest | Ch
 
 
 class Transport(Protocol):
-    """Best effort: a message arrives at most once over one connection, or not at all; nothing blocks. All methods and
-    callbacks belong to the event loop."""
+    """Carries messages between members, best effort: each arrives at most once over one connection, or not at all;
+    nothing blocks. All methods and callbacks belong to the event loop."""
 
     def start(self, on_message: Callable[[str, AnyMessage], None], on_lost: Callable[[str], None]) -> None:
-        """`on_message(sender, message)`: the sender's id is proved by its certificate. `on_lost(member)`: the
-        connection to it broke; messages in flight may be lost."""
+        """Starts delivering messages. `on_message(sender, message)`: the sender's id is proved by its certificate.
+        `on_lost(member)`: the connection to it broke; messages in flight may be lost."""
         ...
 
     def connect(self, members: Mapping[str, str]) -> None:
@@ -90,7 +91,7 @@ class Transport(Protocol):
         ...
 
     def send(self, to: str, message: AnyMessage) -> bool:
-        """Returns False if the message was dropped, because there is no connection or its backlog is full."""
+        """Queues a message. Returns False if it was dropped, because there is no connection or its backlog is full."""
         ...
 
     def flush(self) -> None:
@@ -98,7 +99,7 @@ class Transport(Protocol):
         ...
 
     def backlog_bytes(self, to: str) -> int:
-        """Bytes queued for `to`; 0 if there is no connection."""
+        """Returns the bytes queued for `to`; 0 if there is no connection."""
         ...
 
     async def close(self) -> None: ...

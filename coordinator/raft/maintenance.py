@@ -1,4 +1,4 @@
-"""A member's periodic tasks: expiring requests, measuring latency, and the leader's housekeeping."""
+"""Runs a member's periodic tasks: expiring requests, measuring latency, and the leader's housekeeping."""
 
 from __future__ import annotations
 
@@ -60,6 +60,7 @@ class MaintenanceTasks:
         )
 
     def _do(self) -> None:
+        """Runs the periodic tasks once, and wakes the driver."""
         self._timer = None
         driver, now_s = self._driver, self._loop.time()
         state = driver.state
@@ -98,7 +99,9 @@ class MaintenanceTasks:
         if driver.writer.full is not None and len(state.voters) > 1:
             self.hand_over()
         elif not driver.changes.under_way and not state.configuration.successor:
-            learner = next((m.id for m in state.configuration.members if not m.voter and self._caught_up(m.id)), "")
+            learner = next(
+                (peer.id for peer in state.configuration.members if not peer.voter and self._caught_up(peer.id)), ""
+            )
             if learner:
                 driver.spawn(self._ask("promote", learner))
 
@@ -128,12 +131,13 @@ class MaintenanceTasks:
             self._driver.wake()
 
     def _caught_up(self, member: str) -> bool:
-        """A cheap pre-check; the core makes the decision."""
+        """Returns whether a learner has an entry of this term. It is a cheap pre-check; the core makes the decision."""
         state = self._driver.state
         progress = state.progress.get(member)
         return progress is not None and progress.match_index >= state.term_start > 0
 
     async def _ask(self, kind: str, member: str) -> None:
+        """Performs a membership change on this leader, and logs the result."""
         reason, leader = await self._driver.changes.here(kind, member)
         log.info("raft.asked", change=kind, member=member, reason=reason, leader=leader)
 

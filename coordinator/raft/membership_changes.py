@@ -62,7 +62,8 @@ _PASSING: Final = ("ChangeUnderWay", "MajoritySilent")  # transient refusals
 
 
 class MembershipChanges:
-    """`feed` passes an event to the core. `leads` and `leader` return this member's view of the leadership."""
+    """Performs or forwards membership changes. `feed` passes an event to the core. `leads` and `leader` return this
+    member's view of the leadership."""
 
     def __init__(
         self,
@@ -91,11 +92,11 @@ class MembershipChanges:
 
     @property
     def under_way(self) -> bool:
-        """Whether a request to the local core is pending."""
+        """Returns whether a request to the local core is pending."""
         return bool(self._asked)
 
     async def change(self, kind: str, member: str, address: str = "") -> str:
-        """Returns the leader after the change. Raises the errors of `Membership`."""
+        """Performs a change, with retries, and returns the leader after it. Raises the errors of `Membership`."""
         give_up_s = self._loop.time() + PATIENCE_S
         busy_until_s = self._loop.time() + BUSY_S
         while True:
@@ -179,6 +180,7 @@ class MembershipChanges:
         return future
 
     async def _new_leader(self, *, not_this: bool) -> None:
+        """Waits briefly until a leader is known, which with `not_this` must be another member."""
         until_s = self._loop.time() + NEW_LEADER_S
         while self._loop.time() < until_s and (not self._leader() or (not_this and self._leader() == self._member)):
             await self._pause()

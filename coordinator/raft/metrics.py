@@ -1,4 +1,4 @@
-"""Raft replication metrics. Those that all engines share are in `engine.single`."""
+"""Defines the Raft replication metrics. Those that all engines share are in `engine.single`."""
 
 from __future__ import annotations
 

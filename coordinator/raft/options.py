@@ -1,4 +1,4 @@
-"""The options of `open_raft`, in addition to the parts that every engine gets."""
+"""Defines the options of `open_raft`, in addition to the parts that every engine gets."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 @dataclass(frozen=True, slots=True)
 class RaftOptions:
-    """`address`: host:port at which the other members reach this one's member listener.
+    """Configures a Raft member. `address` is the host:port at which the other members reach its member listener.
 
     `bootstrap`: if the log has no configuration yet (it is empty, or the single engine wrote it), start a one-member
     cluster named `cluster_id`, keeping the log. Without it, such a member is joining: it waits for a leader to add it,

@@ -29,8 +29,8 @@ RECORD_BYTES: Final = 64  # record overhead per entry
 
 @dataclass(eq=False, repr=False)
 class ProposalQueue:
-    """`step` passes an event to the core and executes its effects. `hand_over` returns whether leadership may still
-    pass to a member with free disk space."""
+    """Appends or forwards queued proposals. `step` passes an event to the core and executes its effects. `hand_over`
+    returns whether leadership may still pass to a member with free disk space."""
 
     parts: EngineDependencies
     proposals: Proposals
@@ -48,9 +48,9 @@ class ProposalQueue:
         self._looking = False  # a check for a stalled disk is scheduled
 
     def pass_on(self, state: State) -> None:
-        """Called once per turn. Proposals that arrive while a group is being written form the next group, which is sent
-        to the peers at once: they may commit it before the local disk finishes the first. Later proposals stay queued.
-        """
+        """Appends the queued proposals on the leader, or else forwards them; called once per turn. Proposals that
+        arrive while a group is being written form the next group, which is sent to the peers at once: they may commit
+        it before the local disk finishes the first. Later proposals stay queued."""
         if state.role is Role.LEADER:
             if state.hand_over is not None:
                 return
@@ -78,6 +78,7 @@ class ProposalQueue:
         return self.proposals.appended(taken, first_index=effect.first_index, term=effect.term)
 
     def _look(self) -> None:
+        """Ends the wait for a stalled disk, and asks for a turn."""
         self._looking = False
         self.wake()
 
@@ -104,7 +105,8 @@ class ProposalQueue:
             self._taken = []
 
     def _full(self, taken: list[Proposal]) -> DiskFull | None:
-        """Checks the free space before the append, while a refusal is still definite."""
+        """Returns DiskFull if the proposals would not fit. It checks before the append, while a refusal is still
+        definite."""
         if self.writer.full is not None:
             return self.writer.full
         needed = RESERVE_BYTES + self.writer.unwritten_bytes

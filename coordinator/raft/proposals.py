@@ -37,8 +37,9 @@ class Batch(Protocol):
 
 
 class Proposal:
-    """Exactly one of `future` and `batch` is set. `fence`: the only term in which it may be appended. `index`, `term`:
-    its position once appended. `until_s`: its deadline, which does not apply while this member is leader."""
+    """Holds one pending write. Exactly one of `future` and `batch` is set. `fence`: the only term in which it may be
+    appended. `index`, `term`: its position once appended. `until_s`: its deadline, which does not apply while this
+    member is leader."""
 
     __slots__ = ("batch", "data", "fence", "future", "index", "place", "since_s", "term", "until_s")
 
@@ -109,7 +110,7 @@ def copy_of(error: CloudlessError) -> CloudlessError:
 
 
 class Proposals:
-    """`seconds` is a monotonic timer."""
+    """Tracks this member's unsettled proposals. `seconds` is a monotonic timer."""
 
     def __init__(self, *, seconds: Callable[[], float]) -> None:
         self._seconds = seconds
@@ -126,7 +127,7 @@ class Proposals:
 
     @property
     def held(self) -> int:
-        """Proposals that are not settled."""
+        """Returns the number of proposals that are not settled."""
         return self._held_entries
 
     @property
@@ -135,14 +136,14 @@ class Proposals:
 
     @property
     def appended_count(self) -> int:
-        """The uncommitted proposals that this member appended in its current term."""
+        """Returns the number of uncommitted proposals that this member appended in its current term."""
         return len(self._appended)
 
     def has_room(self, *, entries: int, size_bytes: int) -> bool:
         return self._held_entries + entries <= QUEUE_ENTRIES_MAX and self._held_bytes + size_bytes <= QUEUE_BYTES_MAX
 
     def check(self, data: bytes) -> None:
-        """Raises InvalidArgument, ResourceExhausted."""
+        """Raises InvalidArgument if the entry is too large, or ResourceExhausted if the queue is full."""
         size = len(data)
         if size > ENTRY_BYTES_MAX:
             raise InvalidArgument(f"an entry has {size} bytes; the limit is {ENTRY_BYTES_MAX}", reason="TooLarge")
@@ -190,7 +191,8 @@ class Proposals:
         return entries
 
     def deposed(self, *, leads: bool) -> None:
-        """Called when the term of the appended proposals is over. `leads`: this member is leader of a later term."""
+        """Makes the appended proposals orphans because their term is over, and returns queued forwarded ones to their
+        senders unless this member `leads` a later term."""
         until_s = self._seconds() + PATIENCE_S
         for proposal in self._appended:
             proposal.until_s = until_s
@@ -208,7 +210,7 @@ class Proposals:
             self.refuse(proposal, leadership_lost(proposal.fence))
 
     def applied(self, entry: LogEntry, outcome: Any) -> None:
-        """Called for every applied entry, in order."""
+        """Settles the proposals that an applied entry decides. Call it for every entry, in order."""
         index = entry.index
         self._outcomes[index % OUTCOMES_KEPT] = (index, entry.term, outcome)
         appended = self._appended
@@ -229,7 +231,8 @@ class Proposals:
                 self._commit(proposal, index, entry.term, outcome)
 
     def installed(self, index: int, term: int) -> None:
-        """Called when a snapshot has replaced the entries up to `index`."""
+        """Fails the proposals up to `index`, which a snapshot has replaced, and settles those of earlier terms as
+        lost."""
         for key in [key for key in self._orphans if key[0] <= index]:
             self.refuse(self._orphans.pop(key), outcome_unknown("this coordinator fell behind and was sent a snapshot"))
         for at in [at for at in self._awaited if at <= index]:
@@ -237,7 +240,7 @@ class Proposals:
         self._lose_before(term)
 
     def committed_at(self, proposal: Proposal, *, index: int, term: int, applied_index: int) -> None:
-        """Called when the leader reports that `proposal` was committed at `index`."""
+        """Settles a proposal that the leader reports as committed at `index`, or lets it wait until that is applied."""
         if index > applied_index:
             self._awaited[index] = proposal
             proposal.until_s = self._seconds() + PATIENCE_S
@@ -306,6 +309,7 @@ class Proposals:
         self._held_bytes -= len(proposal.data)
 
     def _lose_before(self, term: int) -> None:
+        """Settles the orphans of terms before `term` as lost: retries them, or refuses them if fenced or forwarded."""
         lost = [key for key in self._orphans if key[1] < term]
         again = [self._orphans.pop(key) for key in lost]
         self._note_orphans()

@@ -1,4 +1,4 @@
-"""Linearizable reads (§6.4): finds the index that this member must apply before it responds."""
+"""Serves linearizable reads (§6.4): finds the index that this member must apply before it responds."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ ASK_AGAIN_S: Final = 1.0  # pause before an unanswered request is repeated
 
 
 class _Group:
-    """Reads that share one ReadIndex request."""
+    """Holds the reads that share one ReadIndex request."""
 
     __slots__ = ("asked_s", "futures", "since_s")
 
@@ -26,7 +26,7 @@ class _Group:
 
 
 class ReadBatcher:
-    """`seconds` is a monotonic timer; `wake` asks for a turn, in which `ask` is called."""
+    """Batches reads. `seconds` is a monotonic timer; `wake` asks for a turn, in which `ask` is called."""
 
     def __init__(self, *, seconds: Callable[[], float], wake: Callable[[], None]) -> None:
         self._seconds = seconds
@@ -51,7 +51,7 @@ class ReadBatcher:
         return future
 
     def ask(self) -> list[int]:
-        """The ids of the read requests to pass to the core now."""
+        """Marks the due groups as asked, and returns the ids of the read requests to pass to the core now."""
         groups, self._again = self._again, []
         if self._new is not None:
             groups.append(self._new)
@@ -90,11 +90,12 @@ class ReadBatcher:
             self._confirmed = [waiting for waiting in self._confirmed if waiting[0] > applied_index]
 
     def leader_is(self, leader: str) -> None:
-        """Called when the leader changes; `leader` is "" if unknown."""
+        """Retries the paused reads once a leader is known; `leader` is "" if unknown."""
         if leader and self._resting:
             self._rested()
 
     def sweep(self) -> None:
+        """Repeats unanswered requests, and fails the reads that have waited too long."""
         now_s = self._seconds()
         # keep the first request too: it may just be late, and either response will do
         for group in self._asked.values():
@@ -146,4 +147,5 @@ def _refuse(group: _Group, error: CloudlessError) -> None:
 
 
 def _over(group: _Group) -> bool:
+    """Returns whether every read of the group is settled."""
     return all(future.done() for future in group.futures)

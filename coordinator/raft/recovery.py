@@ -32,8 +32,9 @@ DEFER_MS: Final = 10.0  # see `core.sending`; longer delays gave no further gain
 
 
 def recover(parts: EngineDependencies, storage: Storage, internal: Sequence[LogEntry], options: RaftOptions) -> State:
-    """`internal`: the engine's own entries in the log. Durably bootstraps a cluster if there is none yet and the
-    options ask for it. Raises Corrupt, DiskFull, FailedPrecondition (MemberRemoved, NotEmpty)."""
+    """Returns the core's initial state; `internal` has the engine's own entries in the log. Durably bootstraps a
+    cluster if there is none yet and the options ask for it. Raises Corrupt, DiskFull, FailedPrecondition
+    (MemberRemoved, NotEmpty)."""
     start = storage.start
     configurations = _configurations(storage, internal)
     if not configurations:
@@ -69,7 +70,7 @@ def removed(member: str) -> FailedPrecondition:
 
 
 def _configurations(storage: Storage, internal: Sequence[LogEntry]) -> list[Configuration]:
-    """The snapshot's configuration, followed by the log's later configurations."""
+    """Returns the snapshot's configuration, followed by the log's later configurations."""
     start = storage.start
     known: list[Configuration] = []
     try:
@@ -87,6 +88,7 @@ def _configurations(storage: Storage, internal: Sequence[LogEntry]) -> list[Conf
 
 
 def _first(parts: EngineDependencies, storage: Storage, options: RaftOptions) -> list[Configuration]:
+    """Writes and returns a new cluster's first configuration, or returns none for a joining member. Raises NotEmpty."""
     wal = storage.wal
     if not options.bootstrap:
         # A log replicated from a leader may not have reached the first configuration yet. The current term then comes

@@ -33,7 +33,7 @@ BACKLOG_BYTES_MAX: Final = 8 * 2**20  # per member: no entries are sent while it
 
 @dataclass(eq=False, repr=False)
 class Replication:
-    """`leads_in` is the term in which this member leads, or 0."""
+    """Sends the core's messages. `leads_in` returns the term in which this member leads, or 0."""
 
     wal: Log
     cache: RecentEntries
@@ -55,7 +55,7 @@ class Replication:
         self._reading: dict[str, deque[Send]] = {}  # members with a log read in progress, and the sends queued after it
 
     def send(self, effect: Send) -> bool:
-        """Returns False if the message was deferred."""
+        """Sends a message with its entries. Returns False if it only carries the commit index and was deferred."""
         message, to = effect.message, effect.to
         if type(message) is not AppendEntries:
             if self.tell(to, message) and type(message) is RequestVote:
@@ -168,6 +168,7 @@ class Replication:
 
 
 def _by_size(entries: list[LogEntry]) -> list[tuple[LogEntry, ...]]:
+    """Splits entries into groups of at most MESSAGE_BYTES_MAX, each with at least one entry."""
     groups: list[list[LogEntry]] = [[]]
     size = 0
     for entry in entries:

@@ -8,7 +8,7 @@ from cloudless.coordinator.raft.core.model import Role, State
 
 
 def role_name(state: State) -> str:
-    """As in `engine.interface.EngineStatus`."""
+    """Returns the member's role, named as in `engine.interface.EngineStatus`."""
     if state.role is Role.LEADER:
         return "leader"
     if state.id in state.configuration.removed:

@@ -37,7 +37,7 @@ COPY_RETRY_S: Final = 5.0  # pause before retrying a failed copy of the tables
 
 @dataclass(frozen=True, slots=True)
 class LatestSnapshot:
-    """The newest durable snapshot. `configuration` is the encoded configuration as of `index`."""
+    """Describes the newest durable snapshot. `configuration` is the encoded configuration as of `index`."""
 
     index: int
     term: int
@@ -46,7 +46,7 @@ class LatestSnapshot:
 
 @dataclass(eq=False, repr=False)
 class SnapshotSender:
-    """The leader's side. `term` returns the current term while this member is leader, else 0."""
+    """Sends the leader's snapshots. `term` returns the current term while this member is leader, else 0."""
 
     storage: Storage
     transport: Transport
@@ -137,7 +137,7 @@ class SnapshotSender:
     def sweep(self) -> None:
         """Releases the snapshots that were not requested recently. Called periodically."""
         now_s = self.seconds()
-        for receiver in [r for r, (_, until_s) in self._held.items() if until_s <= now_s or not self.term()]:
+        for receiver in [member for member, (_, until_s) in self._held.items() if until_s <= now_s or not self.term()]:
             if receiver != self._copying:
                 self.storage.snapshots.release(self._held.pop(receiver)[0])
                 del self._sizers[receiver]
@@ -173,7 +173,7 @@ class SnapshotInstaller(Protocol):
 
 @dataclass(eq=False, repr=False)
 class SnapshotReceiver:
-    """The follower's side: receives one snapshot at a time, in chunk order."""
+    """Receives one snapshot at a time on a follower, in chunk order."""
 
     storage: Storage
     _: KW_ONLY
@@ -225,7 +225,7 @@ class SnapshotReceiver:
             self._idle.set()
 
     async def _store(self, effect: StoreSnapshot) -> int | None:
-        """Returns the bytes received so far, or None once the last chunk is stored and the snapshot installed."""
+        """Stores a chunk, and returns the bytes received so far, or None once the whole snapshot is installed."""
         chunk = effect.chunk
         of = (effect.leader, chunk.term, chunk.index, chunk.total)  # the leader may save the same index again
         if self._incoming is None or of != self._of:

@@ -54,9 +54,10 @@ class _Write:
 
 @dataclass(eq=False, repr=False)
 class Writer:
-    """`on_durable(number, last_index, last_term)`: all writes up to this Persist are durable, and the log ends at that
-    entry. `on_full`: an attempt to write a group found the disk full. `on_room`: a retry succeeded. `on_error`: a disk
-    failure or a bug, after which nothing is written. All are called on the event loop.
+    """Writes groups of records to the log. `on_durable(number, last_index, last_term)`: all writes up to this Persist
+    are durable, and the log ends at that entry. `on_full`: an attempt to write a group found the disk full. `on_room`:
+    a retry succeeded. `on_error`: a disk failure or a bug, after which nothing is written. All are called on the event
+    loop.
 
     The writer takes ownership of `syncer`. If it is None, syncs off the loop use `run_blocking`.
     """
@@ -88,21 +89,20 @@ class Writer:
 
     @property
     def busy(self) -> bool:
-        """Whether a group is being written. New writes then join the next one."""
+        """Returns whether a group is being written. New writes then join the next one."""
         return self._busy
 
     @property
     def behind(self) -> bool:
-        """Whether proposals should wait, because one group is being written and another is queued. A disk stall (up to
-        1 s on a memory card) gives False unless the queue is too large, so that the peers keep committing.
-        """
+        """Returns whether proposals should wait, because one group is being written and another is queued. A disk stall
+        (up to 1 s on a memory card) gives False unless the queue is too large, so that the peers keep committing."""
         if not self._busy or not self._queue:
             return False
         return self._loop.time() - self._began_s < STALL_S or self.unwritten_bytes > GROUP_BYTES_MAX
 
     @property
     def unwritten_bytes(self) -> int:
-        """The size of the queued records that may not be in the file yet."""
+        """Returns the size of the queued records that may not be in the file yet."""
         size = 0
         for write in (*self._group, *self._queue):
             size += write.size_bytes + len(write.entries) * HEADER_BYTES
@@ -114,7 +114,7 @@ class Writer:
 
     @property
     def written_index(self) -> int:
-        """The index up to which the log is readable and no queued write will change it."""
+        """Returns the index up to which the log is readable and no queued write will change it."""
         index = self.wal.last_index
         for write in (*self._group, *self._queue):
             if write.truncate_from:
@@ -125,7 +125,7 @@ class Writer:
 
     @property
     def full(self) -> DiskFull | None:
-        """The error, if the newest group did not fit on the disk."""
+        """Returns the error, if the newest group did not fit on the disk."""
         return self._full
 
     def put(
@@ -214,6 +214,7 @@ class Writer:
             self.on_error(failure)
 
     async def _outside(self, work: Callable[[], None]) -> None:
+        """Runs `work` in a thread, completes or fails the group, and starts the next one."""
         try:
             await self.run_blocking(work)
         except Exception as error:
@@ -223,13 +224,13 @@ class Writer:
         self.flush(aside=True)  # flushes the writes that were queued meanwhile
 
     def _write(self) -> None:
-        """Runs in a thread."""
+        """Appends the group to the log and syncs it. Runs in a thread."""
         self._append()
         self.wal.sync()
 
     def _append(self) -> None:
-        """May run in a thread. Writes that completed before an error are removed from the group; if the error is
-        DiskFull, `Log` has made them durable."""
+        """Appends the group to the log without a sync; may run in a thread. Writes that completed before an error are
+        removed from the group; if the error is DiskFull, `Log` has made them durable."""
         wal, group = self.wal, self._group
         while group:
             write = group[0]

@@ -1,4 +1,4 @@
-"""Recovery copies: the fabric's state on other machines, so that it survives the loss of all its coordinators.
+"""Keeps recovery copies of the fabric's state on other machines, so that it survives the loss of all coordinators.
 
 keys      the public part of the recovery key, in the state and the API
 copies    the leader's loop, which encrypts a backup and the log since then, and ships them to nodes and the bucket

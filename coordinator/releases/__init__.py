@@ -1,4 +1,4 @@
-"""Releases of Cloudless itself, and the upgrade of the fabric to one.
+"""Stores releases of Cloudless itself, and upgrades the fabric to one.
 
 stored    the RPCs that upload and download releases, and the loop that copies them between coordinators
 upgrades  the RPCs and the leader's loop of an upgrade, and each coordinator's own turn in it

@@ -1,4 +1,4 @@
-"""The files of releases in a coordinator's data directory: `releases/NAME-DIGEST/FILE`.
+"""Manages the files of releases in a coordinator's data directory: `releases/NAME-DIGEST/FILE`.
 
 A file gets its name only after its digest was checked. Until then it is `.FILE`, from which a transfer resumes.
 """
@@ -27,7 +27,8 @@ _SYNC_BYTES: Final = 4 * 2**20  # the log's syncs wait for all pending writes to
 
 
 class ReleaseFiles:
-    """Methods that are not coroutines block. Errors of the disk are raised as CloudlessError."""
+    """Reads and writes the files of releases. Methods that are not coroutines block. Errors of the disk are raised as
+    CloudlessError."""
 
     def __init__(self, data_dir: Path) -> None:
         self._data_dir, self._root = data_dir, data_dir / "releases"
@@ -36,7 +37,7 @@ class ReleaseFiles:
         return self._root / f"{release.id}-{release.file(TARGETS).sha256[:12]}"
 
     def path(self, release: Release, name: str) -> Path:
-        """Raises NotFound (ReleaseFileUnknown), Unavailable (ReleaseNotStored)."""
+        """Returns the path of a stored file. Raises NotFound (ReleaseFileUnknown), Unavailable (ReleaseNotStored)."""
         path = self.directory(release) / release.file(name).name
         if not path.is_file():
             raise Unavailable(
@@ -47,7 +48,7 @@ class ReleaseFiles:
         return path
 
     def missing(self, release: Release) -> list[tuple[ReleaseFile, int]]:
-        """The files that are not here, each with the offset at which its transfer resumes."""
+        """Returns the files that are not stored here, each with the offset at which its transfer resumes."""
         directory, found = self.directory(release), []
         with _explained():
             for file in release.files:
@@ -68,7 +69,8 @@ class ReleaseFiles:
             )
 
     async def read(self, release: Release, name: str, *, offset: int = 0, length: int = -1) -> AsyncIterator[bytes]:
-        """The file in pieces, to its end if `length` is negative. Raises as `path`, and InvalidArgument (BadOffset)."""
+        """Yields the file in pieces, to its end if `length` is negative. Raises as `path`, and InvalidArgument
+        (BadOffset)."""
         size_bytes = release.file(name).size_bytes
         end = size_bytes if length < 0 else offset + length
         if not 0 <= offset <= end <= size_bytes:
@@ -82,8 +84,8 @@ class ReleaseFiles:
             yield await asyncio.to_thread(piece, start)
 
     async def write(self, release: Release, file: ReleaseFile, offset: int, pieces: AsyncIterator[bytes]) -> None:
-        """Takes the rest of the file from `pieces`, and no more. Raises DiskFull, ReleaseRefused (ReleaseAltered),
-        Unavailable (ReleaseIncomplete, ReleaseBusy)."""
+        """Writes the rest of the file from `pieces`, taking no more, then verifies it and puts it in place. Raises
+        DiskFull, ReleaseRefused (ReleaseAltered), Unavailable (ReleaseIncomplete, ReleaseBusy)."""
         path = self.directory(release) / file.name
         part, unsynced_bytes = path.with_name(f".{file.name}"), 0
         with _explained(), await asyncio.to_thread(self._open, part, offset) as opened:
@@ -102,23 +104,24 @@ class ReleaseFiles:
         """Deletes the files that no longer have their digest, so that they are copied again. Returns their names."""
         directory = self.directory(release)
         with _explained():
-            present = (each for each in release.files if (directory / each.name).is_file())
-            damaged = [each.name for each in present if not _is_intact(directory / each.name, each)]
+            present = (file for file in release.files if (directory / file.name).is_file())
+            damaged = [file.name for file in present if not _is_intact(directory / file.name, file)]
             for name in damaged:
                 (directory / name).unlink(missing_ok=True)
         return damaged
 
     def prune(self, kept: Iterable[Release], *, spare_since_s: float | None = None) -> None:
         """Deletes all other releases, except those written since that wall-clock time: their upload may resume."""
-        directories = {self.directory(each) for each in kept}
+        directories = {self.directory(release) for release in kept}
         with _explained():
             for directory in set(self._root.glob("*/")) - directories:
                 with contextlib.suppress(FileNotFoundError):
-                    written_s = max(each.stat().st_mtime for each in (directory, *directory.iterdir()))
+                    written_s = max(path.stat().st_mtime for path in (directory, *directory.iterdir()))
                     if spare_since_s is None or written_s < spare_since_s:
                         shutil.rmtree(directory)
 
     def _open(self, part: Path, offset: int) -> BinaryIO:
+        """Opens and locks a partial file, truncated to `offset`. Raises Unavailable (ReleaseBusy)."""
         make_private_directory(part.parent)
         opened = part.open("ab")
         try:
@@ -133,12 +136,14 @@ class ReleaseFiles:
         return opened
 
     def _sync(self, opened: BinaryIO, left_bytes: int) -> None:
+        """Syncs the file to disk, and raises DiskFull unless `left_bytes` still fit."""
         opened.flush()
         os.fdatasync(opened.fileno())
         self.check_room(max(left_bytes, 0))  # others write to the disk too
 
 
 def _finish(opened: BinaryIO, part: Path, path: Path, file: ReleaseFile) -> None:
+    """Puts a complete partial file in place, or deletes it and raises ReleaseRefused if its digest is wrong."""
     opened.flush()
     if not _is_intact(part, file):
         part.unlink()
@@ -154,6 +159,7 @@ def _is_intact(path: Path, file: ReleaseFile) -> bool:
 
 @contextlib.contextmanager
 def _explained() -> Iterator[None]:
+    """Converts an OSError in the block to a CloudlessError."""
     try:
         yield
     except OSError as error:

@@ -1,4 +1,4 @@
-"""The coordinator's API. It authenticates, authorizes, validates and converts requests; `core` makes the decisions.
+"""Serves the coordinator's API. It authenticates, authorizes, validates and converts requests; `core` decides.
 
 Each RPC is declared once with a `method.Method`, and `registry` collects the declarations. A call passes through a
 pipeline of `interceptors`, outermost first:

@@ -1,4 +1,5 @@
-"""RBAC rules for `Method` declarations: which callers may make a call, with which role, in which namespaces."""
+"""Defines the RBAC rules of `Method` declarations: which callers may make a call, with which role, in which
+namespaces."""
 
 from __future__ import annotations
 
@@ -29,7 +30,7 @@ class Named(Protocol):
 
 
 class Scope(enum.Enum):
-    """Where the role has to be held."""
+    """Specifies where the role has to be held."""
 
     NONE = "none"  # the caller's kind is sufficient
     CLUSTER = "cluster"  # a binding of "*"
@@ -39,11 +40,11 @@ class Scope(enum.Enum):
 
 @dataclass(frozen=True, slots=True)
 class Rule:
-    """The kinds of caller that are admitted, and the role that a user needs. `namespaces` reads them from a request
-    (for a stream, from its first message); it returns None if the request asks for all namespaces.
-    `by_certificate` refuses tokens: the call yields a credential or key that would outlive the token.
-    `or_password` exempts the session of a login by password from that.
-    `yields_credentials` marks such a call that accepts tokens, within limits that its handler sets."""
+    """Specifies the kinds of caller that are admitted, and the role that a user needs. `namespaces` reads them from a
+    request (for a stream, from its first message); it returns None if the request asks for all namespaces.
+    `by_certificate` refuses tokens: the call yields a credential or key that would outlive the token. `or_password`
+    exempts the session of a login by password from that. `yields_credentials` marks such a call that accepts tokens,
+    within limits that its handler sets."""
 
     kinds: frozenset[str]
     role: Role | None = None
@@ -76,21 +77,21 @@ def in_workloads(
 
 
 def in_options(request: Any) -> Iterable[str] | None:
-    """For a list or watch request with `ListOptions`."""
+    """Returns the namespace of a list or watch request with `ListOptions`, or None for all namespaces."""
     if request.options.all_namespaces:
         return None
     return (request.options.namespace or DEFAULT_NAMESPACE,)
 
 
 def in_filter(request: Any) -> Iterable[str] | None:
-    """For a list request with its own `namespace` and `all_namespaces` fields."""
+    """Returns the `namespace` of a list request, or None if it sets `all_namespaces`."""
     return None if request.all_namespaces else (request.namespace or DEFAULT_NAMESPACE,)
 
 
 def in_start(
     request: control_pb2.CopyRequest | control_pb2.ExecRequest | control_pb2.PortForwardRequest,
 ) -> Iterable[str]:
-    """For a client stream whose first message has a `start` field."""
+    """Returns the namespace of a client stream whose first message has a `start` field."""
     return (request.start.namespace or DEFAULT_NAMESPACE,)
 
 
@@ -123,7 +124,8 @@ def view(namespaces: Namespaces) -> Rule:
 
 
 def view_visible(namespaces: Namespaces) -> Rule:
-    """As `view`, for a list or watch. Across all namespaces, the handler must filter by the caller's roles."""
+    """Requires the viewer role for a list or watch. Across all namespaces, the handler must filter by the caller's
+    roles."""
     return Rule(_USERS, Role.VIEWER, Scope.VISIBLE, namespaces)
 
 
@@ -145,5 +147,6 @@ def administer(namespaces: Namespaces) -> Rule:
 
 
 def described(rule: Rule, namespace: str) -> str:
+    """Describes the role that a rule requires in a namespace, for a message."""
     where = "in every namespace (*)" if namespace == EVERYWHERE else f"in namespace {namespace}"
     return f"role {rule.role} or higher {where}"

@@ -1,4 +1,4 @@
-"""`Backend`, the handlers' access to the store and the rest of the coordinator, and their shared request checks."""
+"""Defines `Backend`, the handlers' access to the store and the rest of the coordinator, and their shared checks."""
 
 from __future__ import annotations
 
@@ -55,9 +55,9 @@ async def _no_peers() -> Sequence[object]:
 
 @dataclass(frozen=True)
 class Backend:
-    """`directory` has the addresses that are given to agents, users and tokens. `cluster_id`: the coordinator cluster's
-    id, or "" if the engine has none. `backups`: the status of this coordinator's scheduled backups. `peer_statuses`:
-    the GetStatusResponse of each other coordinator that responds."""
+    """Gives handlers access to the coordinator. `directory` has the addresses that are given to agents, users and
+    tokens. `cluster_id`: the coordinator cluster's id, or "" if the engine has none. `backups`: the status of this
+    coordinator's scheduled backups. `peer_statuses`: the GetStatusResponse of each other coordinator that responds."""
 
     config: CoordinatorConfig
     store: Store[State]
@@ -91,12 +91,12 @@ class Backend:
 
     @property
     def api_addresses(self) -> tuple[str, ...]:
-        """The current host:port of each coordinator's mTLS listener, starting with this coordinator."""
+        """Returns the current host:port of each coordinator's mTLS listener, starting with this coordinator."""
         return self.directory.api_addresses()
 
     @property
     def enroll_addresses(self) -> tuple[str, ...]:
-        """The current host:port of each coordinator's enrollment listener, starting with this coordinator."""
+        """Returns the current host:port of each coordinator's enrollment listener, starting with this coordinator."""
         return self.directory.enroll_addresses()
 
     @property
@@ -133,7 +133,8 @@ class Backend:
         return result
 
     def merged(self, kind: str, metadata: Metadata, spec: S) -> tuple[Metadata, S]:
-        """What a put stores: see `planner.merged`. Call it before the policies are asked."""
+        """Returns the metadata and spec that a put stores (see `planner.merged`). Call it before the policies are
+        asked."""
         intent = intent_of(current().request) if self.staged is None else self.staged()
         resource = planner.merged(StoredState(self.state), Resource(kind, metadata, spec), intent)
         return resource.metadata, resource.spec
@@ -167,11 +168,11 @@ class Backend:
         return result, applied.state
 
     async def write_or_dry_run(self, command: Command, *, dry_run: bool) -> tuple[ApplyResult, State]:
-        """The command's result, and a state that includes its effect."""
+        """Writes the command or dry-runs it, and returns its result and a state that includes its effect."""
         return self.dry_run(command) if dry_run else (await self.write(command), self.state)
 
     def remembers(self, suffix: str = "") -> bool:
-        """Whether the current call is a retry whose write already has a cached result."""
+        """Returns whether the current call is a retry whose write already has a cached result."""
         return self.store.snapshot.state.results.get(write_id(current(), suffix)) is not None
 
 
@@ -181,13 +182,14 @@ class BaseHandlers:
 
 
 def write_id(call: Call, suffix: str = "") -> str:
-    """The request id for a write of this call. It is scoped to the caller, so that another caller who sends the same id
-    does not get this result."""
+    """Returns the request id for a write of this call. It is scoped to the caller, so that another caller who sends the
+    same id does not get this result."""
     return f"{call.caller.actor}/{call.request_id}{suffix}"
 
 
 def derived_id(prefix: str, *, length: int = 10) -> str:
-    """An id for a resource that the current call creates. It is the same for retries with the same request id."""
+    """Returns an id for a resource that the current call creates. It is the same for retries with the same request
+    id."""
     call = current()
     digest = hashlib.sha256(f"{prefix}\0{call.caller.actor}\0{call.request_id}".encode()).hexdigest()
     return f"{prefix}-{digest[:length]}"
@@ -206,7 +208,7 @@ def refuse_violations(violations: Iterable[Violation]) -> None:
 
 
 def required(value: str, field: str) -> str:
-    """`value`, or InvalidArgument (reason FieldRequired) when it is empty."""
+    """Returns `value`, or raises InvalidArgument (reason FieldRequired) when it is empty."""
     if not value:
         raise InvalidArgument(f"{field} is required", reason="FieldRequired")
     return value

@@ -1,4 +1,4 @@
-"""Bearer tokens (RFC 6750): finds a call's token, and the verifier for its form."""
+"""Finds a call's bearer token (RFC 6750), and the verifier for its form."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ class Verifier(NamedTuple):
 
 
 def presented(context: Any) -> str | None:
-    """The call's token; None if it has no `authorization` metadata. Raises Unauthenticated (TokenMalformed)."""
+    """Returns the call's token; None if it has no `authorization` metadata. Raises Unauthenticated (TokenMalformed)."""
     token = None
     for name, value in context.invocation_metadata() or ():
         if name == AUTHORIZATION_METADATA:
@@ -38,7 +38,8 @@ def presented(context: Any) -> str | None:
 
 
 def verify(token: str, verifiers: Iterable[Verifier]) -> Principal:
-    """Raises Unauthenticated: TokenMalformed, or the verifier's error."""
+    """Returns a token's principal from the verifier for its prefix. Raises Unauthenticated (TokenMalformed, or its
+    error)."""
     for verifier in verifiers:
         if token.startswith(verifier.prefix):
             return verifier.verify(token)

@@ -1,4 +1,4 @@
-"""The state of one call, and its authenticated caller."""
+"""Holds the state of one call, and its authenticated caller."""
 
 from __future__ import annotations
 
@@ -17,8 +17,8 @@ from cloudless.observe.log import SERVED
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Principal:
-    """The caller, according to the certificate or bearer token. `bindings` come from the replicated state at the moment
-    of the call. Every caller with bindings is of kind `user`, whatever its credential, so `name` is a key of
+    """Describes the caller, according to the certificate or bearer token. `bindings` come from the replicated state at
+    the moment of the call. Every caller with bindings is of kind `user`, whatever its credential, so `name` is a key of
     `state.users` only if `token_id` is empty. `public_key_sha256` and `issued_at_ms` come from the certificate."""
 
     kind: str  # node, user, coordinator, anonymous, or a kind that a verifier defines
@@ -44,16 +44,16 @@ class Principal:
 
     @property
     def in_person(self) -> bool:
-        """Whether the credential stands for one of the fabric's own users as a whole, and not for a script."""
+        """Returns whether the credential stands for one of the fabric's own users as a whole, and not for a script."""
         return self.kind == "user" and (self.by_password or not self.token_id)
 
     @property
     def share(self) -> str:
-        """The work pool share that a request uses until its namespace is known."""
+        """Returns the work pool share that a request uses until its namespace is known."""
         return work_pool.share_of(self.actor, (binding.namespace for binding in self.bindings))
 
     def may(self, role: Role, namespace: str) -> bool:
-        """Whether a binding grants `role` or more in `namespace` (`*`: cluster-wide)."""
+        """Returns whether a binding grants `role` or more in `namespace` (`*`: cluster-wide)."""
         return rbac.grants(self.bindings, role, namespace)
 
     def may_anywhere(self, role: Role) -> bool:
@@ -64,7 +64,7 @@ ANONYMOUS: Final = Principal("anonymous", "", "", 0, actor="anonymous")  # the c
 
 
 class Signature(NamedTuple):
-    """The name of an RPC, and which of its sides stream."""
+    """Holds the name of an RPC, and which of its sides stream."""
 
     name: str  # /package.Service/Method
     request_streaming: bool = False
@@ -76,7 +76,7 @@ class Signature(NamedTuple):
 
 
 class Call(msgspec.Struct, weakref=True):  # takes half as long to construct as a dataclass
-    """The pipeline's state for a call. `principal` is None until authentication has run, and stays None on the
+    """Holds the pipeline's state for a call. `principal` is None until authentication has run, and stays None on the
     enrollment listener."""
 
     method: str
@@ -102,14 +102,15 @@ class Call(msgspec.Struct, weakref=True):  # takes half as long to construct as 
 
     @property
     def caller(self) -> Principal:
-        """The authenticated caller. Raises Internal if the pipeline ran without authentication."""
+        """Returns the authenticated caller. Raises Internal if the pipeline ran without authentication."""
         if self.principal is None:
             raise Internal(f"{self.method} ran without an authenticated caller")
         return self.principal
 
 
 class Unread:
-    """A request that has not been read yet. Reading has a cost, so an unauthorized caller is refused first."""
+    """Stands for a request that has not been read yet. Reading has a cost, so an unauthorized caller is refused
+    first."""
 
     def __init__(self, read: Callable[[], Awaitable[object]]) -> None:
         self._read = read
@@ -128,7 +129,7 @@ enter: Final[Callable[[Call], object]] = SERVED.set
 
 
 def current_or_none() -> Call | None:
-    """Like `current`, but None outside a call."""
+    """Returns the call that this task serves, or None outside a call."""
     call: Call | None = SERVED.get(None)
     return call
 

@@ -1,4 +1,4 @@
-"""The address of the console, for links in messages."""
+"""Finds the address of the console, for links in messages."""
 
 from __future__ import annotations
 
@@ -16,7 +16,8 @@ def console_url(backend: Backend) -> str:
 
 
 def _serves_others(backend: Backend) -> bool:
-    """A console on loopback counts only in a fabric whose API is on loopback too."""
+    """Returns whether others can open the console. One on loopback counts only if the fabric's API is on loopback
+    too."""
     http = backend.config.listen.http
     return bool(http) and (not _is_loopback(http) or all(map(_is_loopback, backend.api_addresses)))
 

@@ -30,7 +30,8 @@ def _cut(text: str, limit_bytes: int) -> str:
 
 
 def trailers(error: CloudlessError, request_id: str) -> tuple[Trailer, ...]:
-    """The trailing metadata that describes `error`. `request_id` is empty before a call reaches the pipeline."""
+    """Returns the trailing metadata that describes `error`. `request_id` is empty before a call reaches the
+    pipeline."""
     rows: list[Trailer] = [(ERROR_TRAILER, error.code)]
     if error.reason.isascii() and error.reason.isprintable():  # a newer version's log may contain other reasons
         rows.append((REASON_TRAILER, error.reason[:128]))
@@ -74,6 +75,7 @@ def answered(call: Call, error: Exception) -> bool:
 
 
 def _hidden(call: Call) -> Internal:
+    """Returns a generic internal error that shows only the request id."""
     return Internal(
         f"internal error; the coordinator's log has it under request id {call.request_id}",
         remedy="repeat the call with the same request id; if it persists, report it with that id",

@@ -1,4 +1,4 @@
-"""grpcio's server, with a timeout for unary requests and a shutdown that loses no response."""
+"""Wraps grpcio's server with a timeout for unary requests and a shutdown that loses no response."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ class GrpcioServer(grpc.GenericRpcHandler):  # type: ignore[misc]
         self._stopping = False
 
     def bind(self, address: str, credentials: grpc.ServerCredentials | None) -> int:
-        """Returns the port. `credentials`: None for plaintext. Raises RuntimeError."""
+        """Binds the address and returns the port. `credentials` is None for plaintext. Raises RuntimeError."""
         if credentials is None:
             return int(self._server.add_insecure_port(address))
         return int(self._server.add_secure_port(address, credentials))
@@ -92,7 +92,7 @@ class GrpcioServer(grpc.GenericRpcHandler):  # type: ignore[misc]
 
 
 async def _request(context: Any) -> object:
-    """The only request of a call, or None if the call was refused."""
+    """Reads the only request of a call. Returns None after refusing the call."""
     limit_s = request_timeout.limit_s(context)
     try:
         async with asyncio.timeout(limit_s):
@@ -109,6 +109,6 @@ async def _request(context: Any) -> object:
 
 
 def _refuse(context: Any, code: grpc.StatusCode, details: str) -> Any:
-    """Avoids `context.abort`: see `failures.refuse`."""
+    """Sets the call's status without `context.abort`; `failures.refuse` explains why."""
     context.set_code(code)
     context.set_details(details)

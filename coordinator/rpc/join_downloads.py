@@ -68,9 +68,9 @@ log = structlog.get_logger(__name__)
 
 
 def offer(backend: Backend, token_id: str) -> control_pb2.JoinDownload | None:
-    """None if the fabric has no release for new devices."""
+    """Returns the download details for a join token, or None if the fabric has no release for new devices."""
     lost = lost_releases(backend.state, backend.config.id, backend.releases.missing)
-    current = [catalog.current(backend.state, each, lost=lost) for each in ARCHITECTURES]
+    current = [catalog.current(backend.state, arch, lost=lost) for arch in ARCHITECTURES]
     if not any(current):
         return None
     ids = "+".join(release.id if release else "" for release in current)
@@ -81,12 +81,12 @@ def offer(backend: Backend, token_id: str) -> control_pb2.JoinDownload | None:
         sha256=digests[""],
         macos_sha256=digests.get(MACOS, ""),
         windows_sha256=digests.get(WINDOWS, ""),
-        architectures=[each for each, release in zip(ARCHITECTURES, current, strict=True) if release],
+        architectures=[arch for arch, release in zip(ARCHITECTURES, current, strict=True) if release],
     )
 
 
 class JoinDownloads:
-    """`admit` gets the peer name of a client that has shown a valid ticket."""
+    """Serves the downloads of joining devices. `admit` gets the peer name of a client that has shown a valid ticket."""
 
     def __init__(self, backend: Backend, admit: Callable[[str], None]) -> None:
         self._backend, self._admit = backend, admit
@@ -124,7 +124,7 @@ class JoinDownloads:
                 writer.transport.abort()
 
     async def _respond(self, head: str, writer: asyncio.StreamWriter) -> None:
-        """Raises CloudlessError only before it has written."""
+        """Checks a request's ticket, and sends the script or file. Raises CloudlessError only before it has written."""
         if not (request := _REQUEST.match(head)):
             raise NotFound("this port serves gRPC, and the downloads of `cloudlessctl join`")
         token_id, ids, ticket, path = request.groups()
@@ -161,6 +161,7 @@ class JoinDownloads:
             self._open -= Counter([token_id])
 
     def _count(self, token_id: str, *, uses: int, state: State) -> None:
+        """Counts a request of a token, and raises TokenRefused once it has had too many."""
         if self._requests[token_id] >= REQUESTS_PER_USE_MAX * uses:
             raise TokenRefused(f"join token {token_id} has had too many downloads", remedy="create a new command")
         if token_id not in self._requests:
@@ -180,7 +181,7 @@ def _ticket(backend: Backend, token_id: str, ids: str) -> str:
 
 
 def _files(state: State, ids: str) -> dict[str, tuple[catalog.Release, str]]:
-    """The release and name of each ARCHITECTURE/FILE. Raises NotFound if the fabric has dropped a release."""
+    """Returns the release and name of each ARCHITECTURE/FILE. Raises NotFound if the fabric has dropped a release."""
     files = {}
     for architecture, release_id in zip(ARCHITECTURES, ids.split("+"), strict=False):
         if release_id:
@@ -191,7 +192,7 @@ def _files(state: State, ids: str) -> dict[str, tuple[catalog.Release, str]]:
 
 
 def _scripts(files: Mapping[str, tuple[catalog.Release, str]]) -> dict[str, bytes]:
-    """Returns the files that install these releases, by name. That of the script for Linux is empty."""
+    """Returns the files that install these releases, by name. The script for Linux has the empty name."""
     linux = script_for({path: release.file(name).sha256 for path, (release, name) in files.items()})
     if any(version_order(release.version) < _GUESTS_SINCE for release, _ in files.values()):
         return {"": linux}

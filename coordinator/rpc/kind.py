@@ -1,4 +1,4 @@
-"""Put, get, list, watch and delete, written once for every resource kind.
+"""Implements put, get, list, watch and delete once for every resource kind.
 
 A kind subclasses `KindHandlers`, sets its class attributes, and overrides the steps in which it differs. The names of
 its RPCs, routes and response fields follow from its entry in `cloudless.resources.KINDS`.
@@ -161,7 +161,7 @@ class KindHandlers(BaseHandlers, Generic[R, S]):
         return self.delete_command(*self.key(request))
 
     def key(self, request: access.Named) -> Key:
-        """The request's namespace and name. Raises InvalidArgument (InvalidSpec)."""
+        """Returns the request's namespace and name. Raises InvalidArgument (InvalidSpec)."""
         metadata = Metadata(request.name, access.namespace_or_default(request.namespace))
         refuse_violations(validate_metadata(metadata, dotted=self.dotted_names))
         return metadata.namespace, metadata.name
@@ -170,11 +170,11 @@ class KindHandlers(BaseHandlers, Generic[R, S]):
         return listing.not_found(self.noun, name, namespace, reason=f"{self.kind.name}NotFound")
 
     def is_listed(self, name: str) -> bool:
-        """Whether lists and watches include the record of this name."""
+        """Returns whether lists and watches include the record of this name."""
         return True
 
     def with_status(self, state: State, record: R) -> R:
-        """The record with the parts of its status that are computed when it is read."""
+        """Returns the record with the parts of its status that are computed when it is read."""
         return record
 
     def renderer(self, state: State) -> Callable[[R], Message]:

@@ -1,4 +1,4 @@
-"""How an RPC is declared. `registry` collects the declarations; an RPC without one is not served."""
+"""Defines how an RPC is declared. `registry` collects the declarations; an RPC without one is not served."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
 
 class Mode(enum.Enum):
-    """How a call uses the replicated state. The `consistency` interceptor acts on it."""
+    """Specifies how a call uses the replicated state. The `consistency` interceptor acts on it."""
 
     READ = "read"  # waits until this coordinator has caught up with the leader, unless the caller accepts stale reads
     WRITE = "write"  # proposes a command, which the log orders
@@ -33,7 +33,7 @@ LOCAL: Final = Mode.LOCAL
 
 
 class Audit(enum.Enum):
-    """Which calls the audit log records. The `audit` interceptor acts on it."""
+    """Specifies which calls the audit log records. The `audit` interceptor acts on it."""
 
     DENIALS = "denials"  # only calls that fail authentication or authorization
     CALLS = "calls"  # every call
@@ -42,7 +42,7 @@ class Audit(enum.Enum):
 
 @dataclass(frozen=True, slots=True)
 class Method:
-    """One RPC: its access rule, consistency and HTTP route, all of which must be declared."""
+    """Declares one RPC: its access rule, consistency and HTTP route, all of which are required."""
 
     name: str  # as in the .proto file
     access: Rule
@@ -70,7 +70,7 @@ class Method:
 
 @dataclass(frozen=True, slots=True)
 class Servicer:
-    """RPCs of one gRPC service, and the class that has their handlers. Several servicers may share a service."""
+    """Groups RPCs of one gRPC service with the class that has their handlers. Several servicers may share a service."""
 
     service: ServiceDescriptor
     create: Callable[[Backend], object]
@@ -79,11 +79,12 @@ class Servicer:
 
     @property
     def by_path(self) -> dict[str, Method]:
-        """The methods by their gRPC path, `/package.Service/Method`."""
+        """Returns the methods by their gRPC path, `/package.Service/Method`."""
         return {f"/{self.service.full_name}/{method.name}": method for method in self.methods}
 
     def bind(self, instance: object) -> grpc.GenericRpcHandler:
-        """A gRPC handler that serves the declared methods, and no others, from an object that `create` returned."""
+        """Returns a gRPC handler that serves the declared methods, and no others, from an object that `create`
+        returned."""
         handlers = {}
         for method in self.methods:
             rpc = self.service.methods_by_name[method.name]

@@ -1,4 +1,4 @@
-"""The lineage of a credential that the current call makes."""
+"""Finds the lineage of a credential that the current call makes."""
 
 from __future__ import annotations
 
@@ -15,7 +15,8 @@ def credential_id(caller: Principal) -> str:
 
 
 def of_caller(backend: Backend) -> tuple[CredentialUse, ...]:
-    """Empty during an upgrade, while a coordinator could not store it."""
+    """Returns the caller's lineage extended by this use; empty during an upgrade, while a coordinator could not store
+    it."""
     state, caller = backend.state, current().caller
     if versions.schema_of_all(state) < lineage.SCHEMA:
         return ()

@@ -1,4 +1,4 @@
-"""The gRPC client for other coordinators; implements `sessions.peer_sessions.Peers`.
+"""Calls other coordinators over gRPC; implements `sessions.peer_sessions.Peers`.
 
 One connection per coordinator carries the subscription and all relayed channels. It is replaced when this coordinator's
 certificate is renewed or the peer's address changes; the old connection closes with its last stream.
@@ -44,7 +44,7 @@ _BEQUEST_TIMEOUT_S: Final = 60.0
 
 
 class _Connection:
-    """A channel to one coordinator. Once replaced, it closes when its last stream ends."""
+    """Holds a channel to one coordinator. Once replaced, it closes when its last stream ends."""
 
     def __init__(self, address: str, credentials: Credentials) -> None:
         self.address = address
@@ -78,7 +78,7 @@ class _Connection:
 
 
 class GrpcPeers:
-    """See `sessions.peer_sessions.Peers`. Event loop only; `close` it when done."""
+    """Implements `sessions.peer_sessions.Peers` over gRPC. Event loop only; `close` it when done."""
 
     def __init__(self, directory: Directory, certificate: ServerCertificate, clock: Clock) -> None:
         self._directory = directory
@@ -144,7 +144,7 @@ class GrpcPeers:
             await connection.end()
 
     async def statuses(self) -> list[control_pb2.GetStatusResponse]:
-        """The GetStatusResponse of each peer that responds in time."""
+        """Returns the GetStatusResponse of each peer that responds in time."""
         return [status for status in await asyncio.gather(*map(self._status, self.ids())) if status is not None]
 
     async def _status(self, coordinator_id: str) -> Any:

@@ -43,8 +43,8 @@ class Interceptor(Protocol):
 
 
 class Pipeline(grpc.GenericRpcHandler):  # type: ignore[misc]
-    """The only handler that gRPC sees; services are added to it as to a server. Methods outside `known` share one name,
-    because an unauthenticated client can invent any number of them.
+    """Routes calls through the interceptors. It is the only handler that gRPC sees, and services are added to it as to
+    a server. Methods outside `known` share one name, because an unauthenticated client can invent any number of them.
 
     gRPC starts a unary call once its request has arrived. With `early`, it starts at its first byte, so that the
     interceptors' limits also cover callers that never send their request or never read the response.
@@ -58,7 +58,7 @@ class Pipeline(grpc.GenericRpcHandler):  # type: ignore[misc]
         self._wrapped: dict[str, Any] = {}  # by method name, for known methods only
 
     def add_generic_rpc_handlers(self, generic_rpc_handlers: Iterable[grpc.GenericRpcHandler]) -> None:
-        """As on a gRPC server. The first added handler that knows a method serves it."""
+        """Adds handlers, as on a gRPC server. The first added handler that knows a method serves it."""
         self._services.extend(generic_rpc_handlers)
 
     def add_registered_method_handlers(self, service_name: str, method_handlers: object) -> None:
@@ -105,6 +105,7 @@ class Pipeline(grpc.GenericRpcHandler):  # type: ignore[misc]
 
 
 def _innermost(handler: Any) -> Proceed:
+    """Returns the last step of the pipeline, which calls the handler and writes its streamed responses."""
     function = handler.unary_unary or handler.unary_stream or handler.stream_unary or handler.stream_stream
     if not inspect.isasyncgenfunction(function):
         return lambda call, request: function(request, call.context)

@@ -28,7 +28,8 @@ class _Pull:
 
 
 class PullsAhead:
-    """Event loop only. A pull and its result stay until they are released, or nobody has asked for a while."""
+    """Runs the pulls. Event loop only. A pull and its result stay until they are released, or nobody has asked for a
+    while."""
 
     def __init__(self) -> None:
         self._pulls: dict[Hashable, _Pull] = {}

@@ -57,7 +57,7 @@ class _Reflection:
     """Creates the library's servicer for each call, so that its module is loaded only if a client uses it."""
 
     async def ServerReflectionInfo(self, requests: object, context: object) -> AsyncIterator[object]:  # noqa: N802
-        servicer = reflection.aio.ReflectionServicer({each.service.full_name for each in SERVICERS})
+        servicer = reflection.aio.ReflectionServicer({other.service.full_name for other in SERVICERS})
         async for response in servicer.ServerReflectionInfo(requests, context):
             yield response
 

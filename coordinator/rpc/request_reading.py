@@ -24,6 +24,7 @@ async def read(request: Any, function: Callable[..., T], *args: Any) -> T:
         return function(request, *args)
 
     def counted() -> T:
+        """Checks the request's number of parts, and then calls the function."""
         check_parts(request)
         return function(request, *args)
 
@@ -35,7 +36,8 @@ def expected_revision(request: Any) -> int | None:
 
 
 def check_parts(request: Message, parts_max: int = PARTS_MAX) -> None:
-    """Parts are the entries of lists and maps, at any depth. Raises ResourceExhausted (TooLarge)."""
+    """Raises ResourceExhausted (TooLarge) if a request's lists and maps, at any depth, have more than `parts_max`
+    entries."""
     parts, todo = 0, [request]
     while todo:
         for field, value in todo.pop().ListFields():

@@ -22,7 +22,7 @@ _FIELDS: Final = tuple(field.name for field in fields(Finding))
 
 
 def intent_of(request: object) -> Intent:
-    """These fields mean the same in every request that has them."""
+    """Returns a request's intent, from fields that mean the same in every request that has them."""
     return Intent(
         is_edit=(getattr(request, "expected_revision", 0) or 0) > 0,
         take_over=getattr(request, "take_over", False),
@@ -32,7 +32,7 @@ def intent_of(request: object) -> Intent:
 
 
 def review(call: Call, store: Store[State], command: Command) -> None:
-    """For a command that is written alone. Raises the planner's refusal."""
+    """Plans a command that is written alone, and reports the findings to the caller. Raises the planner's refusal."""
     state = store.snapshot.state
     if type(command) is PutWorkload:  # the most frequent write
         stored = state.workloads.get((command.metadata.namespace, command.metadata.name))
@@ -52,7 +52,7 @@ def review(call: Call, store: Store[State], command: Command) -> None:
 
 
 def accepted(findings: Iterable[Finding]) -> list[Finding]:
-    """Raises the refusal among them."""
+    """Returns the findings as a list, or raises the refusal among them."""
     found = list(findings)
     if (error := refusal(found)) is not None:
         raise error
@@ -61,14 +61,14 @@ def accepted(findings: Iterable[Finding]) -> list[Finding]:
 
 def plan_message(findings: Iterable[Finding]) -> change_pb2.ChangePlan:
     # `dataclasses.asdict` copies each value deeply, and a large ingress has a finding for each route.
-    return change_pb2.ChangePlan(findings=({name: getattr(each, name) for name in _FIELDS} for each in findings))
+    return change_pb2.ChangePlan(findings=({name: getattr(finding, name) for name in _FIELDS} for finding in findings))
 
 
 def report(call: Call, findings: Sequence[Finding]) -> None:
     """Adds findings to the call's trailers, as many as fit."""
-    for each in findings:
+    for finding in findings:
         # Concatenated messages parse as one, with the items of both.
-        data = plan_message([each]).SerializeToString()
+        data = plan_message([finding]).SerializeToString()
         if len(call.findings) + len(data) <= _TRAILER_BYTES_MAX and data not in call.findings:
             call.findings += data
             call.context.set_trailing_metadata((*call.hints, (FINDINGS_TRAILER, call.findings)))

@@ -1,4 +1,4 @@
-"""The two gRPC listeners: the API listener (certificate or token) and the enrollment listener (no credential)."""
+"""Runs the two gRPC listeners: the API listener (certificate or token) and the enrollment listener (no credential)."""
 
 from __future__ import annotations
 
@@ -210,7 +210,7 @@ class RpcServer:
         return addresses.joined(host, bound if port == 0 else port)
 
     def _serve_api(self) -> None:
-        self._api_services.add_generic_rpc_handlers(each.bind(self._handlers(each)) for each in registry.SERVICERS)
+        self._api_services.add_generic_rpc_handlers(entry.bind(self._handlers(entry)) for entry in registry.SERVICERS)
 
     def _handlers(self, servicer: Servicer) -> object:
         handlers = self._health if servicer is registry.HEALTH else servicer.create(self._backend)

@@ -18,13 +18,14 @@ class Sighting:
 
 
 class Sightings:
-    """Event loop only. When a table is full, its oldest entry is dropped."""
+    """Holds the sightings. Event loop only. When a table is full, its oldest entry is dropped."""
 
     def __init__(self) -> None:
         self.certificates: dict[tuple[str, str], Sighting] = {}  # by user name and key
         self.tokens: dict[str, int] = {}  # the last use, by id
 
     def of_certificate(self, certificate: CertificateInfo, root_sha256: str) -> Sighting:
+        """Returns the sighting of a user's key, which it creates or updates with a newer certificate."""
         key = certificate.spiffe_id.name, certificate.public_key_sha256
         known = self.certificates.setdefault(key, Sighting(certificate, root_sha256))
         if certificate.not_before_ms > known.certificate.not_before_ms:

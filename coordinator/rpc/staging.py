@@ -64,7 +64,8 @@ class _StagedStore:
 
 
 class Stage:
-    """`backend` writes to the stage. The caller has checked that the user may make each call."""
+    """Collects writes on a copy of the state; its `backend` writes there. The caller has checked that the user may make
+    each call."""
 
     def __init__(self, backend: Backend, *, dry_run: bool) -> None:
         self._store = _StagedStore(backend.store, records_events=not dry_run)
@@ -80,11 +81,11 @@ class Stage:
 
     @property
     def commands(self) -> list[Command]:
-        """Those that changed something."""
+        """Returns the staged commands that changed something."""
         return self._store.commands
 
     def plan(self) -> list[Finding]:
-        """The findings on all writes so far. Raises the planner's refusal."""
+        """Returns the planner's findings on all writes so far. Raises its refusal."""
         self._planned = dict(self._store.written)
         return accepted(planner.plan(self.change))
 
@@ -140,14 +141,14 @@ async def transact(
                 report(current(), stage.plan())
             if not commands:
                 return result, stage.state
-            if dry_run or any(isinstance(each, alone) for each in commands):
+            if dry_run or any(isinstance(staged, alone) for staged in commands):
                 _, state = planned.dry_run(Batch.of(commands))  # the quotas apply to the whole
                 if dry_run:
                     return result, state
         try:
-            for number, command in enumerate(each for each in commands if isinstance(each, alone)):
+            for number, command in enumerate(staged for staged in commands if isinstance(staged, alone)):
                 await planned.write(command, suffix=f"{suffix}/{number}")
-            batch = Batch.of(each for each in commands if not isinstance(each, alone))
+            batch = Batch.of(staged for staged in commands if not isinstance(staged, alone))
             await planned.write(NoOp() if is_retry else batch, suffix=suffix)
         except (Conflict, NotFound):
             if attempt == _ATTEMPTS - 1:

@@ -60,7 +60,7 @@ class GrpcMessageStream(Generic[Out, In]):
         return message  # type: ignore[no-any-return]
 
     async def peek(self) -> In | None:
-        """The first message, which the next `receive` returns again; None when the peer sent none."""
+        """Returns the first message, which the next `receive` returns again; None when the peer sent none."""
         if not self._peeked:
             self._peeked.append(await self.receive())
         return self._peeked[0]

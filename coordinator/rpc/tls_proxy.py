@@ -32,7 +32,7 @@ _CLOSE_GRACE_S = 1.0  # time for the last responses to pass through the proxy
 
 
 class ProxiedServer:
-    """Has the interface of `Http2Server`."""
+    """Runs grpcio's server behind the TLS proxy, with the interface of `Http2Server`."""
 
     def __init__(
         self,
@@ -83,7 +83,7 @@ class ProxiedServer:
 
 
 class _Context:
-    """grpcio's context, with the client's identity in place of the proxy's."""
+    """Wraps grpcio's context, with the client's identity in place of the proxy's."""
 
     def __init__(self, context: object, client: _Client) -> None:
         self._context = context
@@ -100,7 +100,7 @@ class _Context:
 
 
 class _End(asyncio.Protocol):
-    """One side of a relayed connection. It stops reading while the other side cannot write."""
+    """Relays one side of a connection. It stops reading while the other side cannot write."""
 
     transport: asyncio.Transport
 
@@ -161,7 +161,8 @@ class _Client(_End):
             self._early = b""
 
     def _dial(self) -> socket.socket:
-        """Does not block: a Unix socket connects at once, or fails."""
+        """Connects to grpcio's Unix socket from a uniquely named one. It does not block: that succeeds at once, or
+        fails."""
         link = socket.socket(socket.AF_UNIX)
         try:
             link.setblocking(False)

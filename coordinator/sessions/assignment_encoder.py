@@ -48,6 +48,7 @@ class _Patch:
         self._pieces: list[tuple[int, int, bytearray]] = [(0, 0, bytearray())]
 
     def keep(self, start: int, end: int) -> None:
+        """Records that the bytes from `start` to `end` of the previous set are reused."""
         skip, keep, inserted = self._pieces[-1]
         if start == self.end and not inserted:
             self._pieces[-1] = skip, keep + end - start, inserted
@@ -59,4 +60,8 @@ class _Patch:
         self._pieces[-1][2].extend(data)
 
     def pieces(self) -> list[session_pb2.AssignmentsPiece]:
-        return [session_pb2.AssignmentsPiece(skip=s, keep=k, insert=bytes(i)) for s, k, i in self._pieces if k or i]
+        return [
+            session_pb2.AssignmentsPiece(skip=skip, keep=keep, insert=bytes(inserted))
+            for skip, keep, inserted in self._pieces
+            if keep or inserted
+        ]

@@ -62,7 +62,7 @@ class AssignmentSigner:
             fill(task, listed.volume_tasks.add())
         listed.config_maps.extend(self.config_maps.follow(assignments))
         data, patch = self._encoder.encode(assignments, listed)
-        self._longest_ms = max((lease_ms(each.spec) for each in assignments), default=0)
+        self._longest_ms = max((lease_ms(assignment.spec) for assignment in assignments), default=0)
         self.interval_ms = renewal_ms(assignments)
         self._lease = session_pb2.AssignmentLease(
             trust_domain=self._signer.who.trust_domain,
@@ -70,7 +70,7 @@ class AssignmentSigner:
             revision=revision,
             assignments_sha256=hashlib.sha256(data).digest(),
         )
-        contents = [session_pb2.ConfigMapContent(sha256=each.sha256) for each in listed.config_maps]
+        contents = [session_pb2.ConfigMapContent(sha256=config_map.sha256) for config_map in listed.config_maps]
         lease = self._signed(self._lease)
         if patch and self._patches:
             return session_pb2.SignedAssignments(patch=patch, lease=lease, config_maps=contents)
@@ -81,12 +81,13 @@ class AssignmentSigner:
         return due and self._clock.monotonic_ms() >= self._due_at_ms
 
     def renewal(self) -> session_pb2.SignedLease:
-        """Extends the lease of the current set. Call it only while `renewal_due`."""
+        """Returns a signed extension of the current set's lease. Call it only while `renewal_due`."""
         assert self._lease is not None, "nothing was granted yet"
         RENEWALS.inc()
         return self._signed(self._lease)
 
     def _signed(self, lease: session_pb2.AssignmentLease) -> session_pb2.SignedLease:
+        """Dates and signs the lease, and schedules its next renewal."""
         lease.issued_at_ms = self._signer.moment(self._clock.now_ms())
         lease.expires_at_ms = lease.issued_at_ms + self._longest_ms
         data = lease.SerializeToString(deterministic=True)
@@ -99,6 +100,6 @@ class AssignmentSigner:
         return session_pb2.SignedLease(lease=data, signature=signature.signature, certificates=certificates)
 
     def _phase(self, issued_at_ms: int) -> float:
-        """Jitter in [0, 1), derived from the node and the renewal so that simulations are deterministic."""
+        """Returns a jitter in [0, 1), derived from the node and the renewal so that simulations are deterministic."""
         digest = hashlib.sha256(f"{self._node_id}/{issued_at_ms}".encode()).digest()
         return int.from_bytes(digest[:4], "big") / 2**32

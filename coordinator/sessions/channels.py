@@ -1,4 +1,4 @@
-"""Channels: byte streams to a node for logs, exec and images, without a listening port on the node.
+"""Provides channels: byte streams to a node for logs, exec and images, without a listening port on the node.
 
 The coordinator requests a channel over the node's session, with an unguessable id. The node dials back with that id,
 and this module joins the two halves. An id is valid for one call, from the node that it was issued to.
@@ -41,19 +41,20 @@ RelayServerStream = MessageStream[member_pb2.RelayChannelResponse, member_pb2.Re
 
 
 class Channel(AbstractAsyncContextManager["Channel"]):
-    """An open channel, wherever its node is connected. One task sends and one receives at a time. Use it as a context
-    manager, or close it: the node's call lasts until then."""
+    """Represents an open channel, wherever its node is connected. One task sends and one receives at a time. Use it as
+    a context manager, or close it: the node's call lasts until then."""
 
     node_id: str
 
     @abstractmethod
     async def send(self, frame: session_pb2.ChannelResponse) -> None:
-        """Returns once the transport took the frame. Raises Unavailable when the channel is closed or broke."""
+        """Sends a frame, and returns once the transport took it. Raises Unavailable when the channel is closed or
+        broke."""
 
     @abstractmethod
     async def receive(self) -> session_pb2.ChannelRequest | None:
-        """The next frame; None once the node ended the channel gracefully (its last frame was `end`) or `close` was
-        called. Raises Unavailable when it broke."""
+        """Returns the next frame; None once the node ended the channel gracefully (its last frame was `end`) or `close`
+        was called. Raises Unavailable when it broke."""
 
     @abstractmethod
     async def close(self) -> None:
@@ -64,8 +65,8 @@ class Channel(AbstractAsyncContextManager["Channel"]):
 
 
 class NodeChannel(Channel):
-    """A channel to a node that is connected to this coordinator. At most 16 of the node's frames are buffered, so that
-    a slow reader slows the node down."""
+    """Implements a channel to a node that is connected to this coordinator. At most 16 of the node's frames are
+    buffered, so that a slow reader slows the node down."""
 
     def __init__(self, node_id: str, stream: ChannelStream, request: session_pb2.OpenChannel) -> None:
         self.node_id = node_id
@@ -105,7 +106,7 @@ class NodeChannel(Channel):
         self.abandon(None)
 
     def abandon(self, failure: CloudlessError | None) -> None:
-        """Like `close`, but the reader gets `failure`."""
+        """Ends the channel like `close`, but the reader gets `failure`."""
         self._end(failure)
         if self._reader is not None:
             self._reader.cancel()
@@ -128,6 +129,7 @@ class NodeChannel(Channel):
             await self._stream.close()
 
     async def _read(self) -> None:
+        """Queues the node's frames until its stream ends, then marks the channel as closed or broken."""
         last = ""
         try:
             while (frame := await self._stream.receive()) is not None:
@@ -149,8 +151,8 @@ class NodeChannel(Channel):
 
 
 class RemoteChannel(Channel):
-    """A channel to a node that is connected to another coordinator, over one call to that coordinator. It buffers
-    nothing: each send waits for the transport."""
+    """Implements a channel to a node that is connected to another coordinator, over one call to that coordinator. It
+    buffers nothing: each send waits for the transport."""
 
     def __init__(self, node_id: str, stream: RelayClientStream) -> None:
         self.node_id = node_id
@@ -167,8 +169,8 @@ class RemoteChannel(Channel):
         *,
         timeout_ms: int = OPEN_TIMEOUT_MS,
     ) -> RemoteChannel:
-        """Raises the other coordinator's error (see `ChannelTable.open`), or Unavailable with reason `ChannelNotOpened`
-        if it does not respond."""
+        """Opens a channel through another coordinator. Raises that coordinator's error (see `ChannelTable.open`), or
+        Unavailable with reason `ChannelNotOpened` if it does not respond."""
         self = cls(node_id, stream)
         try:
             await stream.send(
@@ -222,11 +224,12 @@ class RemoteChannel(Channel):
 
 
 async def relay(channel: Channel, stream: RelayServerStream) -> None:
-    """The serving side of a RemoteChannel: moves frames until either side ends. Each frame is forwarded before the next
-    is read, so that the slowest of node, coordinators and client sets the pace."""
+    """Serves a RemoteChannel: moves frames until either side ends. Each frame is forwarded before the next is read, so
+    that the slowest of node, coordinators and client sets the pace."""
 
     async def to_node() -> None:
-        while (message := await _or_none(stream)) is not None:
+        """Forwards the other coordinator's frames to the node, then closes the channel."""
+        while (message := await _receive_or_none(stream)) is not None:
             if message.WhichOneof("message") == "frame":
                 with contextlib.suppress(CloudlessError):  # the receiving side reports that the channel ended
                     await channel.send(message.frame)
@@ -247,7 +250,7 @@ async def relay(channel: Channel, stream: RelayServerStream) -> None:
             downward.exception()  # mark it as retrieved; the channel's own error is more informative
 
 
-async def _or_none(stream: RelayServerStream) -> member_pb2.RelayChannelRequest | None:
+async def _receive_or_none(stream: RelayServerStream) -> member_pb2.RelayChannelRequest | None:
     try:
         return await stream.receive()
     except Unavailable:
@@ -255,7 +258,7 @@ async def _or_none(stream: RelayServerStream) -> member_pb2.RelayChannelRequest 
 
 
 class _PendingChannel:
-    """A channel that was requested, but that the node has not dialled yet."""
+    """Holds a channel that was requested, but that the node has not dialled yet."""
 
     def __init__(self, node_id: str, request: session_pb2.OpenChannel) -> None:
         self.node_id = node_id
@@ -264,7 +267,7 @@ class _PendingChannel:
 
 
 class ChannelTable:
-    """The channels of every node. `new_id` gives ids that cannot be guessed (128 bits or more)."""
+    """Holds the channels of every node. `new_id` gives ids that cannot be guessed (128 bits or more)."""
 
     def __init__(self, new_id: Callable[[], str], *, open_timeout_ms: int = OPEN_TIMEOUT_MS) -> None:
         self._new_id = new_id
@@ -339,7 +342,7 @@ class ChannelTable:
                 self._open.pop(node_id, None)
 
     def requests(self, node_id: str) -> list[session_pb2.OpenChannel]:
-        """The requests of a node's open channels."""
+        """Returns the requests of a node's open channels."""
         return [channel.request for channel in self._open.get(node_id, ())]
 
     def session_ended(self, node_id: str) -> None:

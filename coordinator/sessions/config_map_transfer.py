@@ -20,15 +20,18 @@ PART_BYTES: Final = 16 * 2**10
 
 
 class ConfigMapTransfer:
-    """One per session. The node keeps only the contents that the last set uses."""
+    """Tracks the config maps sent in one session. The node keeps only the contents that the last set uses."""
 
     def __init__(self) -> None:
         self._last: dict[tuple[str, str], tuple[ConfigMapData, bytes]] = {}  # (data, digest) by namespace and name
         self._unsent: dict[bytes, ConfigMapData] = {}
 
     def follow(self, assignments: Iterable[Assignment]) -> list[session_pb2.ConfigMapDigest]:
-        """The digests for the next set. Send `parts` before that set."""
-        used = {(each.namespace, data.name): data for each in assignments for data in each.config_maps}
+        """Returns the digests for the next set, and queues the contents that the node lacks. Send `parts` before that
+        set."""
+        used = {
+            (assignment.namespace, data.name): data for assignment in assignments for data in assignment.config_maps
+        }
         before, self._last = self._last, {}
         sent = {digest for _, digest in before.values()}
         for key, data in sorted(used.items()):
@@ -43,6 +46,7 @@ class ConfigMapTransfer:
         ]
 
     def parts(self) -> Iterator[session_pb2.ConfigMapContent]:
+        """Yields the unsent contents in small parts, and empties the queue."""
         while self._unsent:
             digest, data = self._unsent.popitem()
             encoded = _encoded(data)
@@ -53,7 +57,7 @@ class ConfigMapTransfer:
 def without_contents(assignment: Assignment) -> Assignment:
     if not assignment.config_maps:
         return assignment
-    return replace(assignment, config_maps=tuple(ConfigMapData(each.name) for each in assignment.config_maps))
+    return replace(assignment, config_maps=tuple(ConfigMapData(data.name) for data in assignment.config_maps))
 
 
 def _encoded(data: ConfigMapData) -> bytes:

@@ -22,7 +22,7 @@ _ALWAYS_CURRENT_MAX = 200
 
 @dataclass(frozen=True, slots=True)
 class LiveNode:
-    """The live status of a connected node, which is not replicated. `usage` is None before the first heartbeat;
+    """Holds the live status of a connected node, which is not replicated. `usage` is None before the first heartbeat;
     `heartbeat_age_ms` counts from the last message; `clock_skew_ms` is how far the node's wall clock was ahead of its
     coordinator's at its Hello, including transit time. `coordinator_id` is the coordinator that it is connected to."""
 
@@ -37,7 +37,7 @@ class LiveNode:
 
 
 class LiveNodes:
-    """A merged view of the hub's `sessions`, by node id, and of other coordinators' reports. Event loop only."""
+    """Merges the hub's `sessions`, by node id, with other coordinators' reports. Use it only on the event loop."""
 
     def __init__(
         self,
@@ -56,7 +56,7 @@ class LiveNodes:
         self._usages, self._usages_until_ms = Usages(), 0
 
     def get(self, node_id: str) -> LiveNode | None:
-        """The node's latest status; None while it is disconnected."""
+        """Returns the node's latest status, or None while it is disconnected."""
         remote = self.elsewhere(node_id)
         if remote is not None:
             return self._live(remote.coordinator_id, remote, remote.usage)
@@ -76,18 +76,18 @@ class LiveNodes:
         )
 
     def ids(self) -> frozenset[str]:
-        """The ids of all connected nodes."""
+        """Returns the ids of all connected nodes."""
         return frozenset(self._sessions) | {remote.node_id for remote in self._remote_sessions.all()}
 
     def elsewhere(self, node_id: str) -> RemoteSession | None:
-        """Another coordinator's report on the node, if it is newer than the local session's."""
+        """Returns another coordinator's report on the node if it is newer than the local session's, else None."""
         session, remote = self._sessions.get(node_id), self._remote_sessions.get(node_id)
         fresher = remote is not None and (session is None or remote.heard_at_ms > session.heard_at_ms)
         return remote if fresher else None
 
     def incumbent(self, node_id: str, instance_id: str) -> tuple[AgentSession | RemoteSession, int] | None:
-        """The node's current session and its reporting delay in ms. A session of `instance_id` does not count. Another
-        coordinator's reports are up to one interval old."""
+        """Returns the node's current session and its reporting delay in ms, or None. A session of `instance_id` does
+        not count. Another coordinator's reports are up to one interval old."""
         session = self._sessions.get(node_id)
         if session is not None:
             return None if session.instance_id == instance_id else (session, 0)
@@ -97,8 +97,8 @@ class LiveNodes:
         return remote, self._interval_ms
 
     def heard(self) -> dict[str, tuple[str, int]]:
-        """Each node's holder (see `failure_detector`) and last contact time. Omits the reports of lost coordinators,
-        whose nodes get time to reconnect elsewhere."""
+        """Returns each node's holder (see `failure_detector`) and last contact time. Omits the reports of lost
+        coordinators, whose nodes get time to reconnect elsewhere."""
         heard = {
             remote.node_id: (remote.coordinator_id, remote.heard_at_ms)
             for remote in self._remote_sessions.all()
@@ -110,8 +110,9 @@ class LiveNodes:
         return heard
 
     def usages(self) -> Mapping[str, NodeUsage]:
-        """The live usage of every connected node that has sent a heartbeat, by node id. The scheduler reads it for each
-        plan, with thousands of nodes, so it is cached for half a configured interval or until `usages_changed`."""
+        """Returns the live usage of every connected node that has sent a heartbeat, by node id. The scheduler reads it
+        for each plan, with thousands of nodes, so it is cached for half a configured interval or until
+        `usages_changed`."""
         now_ms = self._clock.monotonic_ms()
         few_elsewhere = 0 < len(observed := self._remote_sessions.usages()) <= _ALWAYS_CURRENT_MAX
         if now_ms < self._usages_until_ms and not few_elsewhere:

@@ -39,8 +39,9 @@ _BETWEEN_CALLS_S = 0.03
 
 @dataclass(eq=False, repr=False)
 class Dispatcher:
-    """`sessions`: the live table, by node id. `node_ready` and `node_removed` are called when the log records those
-    transitions, and `on_coordinators_changed` when the membership may have changed."""
+    """Notifies sessions of committed changes. `sessions`: the live table, by node id. `node_ready` and `node_removed`
+    are called when the log records those transitions, and `on_coordinators_changed` when the membership may have
+    changed."""
 
     store: Store[State]
     sessions: Mapping[str, AgentSession]
@@ -62,7 +63,7 @@ class Dispatcher:
         self._call_due = asyncio.Event()
 
     async def run(self) -> None:
-        """Runs until the store is closed."""
+        """Watches the log and dispatches its changes, until the store is closed."""
         while True:
             snapshot = self.store.snapshot
             state = snapshot.state
@@ -89,6 +90,7 @@ class Dispatcher:
                 return  # the store is closed, so this coordinator is shutting down
 
     def _after_gap(self, session: AgentSession, state: State) -> None:
+        """Resyncs a session after changes may have been missed, or reports its node as removed."""
         if session.node_id in state.nodes:
             session.assignments_changed()
             session.replicas_changed()
@@ -119,6 +121,7 @@ class Dispatcher:
                 self._coordinators_changed()
 
     def _node_changed(self, change: Change, before: State, after: State) -> None:
+        """Calls `node_removed` or `node_ready` if the change deleted the node or made it ready again."""
         if change.deleted:
             self.node_removed(change.key)
             return
@@ -145,16 +148,20 @@ class Dispatcher:
         """Keeps the service catalog current and notifies the sessions. Runs until cancelled."""
 
         def present() -> tuple[State, int]:
+            """Returns the current state and its log index."""
             snapshot = self.store.snapshot
             return snapshot.state, snapshot.index
 
         async def broadcast_done() -> None:  # as in `_nodes_changed`
+            """Waits until no broadcast is queued."""
             if self._to_call_last:
                 await self._broadcast_done.wait()
 
         await self.catalogue.run(
             present,
-            lambda: self._to_all([each.catalogue_changed for each in self.sessions.values() if each.needs_catalogue()]),
+            lambda: self._to_all(
+                [session.catalogue_changed for session in self.sessions.values() if session.needs_catalogue()]
+            ),
             ready=broadcast_done,
         )
 
@@ -169,8 +176,8 @@ class Dispatcher:
             call()
 
     def _to_all(self, calls: Sequence[Callable[[], None]]) -> None:
-        """Like `_to_each`, for broadcasts. These can take seconds, so they have their own queue and never delay
-        assignments."""
+        """Notifies sessions like `_to_each`, for broadcasts. These can take seconds, so they have their own queue and
+        never delay assignments."""
         if self._to_call_last or len(calls) > _CALLS_PER_TURN:
             self._to_call_last.update(dict.fromkeys(calls))
             self._call_due.set()
@@ -196,8 +203,8 @@ class Dispatcher:
 
 
 def _affects_no_session(changes: Sequence[Change], state: State) -> bool:
-    """Whether a batch affects no session. Workload changes matter only through labels: services select by label, and
-    running replicas depend on labels if policies or the downward API can read them."""
+    """Returns whether a batch affects no session. Workload changes matter only through labels: services select by
+    label, and running replicas depend on labels if policies or the downward API can read them."""
     if len(state.table(Service)) or has_policies(state) or len(state.table(HostGrant)):
         return False
     for change in changes:
@@ -210,5 +217,5 @@ def _affects_no_session(changes: Sequence[Change], state: State) -> bool:
 
 
 def _reads_labels(state: State, workload: Change) -> bool:
-    replicas = (state.replicas[each] for each in state.replicas_by_workload[workload.namespace, workload.key])
+    replicas = (state.replicas[key] for key in state.replicas_by_workload[workload.namespace, workload.key])
     return any(reads_labels(spec) for replica in replicas if (spec := state.spec_of(replica)) is not None)

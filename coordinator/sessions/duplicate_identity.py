@@ -42,8 +42,9 @@ Contender: TypeAlias = AgentSession | RemoteSession
 
 
 class IdentityConflicts:
-    """Event loop only. `incumbent(node, instance)` returns another instance's session for the node, on any coordinator,
-    and its reporting delay in ms. `propose` writes an event to the log."""
+    """Resolves conflicts between agents with the same identity, on the event loop only. `incumbent(node, instance)`
+    returns another instance's session for the node, on any coordinator, and its reporting delay in ms. `propose` writes
+    an event to the log."""
 
     def __init__(
         self,
@@ -101,7 +102,7 @@ class IdentityConflicts:
         return self._misses * max(contender.interval_ms, self._interval_ms)
 
     def ended(self, node_id: str) -> None:
-        """A session of the node ended, here or elsewhere."""
+        """Wakes the agents that wait for the node's session, which has ended here or elsewhere."""
         self._first_messages.pop(node_id, None)
         event = self._waiting.pop(node_id, None)
         if event is not None:
@@ -161,6 +162,7 @@ class IdentityConflicts:
         )
 
     def _record(self, event: RecordEvent) -> None:
+        """Writes the event in the background, at most once per `EVENT_INTERVAL_MS` for each node."""
         now_ms = self._clock.monotonic_ms()
         told_at_ms = self._told_at_ms.get(event.resource)
         if told_at_ms is not None and now_ms - told_at_ms < EVENT_INTERVAL_MS:
@@ -184,7 +186,7 @@ class IdentityConflicts:
 
 
 def replaced(node_id: str) -> FailedPrecondition:
-    """The error that ends a silent session when another agent connects."""
+    """Returns the error that ends a silent session when another agent connects."""
     return FailedPrecondition(
         f"another agent with the identity of node {node_id} connected",
         reason="SessionReplaced",
@@ -197,7 +199,7 @@ def _claim(contender: Contender) -> SessionClaim:
 
 
 def _first_message(known: tuple[str, int] | None, claim: SessionClaim, *, since_ms: int) -> tuple[str, int]:
-    """The instance id, and the time of its first observed message since `since_ms`."""
+    """Returns the instance id, and the time of its first observed message since `since_ms`."""
     if known is None or known[0] != claim.instance_id or known[1] < since_ms:
         return claim.instance_id, spoke_at_ms(claim)
     return known

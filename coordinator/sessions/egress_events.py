@@ -47,8 +47,9 @@ class EgressDenials:
         return True
 
     def next(self) -> RecordEvent | None:
-        """The next event to record. Returns the same event until `recorded` is called."""
+        """Returns the next event to record, the same one until `recorded` is called."""
         return next(iter(self._due.values()), None)
 
     def recorded(self) -> None:
+        """Drops the event that `next` returned, once it is recorded."""
         self._due.pop(next(iter(self._due)))

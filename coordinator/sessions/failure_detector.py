@@ -64,8 +64,8 @@ TRANSITIONS = from_zero(
 
 
 class _PeerReport(NamedTuple):
-    """Another coordinator's report on a node: its timeout, and whether that has expired. `current`: that coordinator is
-    itself still reporting."""
+    """Holds another coordinator's report on a node: its timeout, and whether that has expired. `current`: that
+    coordinator is itself still reporting."""
 
     patience_ms: int
     silent: bool
@@ -188,9 +188,12 @@ class FailureDetector(LeaderLoop):
             self._stretch.pop(node_id, None)
 
     def _stretch_patience_ms(self, node_id: str) -> int:
+        """Returns the extra timeout of a node whose heartbeat interval exceeds the configured one."""
         return stretch_patience_ms(self._stretch.get(node_id, 0), misses_min=self._config.silence_misses_min)
 
     def _arrivals_of(self, node_id: str) -> Arrivals:
+        """Returns the node's heartbeat history, creating it if necessary from another coordinator's report, which it
+        drops."""
         arrivals = self._arrivals.get(node_id)
         told = self._told.pop(node_id, None)
         if arrivals is None and told is not None and told.patience_ms:
@@ -219,8 +222,8 @@ class FailureDetector(LeaderLoop):
         return True
 
     def recorded_ready(self, node_id: str) -> None:
-        """Called when the log records the node as ready again, which shows that some coordinator hears from it. This
-        counts as a heartbeat, in case that coordinator's reports do not arrive here."""
+        """Counts a heartbeat when the log records the node as ready again. That shows that some coordinator hears from
+        it, even if that coordinator's reports do not arrive here."""
         contact = self._contacts.get(node_id, NO_CONTACT)
         now_ms = self._clock.monotonic_ms()
         if is_heard(contact, self._terms(node_id, shared=False), now_ms=now_ms):
@@ -231,8 +234,8 @@ class FailureDetector(LeaderLoop):
         self._judge_soon(node_id)
 
     def holder_lost(self, holder: str) -> None:
-        """Called when a coordinator stops reporting. Its nodes are not presumed down: each gets a heartbeat timeout,
-        from now, to reconnect elsewhere."""
+        """Gives each node of a coordinator that stopped reporting a heartbeat timeout, from now, to reconnect
+        elsewhere."""
         now_ms = self._clock.monotonic_ms()
         for node_id, its_holder in self._holders.items():
             contact = self._contacts.get(node_id, NO_CONTACT)
@@ -242,7 +245,7 @@ class FailureDetector(LeaderLoop):
                     self._told[node_id] = told._replace(silent=False, current=False)
 
     def forget(self, node_id: str) -> None:
-        """The node was removed."""
+        """Drops all records of a node that was removed."""
         tables: tuple[dict[str, Any], ...]
         tables = (self._contacts, self._holders, self._arrivals, self._told, self._said_silent, self._stretch)
         for table in tables:
@@ -259,6 +262,7 @@ class FailureDetector(LeaderLoop):
         self._look_again_at_ms = self._clock.monotonic_ms()
 
     async def lead(self, term: int) -> float:
+        """Scans the nodes and proposes their state transitions. Returns the seconds until the next scan."""
         verdicts, rest_ms = self._evaluate(self._look)
         for start in range(0, len(verdicts), _PROPOSALS_AT_ONCE):
             await self._record_all(verdicts[start : start + _PROPOSALS_AT_ONCE], term)
@@ -269,6 +273,7 @@ class FailureDetector(LeaderLoop):
         return self._wait_s(rest_ms)
 
     async def follow(self) -> float:
+        """Reports silent local nodes to the leader. Returns the seconds until the next scan."""
         _, rest_ms = self._evaluate(self._report_silent)
         return self._wait_s(rest_ms)
 
@@ -289,6 +294,7 @@ class FailureDetector(LeaderLoop):
         return verdicts, rest_ms
 
     def _wait_s(self, rest_ms: int) -> float:
+        """Returns the seconds to wait until the next scan, and notes the wait for stall detection."""
         now_ms = self._clock.monotonic_ms()
         # Wake at least once per interval, to detect a stall of this process.
         wait_ms = min(self._look_again_at_ms - now_ms, self._config.heartbeat_interval_ms)
@@ -297,7 +303,7 @@ class FailureDetector(LeaderLoop):
         return wait_ms / 1000
 
     def _detect_stall(self) -> None:
-        """Checks whether the last wait took much longer than it should have."""
+        """Discounts a stall of this process if the last wait took much longer than it should have."""
         if self._waiting is None:
             return
         (began_ms, wait_ms), self._waiting = self._waiting, None
@@ -312,6 +318,7 @@ class FailureDetector(LeaderLoop):
         now_ms = self._clock.monotonic_ms()
 
         def later(at_ms: int | None) -> int | None:
+            """Moves a timestamp forward by the stall, but not past now."""
             return None if at_ms is None else min(at_ms + late_ms, now_ms)
 
         self._began_at_ms = min(self._began_at_ms + late_ms, now_ms)
@@ -332,6 +339,7 @@ class FailureDetector(LeaderLoop):
         self.wake()
 
     def _terms(self, node_id: str, *, shared: bool) -> Timeouts:
+        """Returns the timeouts that apply to the node. `shared`: there are other coordinators."""
         config = self._config
         place = SessionLocation.HERE if self._holders.get(node_id, HERE) == HERE else SessionLocation.ELSEWHERE
         return _terms_of(
@@ -347,12 +355,13 @@ class FailureDetector(LeaderLoop):
         return self._terms("", shared=False).return_grace_ms  # the same for all nodes
 
     def patience_ms(self, node_id: str) -> int:
-        """The timeout of a node with a local session; 0 if it has no history."""
+        """Returns the timeout of a node with a local session; 0 if it has no history."""
         arrivals = self._arrivals.get(node_id)
         return 0 if arrivals is None else self._learned_ms(node_id, arrivals, correlated=self._are_delays_correlated())
 
     def _are_delays_correlated(self) -> bool:
-        """Whether many nodes are late. Called per node, so the result is cached briefly, as is the backlog."""
+        """Returns whether many nodes are late. It is called per node, so the result is cached briefly, as is the
+        backlog."""
         now_ms = self._clock.monotonic_ms()
         if now_ms >= self._delays_known_until_ms:
             interval_ms = self._config.heartbeat_interval_ms
@@ -366,6 +375,7 @@ class FailureDetector(LeaderLoop):
         return self._correlated
 
     def _learned_ms(self, node_id: str, arrivals: Arrivals, *, correlated: bool) -> int:
+        """Returns the timeout learned from the node's heartbeats, plus allowances for its interval and the backlog."""
         patience_ms = arrivals.patience_ms(
             interval_ms=self._config.heartbeat_interval_ms,
             misses_min=self._config.silence_misses_min,
@@ -375,8 +385,8 @@ class FailureDetector(LeaderLoop):
         return patience_ms + self._stretch_patience_ms(node_id) + self._behind_ms
 
     def _patience_ms(self, node_id: str, *, correlated: bool) -> int | None:
-        """The timeout to pass to `judge`. A remote report is up to an interval old, so one interval is added unless the
-        node is already reported silent."""
+        """Returns the timeout to pass to `judge`, or None if unknown. A remote report is up to an interval old, so one
+        interval is added unless the node is already reported silent."""
         if self._holders.get(node_id, HERE) == HERE:
             arrivals = self._arrivals.get(node_id)
             return None if arrivals is None else self._learned_ms(node_id, arrivals, correlated=correlated)
@@ -411,8 +421,8 @@ class FailureDetector(LeaderLoop):
         return []
 
     def _look(self) -> list[tuple[Node, LivenessDecision]]:
-        """The transitions to record, sorted by node id. Scans all nodes only when the earliest deadline is due, and
-        otherwise only nodes with new events. Many connecting agents thus do not cause as many full scans."""
+        """Returns the transitions to record, sorted by node id. Scans all nodes only when the earliest deadline is due,
+        and otherwise only nodes with new events. Many connecting agents thus do not cause as many full scans."""
         now_ms = self._clock.monotonic_ms()
         nodes = self._store.snapshot.state.nodes
         shared = self._shared()
@@ -461,6 +471,7 @@ class FailureDetector(LeaderLoop):
         return [self._mark_alone(*verdicts[0], now_ms)] if len(verdicts) == 1 else verdicts
 
     def _mark_alone(self, node: Node, verdict: LivenessDecision, now_ms: int) -> tuple[Node, LivenessDecision]:
+        """Returns the node and its verdict, with a note in the reason if only this node fell silent."""
         others = [
             self._contacts.get(other.id, NO_CONTACT)
             for other in self._store.snapshot.state.nodes.values()

@@ -31,7 +31,7 @@ log = structlog.get_logger(__name__)
 
 
 class SessionGeneration:
-    """Of one session, from its hello. Event loop only."""
+    """Tracks the disk generation of one session's node, starting from its hello. Use it only on the event loop."""
 
     def __init__(
         self, node_id: str, hello: session_pb2.Hello, *, address: str, store: Store[State], clock: Clock
@@ -44,7 +44,8 @@ class SessionGeneration:
         self._is_copied = False
 
     async def admit(self) -> None:
-        """Raises FailedPrecondition (NodeOlder), or Unavailable if only a stale state says so."""
+        """Refuses a device whose disk is older than the fabric remembers. Raises FailedPrecondition (NodeOlder), or
+        Unavailable if only a stale state says so."""
         if not self._is_older():
             return
         await self._store.read_barrier()  # a user may just have accepted the device
@@ -59,7 +60,8 @@ class SessionGeneration:
             )
 
     async def record_refusal(self, *, older: bool) -> None:
-        """A failure is only logged, because the device's next attempt is recorded too."""
+        """Records in the log that this device was refused. A failure is only logged, because the device's next attempt
+        is recorded too."""
         state = self._store.snapshot.state
         refused = RefusedDevice(older, max(self._stored, 0), self._address, machine_id_of(self._boot_id))
         known = generation_of(state, self._node_id).refused
@@ -76,11 +78,12 @@ class SessionGeneration:
             log.warning("session.refusal_not_recorded", node=self._node_id, cause=str(error) or "timed out")
 
     def data_is_copied(self) -> None:
-        """A snapshot or a standby may now get writes that an image of the disk from before lacks."""
+        """Makes the next generation due sooner, because a snapshot or a standby may now get writes that an earlier
+        image of the disk lacks."""
         self._is_copied = True
 
     def offer(self) -> int:
-        """The next generation if one is due, else 0. The local state must be current."""
+        """Returns the next generation if one is due, else 0. The local state must be current."""
         snapshot, now_ms = self._store.snapshot, self._clock.monotonic_ms()
         if not self._is_kept or versions.schema_of_all(snapshot.state) < rules.SCHEMA:
             return 0
@@ -95,12 +98,13 @@ class SessionGeneration:
         return max(snapshot.index, known.generation + 1, self._stored + 1)
 
     def take(self, generation: int) -> None:
-        """The node has stored this generation."""
+        """Notes that the node has stored this generation."""
         if self._stored < generation <= rules.GENERATION_MAX:
             self._stored = generation
 
     def due(self) -> RecordGeneration | None:
-        """The entry that the log lacks. The local state must be current."""
+        """Returns the command that records the node's generation if the log lacks it. The local state must be
+        current."""
         state, index = self._store.snapshot.state, self._store.snapshot.index
         is_newer = self._stored > generation_of(state, self._node_id).generation
         if not (is_newer or rules.may_follow_former(state, self._node_id, index=index)):

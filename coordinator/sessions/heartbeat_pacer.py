@@ -24,7 +24,8 @@ INTERVAL = Gauge("cloudless_heartbeat_interval_seconds", "Heartbeat interval tha
 
 
 class HeartbeatPacer:
-    """`interval_ms` is the fabric's interval, and `cause` is the reason for it. Event loop only."""
+    """Holds the fabric's heartbeat interval in `interval_ms`, and its reason in `cause`. Use it only on the event
+    loop."""
 
     def __init__(self, clock: Clock, config: SessionConfig, nodes: Callable[[], Mapping[str, Node]]) -> None:
         self.interval_ms, self.cause = config.heartbeat_interval_ms, IntervalCause.CONFIGURED
@@ -35,9 +36,8 @@ class HeartbeatPacer:
         self.update()
 
     def update(self) -> None:
-        """Counts registered nodes, not sessions: all nodes reconnect at once after a restart, and any one coordinator
-        may have to serve them all.
-        """
+        """Recomputes the interval. It counts registered nodes, not sessions: all nodes reconnect at once after a
+        restart, and any one coordinator may have to serve them all."""
         count = sum(node.state is not NodeState.LOST for node in self._nodes().values())
         interval_ms, self.cause = self._interval(count, self._load)
         if interval_ms != self.interval_ms:
@@ -46,7 +46,7 @@ class HeartbeatPacer:
         INTERVAL.set(interval_ms / 1000)
 
     async def run(self) -> None:
-        """Runs until cancelled."""
+        """Measures the load and updates the interval, until cancelled."""
         while True:
             if self._interval(len(self._nodes()), Load(HALVINGS_MAX))[1] is IntervalCause.CONFIGURED:
                 self._load = Load()  # load cannot affect the interval, so do not wake up to measure it
@@ -62,6 +62,7 @@ class HeartbeatPacer:
         )
 
     async def _lateness_ms(self) -> int:
+        """Measures the event loop's median delay over one window."""
         ends_ms = self._clock.monotonic_ms() + _WINDOW_MS
         samples: list[int] = []
         while (began_ms := self._clock.monotonic_ms()) < ends_ms or len(samples) < 3:

@@ -1,4 +1,4 @@
-"""The session hub: owns all agent sessions on this coordinator and runs their background loops.
+"""Defines the session hub, which owns all agent sessions on this coordinator and runs their background loops.
 
 It does not depend on gRPC and serves any MessageStream, so the simulator runs it unchanged. `start` launches the loops:
 `dispatcher` sends committed changes to sessions, and `failure_detector` records silent nodes. With several
@@ -68,7 +68,7 @@ SESSIONS_ENDED = Counter("cloudless_sessions_ended_total", "Sessions that ended,
 
 
 class _NoPeers:
-    """The peers of a coordinator that has none."""
+    """Stands in for the peers of a coordinator that has none."""
 
     def ids(self) -> Sequence[str]:
         return ()
@@ -82,7 +82,7 @@ class _NoPeers:
 
 
 class SessionHub:
-    """All sessions of one coordinator. `coordinator_addresses` is called for each Welcome and whenever the
+    """Owns all sessions of one coordinator. `coordinator_addresses` is called for each Welcome and whenever the
     coordinators' records change. `peers` reaches the other coordinators. `signer` signs the assignments that nodes
     store (None: they are sent unsigned). `services_network` is the range of virtual IPs. `new_channel_id` returns
     unguessable ids, and `jitter` returns numbers in [0, 1). `admit` may refuse a node by its Hello."""
@@ -295,23 +295,23 @@ class SessionHub:
             await stream.close()
 
     def live(self, node_id: str) -> LiveNode | None:
-        """The node's latest status; None while it is disconnected."""
+        """Returns the node's latest status, or None while it is disconnected."""
         return self._live_nodes.get(node_id)
 
     def usages(self) -> Mapping[str, NodeUsage]:
-        """The live usage of every connected node that has sent a heartbeat, by node id; for the scheduler."""
+        """Returns the live usage of every connected node that has sent a heartbeat, by node id, for the scheduler."""
         return self._live_nodes.usages()
 
     def connected(self) -> frozenset[str]:
-        """Ids of the nodes that have a session, here or with another coordinator."""
+        """Returns the ids of the nodes that have a session, here or with another coordinator."""
         return self._live_nodes.ids()
 
     def return_grace_ms(self) -> int:
-        """How long a node has to connect to a new leader."""
+        """Returns how long a node has to connect to a new leader."""
         return self._detector.return_grace_ms()
 
     def sessions(self) -> frozenset[str]:
-        """Ids of the nodes that have a session here."""
+        """Returns the ids of the nodes that have a session here."""
         return frozenset(self._sessions)
 
     def observe(self) -> AsyncGenerator[member_pb2.ObserveResponse, None]:
@@ -331,15 +331,20 @@ class SessionHub:
         return await self.open_channel_here(node_id, request)
 
     async def open_channel_here(self, node_id: str, request: session_pb2.OpenChannel) -> Channel:
-        """Like `open_channel`, but only for a local session, so that a relayed request is never relayed again."""
+        """Opens a channel like `open_channel`, but only to a local session, so that a request is never relayed
+        twice."""
         session = self._sessions.get(node_id)
         if session is None:
             raise not_connected(node_id)
         return await self._channels.open(node_id, request, session.open_channel)
 
     def pulled_by_hand(self, node_id: str) -> list[str]:
-        """The images that a locally connected node is pulling at a user's request."""
-        return [each.pull_image.reference for each in self._channels.requests(node_id) if each.HasField("pull_image")]
+        """Returns the images that a locally connected node is pulling at a user's request."""
+        return [
+            request.pull_image.reference
+            for request in self._channels.requests(node_id)
+            if request.HasField("pull_image")
+        ]
 
     def _call_back(self, node_id: str, wanted: str) -> None:
         """Asks a node to start an overlay session with the node `wanted`. Best effort."""
@@ -347,6 +352,8 @@ class SessionHub:
             return
 
         async def call() -> None:
+            """Opens the channel that asks the node to meet `wanted`, and waits for its end. A failure is only
+            logged."""
             try:
                 request = session_pb2.OpenChannel(meet=session_pb2.MeetOpen(node_id=wanted))
                 async with await self.open_channel(node_id, request) as channel:
@@ -364,6 +371,7 @@ class SessionHub:
         await self._channels.accept(node_id, stream)
 
     async def _admit(self, node_id: str) -> None:
+        """Raises PermissionDenied (NodeRemoved) unless the node is in the fabric."""
         if node_id in self._store.snapshot.state.nodes:
             return
         await self._store.read_barrier()  # another coordinator may have enrolled it just now
@@ -371,7 +379,8 @@ class SessionHub:
             raise removed(node_id)
 
     def _leaderless(self) -> bool:
-        """Whether this coordinator knows no leader. Called for every heartbeat, so the result is cached briefly."""
+        """Returns whether this coordinator knows no leader. Every heartbeat calls it, so the result is cached
+        briefly."""
         if self._store.leading:
             return False
         now_ms = self._clock.monotonic_ms()
@@ -381,6 +390,8 @@ class SessionHub:
         return not self._leader
 
     async def _hello(self, stream: SessionStream) -> session_pb2.Hello | None:
+        """Waits for the session's Hello and returns it; None if the stream ends first. Raises if it is late or
+        absent."""
         try:
             async with asyncio.timeout(HELLO_TIMEOUT_MS / 1000):
                 first = await stream.receive()
@@ -395,6 +406,7 @@ class SessionHub:
         return first.hello
 
     def _replace(self, node_id: str, session: AgentSession) -> None:
+        """Registers the node's new session, and ends its previous one."""
         older = self._sessions.get(node_id)
         self._sessions[node_id] = session
         self._detector.connected(node_id, at_ms=session.heard_at_ms, interval_ms=session.interval_ms)
@@ -425,6 +437,7 @@ class SessionHub:
         older.end(error)
 
     def _heard(self, session: AgentSession) -> None:
+        """Passes a session's latest message on to the failure detector and the usage cache."""
         if session.pressure_changed:
             session.pressure_changed = False
             self._live_nodes.usages_changed()
@@ -434,6 +447,7 @@ class SessionHub:
             )
 
     def _ended(self, session: AgentSession, cause: str) -> None:
+        """Unregisters a session that ended, and tells the failure detector and the other coordinators."""
         node_id = session.node_id
         SESSIONS_ENDED.labels(cause).inc()
         log.info("session.ended", node=node_id, instance=session.instance_id, cause=cause)
@@ -451,6 +465,7 @@ class SessionHub:
     # Reports from other coordinators (`peer_sessions.Listener`)
 
     def observed(self, remote: RemoteSession, *, new: bool) -> None:
+        """Passes another coordinator's report to the failure detector, and ends a local session that it supersedes."""
         tell = self._detector.connected if new else self._detector.heard
         tell(
             remote.node_id,
@@ -509,6 +524,7 @@ class SessionHub:
                 await asyncio.sleep(_LOOP_RESTART_DELAY_S)
 
     def _removed(self, node_id: str) -> None:
+        """Forgets a removed node, and ends its channels and its session."""
         self._detector.forget(node_id)
         self._channels.end_all(node_id)
         session = self._sessions.get(node_id)
@@ -517,4 +533,5 @@ class SessionHub:
 
 
 def _is_newer(session: AgentSession | RemoteSession, ended: AgentSession | RemoteSession) -> bool:
+    """Returns whether `session` is a later session of the same agent process as `ended`."""
     return session.instance_id == ended.instance_id and session.began_at_ms > ended.began_at_ms

@@ -62,7 +62,7 @@ class Hub(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class BlobSource:
-    """An open channel whose next frames are the blob's data."""
+    """Holds an open channel whose next frames are the blob's data."""
 
     node_id: str
     blob_bytes: int
@@ -70,7 +70,8 @@ class BlobSource:
 
 
 class ImagePeers:
-    """Event loop only. `at_once` limits the concurrent transfers, each of which takes 4 MiB on this coordinator."""
+    """Finds peers that serve blobs, on the event loop only. `at_once` limits the concurrent transfers, each of which
+    takes 4 MiB on this coordinator."""
 
     def __init__(self, hub: Hub, state: Callable[[], State], clock: Clock, *, at_once: int) -> None:
         self._hub = hub
@@ -108,8 +109,8 @@ class ImagePeers:
                 del self._transfers[node_id]
 
     def altered(self, node_id: str, wanted: session_pb2.FetchBlobStart) -> RecordEvent | None:
-        """The event for a node's report of corrupt data. None if there is no report, or the named peer did not serve
-        the blob."""
+        """Returns the event for a node's report of corrupt data; None if there is no report, or the named peer did not
+        serve the blob."""
         by, digest = wanted.altered_by, wanted.digest
         if not by or by not in self._given.of(f"{node_id} {digest}", self._clock.monotonic_ms()):
             return None
@@ -123,6 +124,7 @@ class ImagePeers:
         )
 
     def _check(self, node_id: str, wanted: session_pb2.FetchBlobStart) -> None:
+        """Raises unless the request is well-formed and the node was assigned to run or pull the image."""
         if not _DIGEST.fullmatch(wanted.digest) or wanted.offset < 0 or len(wanted.image) > _IMAGE_LENGTH_MAX:
             raise InvalidArgument("a blob request needs an image and a sha256 digest", reason="BadDigest")
         if len(wanted.not_from) > _EXCLUDED_MAX:
@@ -136,6 +138,8 @@ class ImagePeers:
             )
 
     async def _find(self, node_id: str, wanted: session_pb2.FetchBlobStart) -> BlobSource:
+        """Returns a peer that is ready to send the blob. Raises NotFound, or ResourceExhausted if candidates are
+        busy."""
         state, now_ms = self._state(), self._clock.monotonic_ms()
         repository = "/".join(image_access.repository(wanted.image))
         blob = f"{repository} {wanted.digest}"
@@ -153,8 +157,8 @@ class ImagePeers:
                 source = await search.run(asked)
         except TimeoutError:
             source = None
-        for each in search.lacking:
-            self._lacking.add(blob, each, until_ms=now_ms + _LACKING_MS)
+        for peer in search.lacking:
+            self._lacking.add(blob, peer, until_ms=now_ms + _LACKING_MS)
         if source is None and search.busy:
             raise ResourceExhausted(
                 f"{', '.join(sorted(search.busy)[:3])} may have {wanted.digest}, but is busy serving other nodes",
@@ -181,7 +185,7 @@ class _Search:
         self.busy: list[str] = []
 
     async def run(self, nodes: list[str]) -> BlobSource | None:
-        """Returns None if no node can serve the blob."""
+        """Returns the first node that is ready to send the blob, or None if none can serve it."""
         waiting = iter(nodes)
         asking: dict[asyncio.Task[BlobSource | None], str] = {}
         found: BlobSource | None = None
@@ -205,6 +209,7 @@ class _Search:
                     await other.channel.close()
 
     async def _ask(self, node_id: str) -> BlobSource | None:
+        """Returns the node as a source if it is ready to send the blob; else notes it as busy or lacking."""
         try:
             channel = await self._hub.open_channel(node_id, self._opening)
         except CloudlessError:
@@ -225,12 +230,13 @@ class _Search:
 
 
 class _ExpiringNodeSets:
-    """Sets of nodes by key, with an expiry per node. The oldest key is evicted first."""
+    """Holds sets of nodes by key, with an expiry per node. The oldest key is evicted first."""
 
     def __init__(self) -> None:
         self._nodes: OrderedDict[str, dict[str, int]] = OrderedDict()
 
     def of(self, key: str, now_ms: int) -> set[str]:
+        """Returns the unexpired nodes of the key."""
         return {node for node, until_ms in self._nodes.get(key, {}).items() if now_ms < until_ms}
 
     def add(self, key: str, node: str, *, until_ms: int) -> None:
@@ -244,6 +250,7 @@ class _ExpiringNodeSets:
 
 @contextlib.contextmanager
 def _counted(success: str = "") -> Iterator[None]:
+    """Counts the block's outcome in `FETCHES`: the reason of its error, or else `success` if that is given."""
     try:
         yield
     except CloudlessError as error:

@@ -29,8 +29,8 @@ _SEEDS: Final = 8  # peers that a node can ask for the coordinators' addresses, 
 
 
 class NetworkMaps:
-    """`replicas`: the fabric's replica network; `own_subnets`: further networks in which nodes may configure their own
-    subnets. `version` grows with each change; it is local to this coordinator."""
+    """Holds the overlay map. `replicas`: the fabric's replica network; `own_subnets`: further networks in which nodes
+    may configure their own subnets. `version` grows with each change; it is local to this coordinator."""
 
     def __init__(
         self,
@@ -62,7 +62,7 @@ class NetworkMaps:
         return node_id in self._peers
 
     def is_small_with(self, node_id: str) -> bool:
-        """Whether all nodes get the whole map, once this one has joined."""
+        """Returns whether all nodes get the whole map, once this one has joined."""
         return len(self._peers) + (node_id not in self._peers) <= self._whole_nodes_max
 
     def partial(self, node_ids: Iterable[str]) -> NetworkMap:
@@ -81,7 +81,8 @@ class NetworkMaps:
         return bool(self.changed)
 
     def since(self, version: int | None) -> NetworkMap:
-        """The update for a node that has `version` of the map. Pass None if it has no map from this coordinator."""
+        """Returns the update for a node that has `version` of the map. Pass None if it has no map from this
+        coordinator."""
         asked = -1 if version is None or version < self._forgotten else version
         message = self._messages.get(asked)
         if message is None:
@@ -125,8 +126,8 @@ class NetworkMaps:
 
 
 class MapView:
-    """What one session was sent of the map. A whole map never becomes partial, and a partial one loses only nodes that
-    left, so no peer that is in use is taken away."""
+    """Tracks what one session was sent of the map. A whole map never becomes partial, and a partial one loses only
+    nodes that left, so no peer that is in use is taken away."""
 
     def __init__(self, maps: NetworkMaps, node_id: str) -> None:
         self.wanted = {node_id}  # the nodes of a partial map, even those that have yet to join
@@ -142,22 +143,23 @@ class MapView:
 
     @property
     def is_partial(self) -> bool:
-        """Whether the node gets a partial map, if it takes one."""
+        """Returns whether the node gets a partial map, if it takes one."""
         is_small = self._maps.is_small_with(self._node_id)
         return self._version is None and not is_small and len(self.wanted) <= PARTIAL_PEERS_MAX
 
     def want(self, node_ids: Iterable[str]) -> None:
         """Adds peers to a partial map."""
         self.wanted |= self._maps.common
-        self.wanted.update(each for each in islice(node_ids, PARTIAL_PEERS_MAX + 1) if len(each) <= _NAME_LENGTH_MAX)
+        self.wanted.update(name for name in islice(node_ids, PARTIAL_PEERS_MAX + 1) if len(name) <= _NAME_LENGTH_MAX)
 
     def is_affected(self) -> bool:
-        """Whether the last `follow` may concern this node."""
+        """Returns whether the last `follow` may concern this node."""
         maps, wanted = self._maps, self.wanted
         return not self._sent or not self.is_partial or not wanted.isdisjoint(maps.changed) or not maps.common <= wanted
 
     def update(self, asked: NodeEndpoints, owners: Mapping[int, str]) -> NetworkMap | None:
-        """The message to send, if any. `owners`: the node of each block of addresses."""
+        """Returns the message that brings the node's map up to date, or None. `owners`: the node of each address
+        block."""
         maps = self._maps
         self.want(asked.wanted_nodes)
         self.want(owners[block] for block in asked.wanted_blocks[:PARTIAL_PEERS_MAX] if block in owners)
@@ -181,7 +183,9 @@ def _peer(node: Node | None) -> NetworkPeer | None:
         subnets=network.subnets,
         endpoints=network.endpoints,
         relays=network.relays,
-        nat_addresses=sorted({parse_endpoint(each)[0] for each in network.endpoints}.difference(own)) if own else (),
+        nat_addresses=sorted({parse_endpoint(endpoint)[0] for endpoint in network.endpoints}.difference(own))
+        if own
+        else (),
     )
 
 

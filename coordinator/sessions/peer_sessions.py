@@ -49,19 +49,20 @@ RelayStream = MessageStream[member_pb2.RelayChannelRequest, member_pb2.RelayChan
 
 
 class Peers(Protocol):
-    """The other coordinators, as the session hub reaches them."""
+    """Describes how the session hub reaches the other coordinators."""
 
     def ids(self) -> Sequence[str]:
-        """The ids of the other current members that can be reached."""
+        """Returns the ids of the other current members that can be reached."""
         ...
 
     def observe(self, coordinator_id: str) -> AsyncGenerator[member_pb2.ObserveResponse, None]:
-        """One subscription (MemberService.Observe). Raises CloudlessError on failure; close it to unsubscribe."""
+        """Subscribes to a coordinator's sessions (MemberService.Observe) until closed. Raises CloudlessError on
+        failure."""
         ...
 
     def relay(self, coordinator_id: str) -> RelayStream:
-        """One MemberService.RelayChannel call; it opens with its first message. Its errors carry the code and reason
-        that the other coordinator gave. Raises Unavailable if there is no such coordinator."""
+        """Returns a MemberService.RelayChannel call, which opens with its first message. Its errors carry the code and
+        reason that the other coordinator gave. Raises Unavailable if there is no such coordinator."""
         ...
 
 
@@ -69,23 +70,23 @@ class Listener(Protocol):
     """Receives other coordinators' reports. Times are monotonic ms of this coordinator."""
 
     def observed(self, remote: RemoteSession, *, new: bool) -> None:
-        """Called for each report of a remote session. `new`: the session has just begun."""
+        """Handles a report of a remote session. `new`: the session has just begun."""
         ...
 
     def departed(self, remote: RemoteSession, left: str) -> None:
-        """The remote session ended, and `remote` was its last report. `left` is the reason in the node's goodbye, or
-        empty."""
+        """Handles the end of a remote session, whose last report was `remote`. `left` is the reason in the node's
+        goodbye, or empty."""
         ...
 
     def coordinator_lost(self, coordinator_id: str) -> None:
-        """That coordinator stopped reporting, so the status of its nodes is now unknown."""
+        """Handles a coordinator that stopped reporting, so that the status of its nodes is now unknown."""
         ...
 
 
 @dataclass(frozen=True)
 class RemoteSession:
-    """A node as reported by the coordinator that holds its session. Times are monotonic ms of this coordinator, and
-    late by the transit time between the two. `reported` is None before the first heartbeat."""
+    """Describes a node as reported by the coordinator that holds its session. Times are monotonic ms of this
+    coordinator, and late by the transit time between the two. `reported` is None before the first heartbeat."""
 
     node_id: str
     coordinator_id: str
@@ -101,7 +102,7 @@ class RemoteSession:
 
     @property
     def spoke_at_ms(self) -> None:
-        """Always None: the other coordinator does not report the transit time of the last message."""
+        """Returns None: the other coordinator does not report the transit time of the last message."""
 
     @cached_property
     def usage(self) -> NodeUsage | None:
@@ -126,7 +127,7 @@ class RemoteSession:
 
 
 class RemoteSessions:
-    """The nodes that are connected to other coordinators. A lost coordinator's reports are kept until they are
+    """Tracks the nodes that are connected to other coordinators. A lost coordinator's reports are kept until they are
     `stale_ms` old: they are the best information until its agents reconnect elsewhere."""
 
     def __init__(self, clock: Clock, listener: Listener, *, stale_ms: int) -> None:
@@ -138,7 +139,7 @@ class RemoteSessions:
         self._usages: dict[str, NodeUsage] | None = None  # a cache; None: must be rebuilt
 
     def get(self, node_id: str) -> RemoteSession | None:
-        """The newest report on a node; None if no other coordinator has its session."""
+        """Returns the newest report on a node, or None if no other coordinator has its session."""
         freshest: RemoteSession | None = None
         for table in self._tables.values():
             remote = table.get(node_id)
@@ -149,7 +150,7 @@ class RemoteSessions:
         return freshest
 
     def all(self) -> Iterator[RemoteSession]:
-        """The newest report on each node."""
+        """Yields the newest report on each node."""
         names = dict.fromkeys(name for table in self._tables.values() for name in table)
         for name in names:
             remote = self.get(name)
@@ -157,9 +158,9 @@ class RemoteSessions:
                 yield remote
 
     def usages(self) -> Mapping[str, NodeUsage]:
-        """The usage of the nodes that have reported it, by node id. Cached until the next response."""
+        """Returns the usage of the nodes that have reported it, by node id. It is cached until the next response."""
         if self._usages is None:
-            self._usages = {s.node_id: s.usage for s in self.all() if s.usage is not None}
+            self._usages = {remote.node_id: remote.usage for remote in self.all() if remote.usage is not None}
         return self._usages
 
     def is_lost(self, coordinator_id: str) -> bool:
@@ -203,7 +204,7 @@ class RemoteSessions:
                 self._listener.departed(ended, "")
 
     def lost(self, coordinator_id: str) -> None:
-        """Called when a coordinator's subscription breaks or times out."""
+        """Marks a coordinator as lost when its subscription breaks or times out, and drops its stale reports."""
         if coordinator_id not in self._tables:
             return
         if coordinator_id not in self._lost:
@@ -265,6 +266,7 @@ class Observer:
             OBSERVED.set(0)
 
     async def _follow(self, name: str) -> None:
+        """Subscribes to one coordinator's sessions, and resubscribes with backoff, until cancelled."""
         backoff = Backoff(first_s=0.1, max_s=2.0)
         while True:
             answered, cause = False, "it closed the stream"
@@ -316,7 +318,7 @@ async def _cancel(task: asyncio.Task[None]) -> None:
 
 
 class _Subscription:
-    """One subscribing coordinator, and the updates that are pending for it."""
+    """Holds the updates that are pending for one subscribing coordinator."""
 
     def __init__(self) -> None:
         self.connected: dict[str, None] = {}
@@ -364,7 +366,7 @@ class Announcer:
             subscription.due.set()
 
     async def observe(self) -> AsyncGenerator[member_pb2.ObserveResponse, None]:
-        """One subscription, which ends with `close`. A slow reader gets fewer updates."""
+        """Yields the reports for one subscriber, until `close`. A slow reader gets fewer updates."""
         subscription = _Subscription()
         self._subscriptions[subscription] = None
         told_at_ms, partial_rounds = 0, 0
@@ -386,6 +388,7 @@ class Announcer:
             del self._subscriptions[subscription]
 
     def _note_updates(self, subscription: _Subscription, *, since_ms: int, now_ms: int) -> None:
+        """Queues a report on each session that was heard from since `since_ms`, or is overdue."""
         for node_id, session in self.sessions.items():
             if not now_ms - session.interval_ms < session.heard_at_ms < since_ms:
                 subscription.connected[node_id] = None
@@ -407,6 +410,7 @@ class Announcer:
         return not self._closed
 
     def _answer(self, subscription: _Subscription, *, partial: bool) -> member_pb2.ObserveResponse:
+        """Builds the next report for a subscriber, and clears its pending updates."""
         now_ms = self.clock.monotonic_ms()
         answer = member_pb2.ObserveResponse(partial=partial)
         for node_id, left in subscription.departed.items():

@@ -54,6 +54,7 @@ class ReliabilityRecorder(LeaderLoop):
             START_SECONDS.observe(max(0, replica.phase_since_ms - replica.assigned_at_ms) / 1000)
 
     async def follow(self) -> None:
+        """Discards the pending work while this coordinator is not the leader."""
         self._failed_starts.clear()
         self._old.clear()
         self._look_at_ms = 0
@@ -62,6 +63,7 @@ class ReliabilityRecorder(LeaderLoop):
         log.error("sessions.loop_failed", exc_info=error)
 
     async def lead(self, term: int) -> None:
+        """Records the reliability of a few nodes: those with failed starts first, then those with stale records."""
         state = self._store.snapshot.state
         if not records.is_supported(state):
             self._failed_starts.clear()

@@ -1,4 +1,4 @@
-"""The interface through which sessions use the feeds of ingress nodes and gateways, which are in a higher layer."""
+"""Defines how sessions use the feeds of ingress nodes and gateways, which are in a higher layer."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ Report_contra = TypeVar("Report_contra", contravariant=True)
 
 @dataclass(frozen=True, slots=True)
 class RolePeer:
-    """A session whose agent accepts a role's tables."""
+    """Describes a session whose agent accepts a role's tables."""
 
     node_id: str
     address: str
@@ -27,7 +27,7 @@ class RolePeer:
 
 class RoleLink(Protocol[Table_co, Report_contra]):
     def due(self) -> Sequence[Table_co]:
-        """The messages to send now. Call it only when the state is current."""
+        """Returns the messages to send now. Call it only when the state is current."""
 
     def take(self, report: Report_contra) -> None: ...
 
@@ -38,7 +38,7 @@ class RoleFeed(Protocol[Table_co, Report_contra]):
     def attach(self, peer: RolePeer) -> RoleLink[Table_co, Report_contra]: ...
 
     def changed(self, changes: Sequence[Change] | None) -> None:
-        """None: anything may have changed."""
+        """Tells the feed of committed changes. None means that anything may have changed."""
 
 
 IngressFeed: TypeAlias = RoleFeed[ingress_table_pb2.IngressTable, ingress_table_pb2.IngressReport]

@@ -1,4 +1,4 @@
-"""One agent's session: turns its reports into log entries, and sends it its assignments.
+"""Runs one agent's session: turns its reports into log entries, and sends it its assignments.
 
 Three tasks share the stream. The reader receives messages and never waits for the log. The writer sends whatever is
 due: the latest acknowledgement, the latest assignments, and channel requests. The recorder (`status_recorder`) writes
@@ -68,7 +68,7 @@ _PORTABLE = (DeviceClass.PHONE, DeviceClass.LAPTOP)
 
 
 class AgentSession:
-    """The session of one node, starting with its Hello. `run` returns when the session ends."""
+    """Serves the session of one node, starting with its Hello. `run` returns when the session ends."""
 
     def __init__(
         self,
@@ -183,7 +183,7 @@ class AgentSession:
 
     @property
     def is_slow(self) -> bool:
-        """Whether the node's next heartbeat, whose answer names its roles, may be seconds away."""
+        """Returns whether the node's next heartbeat, whose answer names its roles, may be seconds away."""
         return self._asked_ms > self._config.heartbeat_interval_ms
 
     def roles_changed(self) -> None:
@@ -197,7 +197,7 @@ class AgentSession:
         self._recorder.look_again()
 
     def needs_catalogue(self) -> bool:
-        """Whether the latest changes of the catalog may concern this node."""
+        """Returns whether the latest changes of the catalog may concern this node."""
         return self._catalogue is not None and self._catalogue.is_affected()
 
     def catalogue_changed(self) -> None:
@@ -207,7 +207,7 @@ class AgentSession:
             self._write_due.set()
 
     def needs_network(self) -> bool:
-        """Whether the latest change of the map may concern this node."""
+        """Returns whether the latest change of the map may concern this node."""
         return self._endpoints is not None and self._map_view is not None and self._map_view.is_affected()
 
     def network_changed(self) -> None:
@@ -272,6 +272,7 @@ class AgentSession:
             self._recorder.close()
 
     async def _record(self) -> None:
+        """Runs the status recorder, and dismisses the node if it was removed."""
         try:
             await self._recorder.run()
         except PermissionDenied as error:  # the log does not know the node any more
@@ -380,6 +381,7 @@ class AgentSession:
             self._on_report(report)
 
     async def _write(self) -> None:
+        """Sends the Welcome, and then each message as it becomes due, until the session ends."""
         self._told_addresses = tuple(self._addresses())
         await self._send(
             welcome=session_pb2.Welcome(
@@ -442,6 +444,7 @@ class AgentSession:
         return ack
 
     def _roles(self) -> tuple[bool, bool, bool]:
+        """Returns whether the node should run a storage process, act as its gateway, and archive logs."""
         return *self._storage_role(self.node_id), is_archiving(self._store.snapshot.state)
 
     def _wanted_interval_ms(self) -> int:
@@ -458,13 +461,14 @@ class AgentSession:
         )
 
     def _is_resting(self) -> bool:
+        """Returns whether the node is a phone or laptop with nothing assigned to it."""
         if self._assignments is None or self._assignments or self._volumes or self._volume_tasks:
             return False
         node = self._store.snapshot.state.nodes.get(self.node_id)
         return node is not None and node.device is not None and node.device.device_class in _PORTABLE
 
     def _ask_interval(self) -> int:
-        """The `next_heartbeat_ms` of a message that is sent now."""
+        """Notes the interval to ask of the node, and returns it as `next_heartbeat_ms`; 0 for the configured one."""
         self._asked_ms = self._wanted_interval_ms()
         self._asked_ms_max = max(self._asked_ms_max, self._asked_ms)
         return self._asked_ms if self._asked_ms > self._config.heartbeat_interval_ms else 0
@@ -481,9 +485,11 @@ class AgentSession:
         if assignments == self._assignments and volumes == self._volumes and tasks == self._volume_tasks:
             return
         if view := self._catalogue:
-            known = {each.replica_id for each in self._assignments or ()}
-            new = (each for each in assignments if each.replica_id not in known)
-            awaited = {(each.namespace, needed.workload) for each in new for needed in each.spec.depends_on}
+            known = {assignment.replica_id for assignment in self._assignments or ()}
+            new = (assignment for assignment in assignments if assignment.replica_id not in known)
+            awaited = {
+                (assignment.namespace, needed.workload) for assignment in new for needed in assignment.spec.depends_on
+            }
             is_due = view.catalogue.refresh_services_of(awaited, snapshot.state, snapshot.index)
             if view.catalogue.catch_up(snapshot.state, snapshot.index, self.node_id) or is_due:
                 await self._send_catalogue(view)
@@ -546,8 +552,8 @@ class AgentSession:
 
 
 def _raise_failure(work: asyncio.Future[None]) -> None:
-    """Like `work.result()`, but raises a copy of the error. The future keeps the original, whose traceback would
-    reference the session; see `StatusRecorder.close`."""
+    """Raises the future's error like `work.result()`, but as a copy. The future keeps the original, whose traceback
+    would reference the session; see `StatusRecorder.close`."""
     if isinstance(error := work.exception(), CloudlessError):
         raise error.copy()
     work.result()

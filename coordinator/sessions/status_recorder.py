@@ -110,7 +110,7 @@ class StatusRecorder:
         self._skew_ms, self._is_silent, self._recorded = int, bool, lambda sequence: None
 
     def take_device(self, message: types_pb2.DeviceInfo) -> None:
-        """Raises InvalidArgument if the message is too large."""
+        """Queues the node's device description. Raises InvalidArgument if the message is too large."""
         self._device, self._device_refused = _device(message), False
         self._due.set()
 
@@ -158,7 +158,7 @@ class StatusRecorder:
         self._due.set()
 
     def take_heartbeat(self, usage: NodeUsage | None = None) -> None:
-        """Called for each heartbeat, after the clock offset was measured again."""
+        """Wakes the recorder if a heartbeat leaves something to record. Call it after measuring the clock offset."""
         self._volumes.take_usage(usage)
         node = self._store.snapshot.state.nodes.get(self._node_id)
         if node is None or node.state is not NodeState.READY:
@@ -236,6 +236,7 @@ class StatusRecorder:
                 self._due.set()
 
     async def _record_node(self) -> None:
+        """Records the node as ready, with its device and clock skew, if the log differs."""
         node = self._store.snapshot.state.nodes.get(self._node_id)
         if node is None:
             raise removed(self._node_id)
@@ -284,6 +285,7 @@ class StatusRecorder:
             await self._store.propose(command, actor=f"node/{self._node_id}")
 
     async def _record_journal(self) -> None:
+        """Records an event, once, if the node's stored assignments failed verification."""
         if not self._journal_refused:
             return
         event = RecordEvent(
@@ -348,7 +350,9 @@ class StatusRecorder:
         sequence = self._report_sequence
         try:
             state = self._store.snapshot.state
-            worthwhile = changed_reports(state, self._node_id, (_storable(each, state) for each in reports.values()))
+            worthwhile = changed_reports(
+                state, self._node_id, (_storable(report, state) for report in reports.values())
+            )
             REPORTS.labels("unchanged").inc(len(reports) - len(worthwhile))
             await self._record_unsigned(worthwhile)
             for batch in self._entries(worthwhile):
@@ -381,6 +385,7 @@ class StatusRecorder:
             yield tuple(reports[start:])
 
     async def _record_unsigned(self, reports: Sequence[ReportedReplica]) -> None:
+        """Records an event, once, for each image that the node refused because of its signature."""
         for name, event in refusals(self._store.snapshot.state, self._node_id, reports):
             if name not in self._unsigned:
                 await self._store.propose(event, actor=f"node/{self._node_id}", request_id=name)
@@ -397,17 +402,21 @@ class StatusRecorder:
 
 
 def _storable(report: ReportedReplica, state: State) -> ReportedReplica:
-    """Omits fields that an older coordinator would drop: one refused report would block the node's others."""
+    """Returns the report without fields that an older coordinator would drop: one refused report would block the node's
+    others."""
     containers = report.status.containers
     if schema_of_all(state) >= image_volumes.SCHEMA or not any(
-        c.requested_volumes or c.tag_digest or c.image_port for c in containers
+        container.requested_volumes or container.tag_digest or container.image_port for container in containers
     ):
         return report
-    containers = tuple(replace(each, requested_volumes=(), tag_digest="", image_port=0) for each in containers)
+    containers = tuple(
+        replace(container, requested_volumes=(), tag_digest="", image_port=0) for container in containers
+    )
     return replace(report, status=replace(report.status, containers=containers))
 
 
 def _device(message: types_pb2.DeviceInfo) -> DeviceInfo:
+    """Converts a device description. Raises InvalidArgument (DeviceTooLarge)."""
     if message.ByteSize() > DEVICE_BYTES_MAX:
         raise InvalidArgument(
             f"the device's description is longer than {DEVICE_BYTES_MAX} bytes", reason="DeviceTooLarge"
@@ -427,6 +436,7 @@ def _log_transition(node_id: str, report: ReportedReplica) -> None:
 
 
 def removed(node_id: str) -> PermissionDenied:
+    """Returns the error for a node that is not a member of the fabric."""
     return PermissionDenied(
         f"node {node_id} is not a member of this fabric",
         reason="NodeRemoved",

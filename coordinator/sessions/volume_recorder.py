@@ -31,18 +31,21 @@ class VolumeRecorder:
         self._usage: NodeUsage | None = None
 
     def take(self, report: session_pb2.VolumeReport) -> None:
-        self._observations = tuple(from_proto(each, VolumeObservation) for each in report.volumes[:VOLUMES_MAX])
+        self._observations = tuple(from_proto(volume, VolumeObservation) for volume in report.volumes[:VOLUMES_MAX])
 
     def take_usage(self, usage: NodeUsage | None) -> None:
         self._usage = usage
 
     def due(self, state: State) -> ReportVolumes | None:
+        """Returns the next command that the log lacks, about free capacity or volumes, or None."""
         return self._headroom(state) or self._report(state)
 
     def _headroom(self, state: State) -> ReportVolumes | None:
+        """Returns the command that records the node's free capacity for volumes, or None if none is due."""
         return None if self._usage is None else headroom.report_of(state, self._node_id, self._usage)
 
     def _report(self, state: State) -> ReportVolumes | None:
+        """Returns the command that records the node's observed volumes, or None if none is due."""
         if not self._observations or versions.schema_of_all(state) < SCHEMA:
             return None
         with_use = self._clock.monotonic_ms() >= self._use_due_ms
@@ -54,4 +57,4 @@ class VolumeRecorder:
         if (command := self._report(state)) is not None:
             await propose(command)
             self._use_due_ms = self._clock.monotonic_ms() + USE_INTERVAL_MS
-            self._told.update(each.uid for each in command.volumes if each.name)
+            self._told.update(volume.uid for volume in command.volumes if volume.name)

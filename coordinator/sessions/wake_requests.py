@@ -18,7 +18,8 @@ log = structlog.get_logger(__name__)
 
 
 class WakeRequests:
-    """Has at most one proposal per service in flight. A failed one is not retried, because the node asks again."""
+    """Proposes wake-ups, at most one per service at a time. A failed one is not retried, because the node asks
+    again."""
 
     def __init__(self, store: Store[State]) -> None:
         self._store = store
@@ -27,6 +28,7 @@ class WakeRequests:
         self._tasks = TaskSet()
 
     def take(self, node_id: str, request: WakeRequest) -> None:
+        """Proposes in the background to wake the sleeping workloads of the requested service."""
         state, key = self._store.snapshot.state, (request.namespace, request.service)
         if key in self._proposing or (service := state.table(Service).get(key)) is None:
             return

@@ -1,4 +1,4 @@
-"""The object store's metadata and maintenance. The chunks and the S3 gateway are on the nodes, in `agent.storage`.
+"""Keeps and maintains the object store's metadata. The chunks and the S3 gateway are on the nodes, in `agent.storage`.
 
 In the order in which an upload needs them:
 

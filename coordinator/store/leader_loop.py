@@ -1,4 +1,4 @@
-"""The base class of every loop that acts as the leader.
+"""Defines the base class of every loop that acts as the leader.
 
 It owns the term, the wait between two steps, the delay after a failure, and shutdown. A subclass implements `lead`,
 and never asks the store about leadership; `test_leader_loop.py` enforces that.
@@ -61,17 +61,17 @@ class LeaderLoop(ABC):
 
     @abstractmethod
     async def lead(self, term: int) -> float | None:
-        """One step on the leader. Returns the seconds until the next step, or None to wait for the period or `wake`."""
+        """Runs one step on the leader. Returns the seconds until the next, or None to wait for the period or `wake`."""
 
     async def follow(self) -> float | None:
-        """One step on a follower. Returns as `lead` does."""
+        """Runs one step on a follower. Returns as `lead` does."""
         return None
 
     def begin_term(self) -> None:  # noqa: B027
-        """Called by the engine before anything else happens in the new term. It must be fast."""
+        """Prepares a new term, before anything else happens in it. The engine calls it, so it must be fast."""
 
     def end_term(self) -> None:  # noqa: B027
-        """Called when leadership is lost or the loop stops. Earlier proposals may still be committed."""
+        """Cleans up when leadership is lost or the loop stops. Earlier proposals may still be committed."""
 
     def on_error(self, error: CloudlessError) -> float | None:
         """Reports a failed step. Returns as `on_bug` does."""
@@ -120,7 +120,7 @@ class LeaderLoop(ABC):
             await asyncio.wait(self.__tasks)
 
     def set_leading(self, leading: bool) -> None:
-        """The store's listener."""
+        """Switches the loop to the leader's or a follower's role. The store calls it at each change."""
         if not self.__stopped:
             self.__context.copy().run(self.__enter_role, leading)
 

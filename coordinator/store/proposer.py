@@ -23,7 +23,7 @@ _BACKOFF_S, _BACKOFF_S_MAX = 0.01, 0.2
 
 
 class Proposer:
-    """One per store. Retries stop after `timeout_s`. Event loop only."""
+    """Proposes one store's entries, and retries them for up to `timeout_s`. Event loop only."""
 
     def __init__(self, engine: ConsensusEngine, *, timeout_s: float) -> None:
         self._engine = engine
@@ -32,7 +32,7 @@ class Proposer:
         self._closed = False
 
     async def propose(self, data: bytes, *, term: int | None) -> Committed:
-        """Like `ConsensusEngine.propose`, with the same errors. A proposal with a `term` is not retried."""
+        """Proposes an entry with retries, unless it has a `term`. Returns and raises as `ConsensusEngine.propose`."""
         loop = self._loop
         give_up_at, backoff = loop.time() + self._timeout_s, Backoff(first_s=_BACKOFF_S, max_s=_BACKOFF_S_MAX)
         unknown = False  # an earlier attempt may have been accepted, so a later refusal is not definite

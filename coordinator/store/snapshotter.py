@@ -32,7 +32,7 @@ SNAPSHOT_BYTES = Gauge("cloudless_raft_snapshot_size_bytes", "Size of the newest
 
 @quick_frozen
 class Snapshot(Generic[S]):
-    """The state as of one log entry. Immutable, so it may be kept indefinitely."""
+    """Holds the state as of one log entry. Immutable, so it may be kept indefinitely."""
 
     state: S
     index: int
@@ -41,9 +41,9 @@ class Snapshot(Generic[S]):
 
 @dataclass(eq=False, repr=False)
 class SnapshotWriter(Generic[S]):
-    """One per store. `newest` returns the current state. `entries` is the number of entries between snapshots.
-    `seconds` is a monotonic timer. `sync_tables` makes the row changes of all applied entries durable. Event loop only.
-    """
+    """Writes one store's snapshots. `newest` returns the current state. `entries` is the number of entries between
+    snapshots. `seconds` is a monotonic timer. `sync_tables` makes the row changes of all applied entries durable. Event
+    loop only."""
 
     machine: Machine[S]
     newest: Callable[[], Snapshot[S]]
@@ -67,12 +67,12 @@ class SnapshotWriter(Generic[S]):
         self._write_when_due()
 
     def applied(self, index: int) -> None:
-        """Called after the entry at `index` is applied."""
+        """Starts a snapshot if the applied entry at `index` makes one due."""
         if index >= self._due_index:
             self._write_when_due()
 
     def loaded(self, index: int) -> None:
-        """Called when a snapshot at `index` has been stored or loaded."""
+        """Records that a snapshot at `index` has been stored or loaded, and sets when the next is due."""
         self.stored_index = index
         self._due_index = index + self.entries
 

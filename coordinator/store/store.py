@@ -1,4 +1,4 @@
-"""The replicated store: propose, snapshot, watch.
+"""Implements the replicated store: propose, snapshot, watch.
 
     result = await store.propose(ScaleWorkload(...), actor="user/alice", request_id="...")
     state = store.snapshot.state                       # immutable; not copied
@@ -82,7 +82,7 @@ _TABLE_READERS = 3
 
 
 class Store(Generic[S]):
-    """Created by `Store.open`. Implements `engine.interface.StateHost` for its engine."""
+    """Holds the replicated state, and is its engine's `engine.interface.StateHost`. Created by `Store.open`."""
 
     def __init__(
         self,
@@ -228,6 +228,7 @@ class Store(Generic[S]):
             raise
 
     def _recovered(self, took_s: float) -> None:
+        """Logs the end of recovery, and starts the writers of tables and snapshots."""
         this = weakref.ref(self)
         APPLIED_INDEX.set_function(lambda: store.applied_index if (store := this()) is not None else 0)
         log.info(
@@ -243,7 +244,7 @@ class Store(Generic[S]):
 
     @property
     def snapshot(self) -> Snapshot[S]:
-        """The newest state that is applied here. Reading it is linearizable after `read_barrier`."""
+        """Returns the newest state that is applied here. Reading it is linearizable after `read_barrier`."""
         return self._snapshot
 
     async def read_barrier(self) -> int:
@@ -272,17 +273,17 @@ class Store(Generic[S]):
             self._entry_listeners.remove(listener)
 
     def traceparent(self, index: int) -> str:
-        """The trace context of the entry at `index`, if it is among the last few thousand; else empty."""
+        """Returns the trace context of the entry at `index`, if it is among the last few thousand; else ""."""
         return self._feed.traceparent(index)
 
     def now_ms(self) -> int:
-        """Fabric time (`core.fabric_time`), used to check the state's deadlines and to timestamp proposals. It stays
-        close to the wall clock, and is continuous across leader changes."""
+        """Returns fabric time (`core.fabric_time`), used to check the state's deadlines and to timestamp proposals. It
+        stays close to the wall clock, and is continuous across leader changes."""
         return self._time.now_ms(wall_ms=self._clock.now_ms(), monotonic_ms=self._clock.monotonic_ms())
 
     @property
     def clock_stability(self) -> ClockStability:
-        """Fabric time's latest jump on this member, and how long it has been stable."""
+        """Returns fabric time's latest jump on this member, and how long it has been stable."""
         return self._time.clock_stability
 
     def _learn_time(self, event: Event, *, following: bool) -> None:
@@ -298,7 +299,7 @@ class Store(Generic[S]):
 
     @property
     def seconds(self) -> Callable[[], float]:
-        """The monotonic timer that durations are measured with; virtual in a simulation."""
+        """Returns the monotonic timer that durations are measured with; virtual in a simulation."""
         return self._seconds
 
     async def propose(
@@ -366,6 +367,7 @@ class Store(Generic[S]):
 
     @property
     def _running(self) -> ConsensusEngine:
+        """Returns the engine, which must be open."""
         assert self._engine is not None, "the store is not open yet"
         return self._engine
 
@@ -375,12 +377,12 @@ class Store(Generic[S]):
 
     @property
     def leading(self) -> bool:
-        """Whether this coordinator may run the leader's loops."""
+        """Returns whether this coordinator may run the leader's loops."""
         return self._running.leading
 
     @property
     def leader_id(self) -> str:
-        """The known leader's id, or ""."""
+        """Returns the known leader's id, or ""."""
         return self._running.leader
 
     def status(self) -> EngineStatus:
@@ -392,7 +394,7 @@ class Store(Generic[S]):
 
     @property
     def membership(self) -> Membership:
-        """The interface for membership changes. It refuses them if the engine does not manage members."""
+        """Returns the interface for membership changes, which refuses them if the engine does not manage members."""
         engine = self._running
         return engine if isinstance(engine, Membership) else NotReplicated(engine.status().engine)
 
@@ -471,7 +473,7 @@ class Store(Generic[S]):
 
     @property
     def failure(self) -> CloudlessError | None:
-        """Why the store can never write again (a failed disk, removed from the cluster), or None."""
+        """Returns why the store can never write again (a failed disk, removed from the cluster), or None."""
         return self._failure
 
     async def wait_failed(self) -> CloudlessError:
@@ -520,6 +522,7 @@ class Store(Generic[S]):
 
 
 def _threads(count: int, name: str, stack: ExitStack) -> RunBlocking:
+    """Returns a function that runs blocking work in a new pool of `count` threads, which `stack` shuts down."""
     executor = ThreadPoolExecutor(count, thread_name_prefix=f"cloudless-{name}")
     stack.callback(executor.shutdown, wait=False)
 

@@ -31,7 +31,7 @@ _RELEASE_EVERY = 64  # batches between two releases of old states
 
 @quick_frozen
 class Batch(Generic[S]):
-    """The changes of the entry at `index`, and the state after it. An entry without changes has no batch.
+    """Holds the changes of the entry at `index`, and the state after it. An entry without changes has no batch.
 
     `kept` is that state, or None if it was released because no open watch needed it. Only a watch that starts from a
     past index sees such a batch. `traceparent`: the entry's trace context, or empty.
@@ -45,13 +45,13 @@ class Batch(Generic[S]):
 
     @property
     def state(self) -> S:
-        """The state after the entry. Always available to a watch that was opened at the newest index."""
+        """Returns the state after the entry. It is always available to a watch that was opened at the newest index."""
         assert self.kept is not None, f"the state of {self.index} was released"
         return self.kept
 
 
 class Feed(Generic[S]):
-    """A ring of the latest batches, numbered consecutively. Each watch is a position in it."""
+    """Keeps a ring of the latest batches, numbered consecutively. Each watch is a position in it."""
 
     def __init__(self, index: int) -> None:
         self._batches: dict[int, Batch[S]] = {}  # by number, ascending without a gap
@@ -127,7 +127,7 @@ class Feed(Generic[S]):
         return watch
 
     def _behind(self, index: int) -> int:
-        """The number of the first batch with a greater index."""
+        """Returns the number of the first batch with a greater index."""
         low, high = self._oldest, self._next
         while low < high:
             middle = (low + high) // 2
@@ -138,16 +138,18 @@ class Feed(Generic[S]):
         return low
 
     def traceparent(self, index: int) -> str:
-        """The trace context of the entry at `index`, if it has one and is still in the ring."""
+        """Returns the trace context of the entry at `index`, if it has one and is still in the ring."""
         batch = self._batches.get(self._behind(index) - 1)
         return batch.traceparent if batch is not None and batch.index == index else ""
 
     def closed(self, watch: Watch[S]) -> None:
+        """Forgets a watch that was closed, and wakes the waiters."""
         self._watches.discard(watch)
         self.wake()
 
     def take(self, number: int) -> Batch[S] | None:
-        """The batch with this number, or None if it does not exist yet. Raises WatchLagged, Compacted, Unavailable."""
+        """Returns the batch with this number, or None if it does not exist yet. Raises WatchLagged, Compacted,
+        Unavailable."""
         if number < self._replaced_at:
             raise Compacted(
                 f"this coordinator installed a snapshot of index {self._known_from}, "
@@ -164,10 +166,11 @@ class Feed(Generic[S]):
         return self._batches.get(number)
 
     def take_several(self, number: int) -> list[Batch[S]]:
-        """Like `take`, but returns up to TAKEN_MAX available batches; empty if there is none yet."""
+        """Returns up to TAKEN_MAX available batches from this number on; empty if there is none yet. Raises as
+        `take`."""
         if self.take(number) is None:
             return []
-        return [self._batches[each] for each in range(number, min(number + TAKEN_MAX, self._next))]
+        return [self._batches[at] for at in range(number, min(number + TAKEN_MAX, self._next))]
 
     async def wait(self) -> None:
         """Waits until a batch arrives, or the feed or a watch closes."""
@@ -192,7 +195,7 @@ class Feed(Generic[S]):
 
 
 class Watch(Generic[S], AsyncIterator[Batch[S]]):
-    """One reader's position in the changes. One task at a time may iterate."""
+    """Tracks one reader's position in the changes. One task at a time may iterate."""
 
     def __init__(self, feed: Feed[S], number: int) -> None:
         self._feed = feed
@@ -201,7 +204,7 @@ class Watch(Generic[S], AsyncIterator[Batch[S]]):
         WATCHERS.inc()
 
     def ready(self) -> Batch[S] | None:
-        """The next batch, if it is already available. Raises the same errors as iteration."""
+        """Takes the next batch, if it is already available. Raises the same errors as iteration."""
         batch = self._feed.take(self.number)
         if batch is not None:
             self.number += 1

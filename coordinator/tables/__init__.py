@@ -1,4 +1,4 @@
-"""On-disk tables: rows that the log determines, kept in one SQLite file on each coordinator.
+"""Keeps the on-disk tables: rows that the log determines, in one SQLite file on each coordinator.
 
     DIR/tables/tables.db    the rows, and the index of the last entry whose changes they contain
 

@@ -1,4 +1,4 @@
-"""Copies of the table file for transfers between members and for backups. They are never held in memory."""
+"""Handles copies of the table file for transfers between members and for backups. They are never held in memory."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ _PIECE_BYTES: Final = 2**20
 
 @dataclass(frozen=True, slots=True)
 class TableCopy:
-    """A temporary file with the tables as of the entry `index`."""
+    """Describes a temporary file with the tables as of the entry `index`."""
 
     filesystem: Filesystem
     path: Path
@@ -26,7 +26,7 @@ class TableCopy:
 
     @classmethod
     def of(cls, filesystem: Filesystem, path: Path, *, index: int) -> TableCopy:
-        """Reads the file once. Blocks."""
+        """Describes a file as a copy, reading it once for its size and checksum. Blocks."""
         size, crc32 = 0, 0
         with errors.translated(path):
             while piece := filesystem.read(path, offset=size, length=_PIECE_BYTES):
@@ -34,7 +34,7 @@ class TableCopy:
         return cls(filesystem, path, index, size, crc32)
 
     def read(self, offset: int, length: int) -> bytes:
-        """Returns fewer bytes at the end of the file. Blocks. Raises OSError."""
+        """Reads `length` bytes at `offset`, or fewer at the end of the file. Blocks. Raises OSError."""
         return self.filesystem.read(self.path, offset=offset, length=length)
 
 
@@ -53,7 +53,7 @@ class IncomingCopy:
             self._target = file.filesystem.open_append(path)
 
     def append(self, data: bytes) -> None:
-        """Syncs each piece: one large sync at the end would delay the log's syncs."""
+        """Appends and syncs one piece: one large sync at the end would delay the log's syncs."""
         with errors.translated(self._path):
             self._target.append(data)
             self._target.sync()
@@ -61,13 +61,14 @@ class IncomingCopy:
         self._crc32 = zlib.crc32(data, self._crc32)
 
     def finish(self) -> Path:
-        """The file, for `Tables.install`. Raises Corrupt unless it matches the announced size and checksum."""
+        """Closes the file and returns its path, for `Tables.install`. Raises Corrupt if its size or checksum is
+        wrong."""
         self._target.close()
         if (self._size_bytes, self._crc32) != self._expected:
             raise errors.damaged(self._path, "the received copy fails its checksum")
         return self._path
 
     def discard(self) -> None:
-        """Idempotent, and safe after `finish`."""
+        """Closes and removes the file. Idempotent, and safe after `finish`."""
         self._target.close()
         self._file.remove(self._path)

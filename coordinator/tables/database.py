@@ -1,4 +1,4 @@
-"""The storage of a SQLite database: a protocol and its real implementation."""
+"""Defines the storage of a SQLite database: a protocol and its real implementation."""
 
 from __future__ import annotations
 
@@ -18,8 +18,8 @@ JOURNAL_SUFFIXES: Final = ("-wal", "-shm", "-journal")
 
 
 class Database(Protocol):
-    """Every method may block, and raises sqlite3.Error or OSError. Connections are in autocommit mode, and may be used
-    by any thread, one at a time."""
+    """Stores one SQLite database. Every method may block, and raises sqlite3.Error or OSError. Connections are in
+    autocommit mode, and may be used by any thread, one at a time."""
 
     connection: sqlite3.Connection  # the only connection that writes
 
@@ -29,7 +29,7 @@ class Database(Protocol):
         ...
 
     def reader(self) -> sqlite3.Connection:
-        """A connection that keeps seeing the data that is committed now. The caller closes it, once."""
+        """Returns a connection that keeps seeing the data that is committed now. The caller closes it, once."""
         ...
 
     def copy(self, reader: sqlite3.Connection, target: Path) -> None:
@@ -37,7 +37,7 @@ class Database(Protocol):
         ...
 
     def close(self) -> None:
-        """Every reader must be closed. Afterwards the database is one file, unless the disk is full."""
+        """Closes the database, after every reader is closed. It is then one file, unless the disk is full."""
         ...
 
 
@@ -46,9 +46,8 @@ OpenDatabase = Callable[[Path], Database]
 
 
 class _Reader(sqlite3.Connection):
-    """`close` only ends the transaction, and keeps the connection for the next query: opening a connection and parsing
-    the schema costs several times as much as a lookup.
-    """
+    """Is a pooled connection: `close` only ends the transaction, and keeps it for the next query. Opening a connection
+    and parsing the schema costs several times as much as a lookup."""
 
     idle: list[_Reader]  # the database's idle readers; threads share the list through atomic operations
 
@@ -62,11 +61,12 @@ class _Reader(sqlite3.Connection):
         self.discard()
 
     def discard(self) -> None:
+        """Closes the connection instead of returning it to the pool."""
         super().close()
 
 
 class OsDatabase:
-    """A file in SQLite's WAL mode, so that readers and the writer never wait for each other."""
+    """Keeps a database file in SQLite's WAL mode, so that readers and the writer never wait for each other."""
 
     def __init__(self, path: Path) -> None:
         self._path = path
@@ -121,12 +121,13 @@ class OsDatabase:
 
 
 def connect_alone(path: Path) -> sqlite3.Connection:
-    """A connection that excludes all others. It needs no shared memory file, and so works on a full disk."""
+    """Opens a connection that excludes all others. It needs no shared memory file, and so works on a full disk."""
     return _connect(path, "PRAGMA locking_mode = EXCLUSIVE")
 
 
 def _create(path: Path) -> None:
-    """SQLite would use the umask. An existing file is not opened: closing it would drop this process's locks on it."""
+    """Creates a missing file with mode 0600. An existing one is not opened: closing it would drop this process's
+    locks."""
     if not path.exists():
         os.close(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_CLOEXEC, 0o600))
 

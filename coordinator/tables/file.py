@@ -31,8 +31,8 @@ EntryRows: TypeAlias = tuple[int, Sequence[RowChange]]  # the index of an entry,
 
 
 class TableFile:
-    """The file is created with the first row. Every method blocks, and raises as `errors.translated`. One thread at a
-    time, except for `reader`, `copy`, `examine` and `remove`."""
+    """Reads and writes the table file. The file is created with the first row. Every method blocks, and raises as
+    `errors.translated`. One thread at a time, except for `reader`, `copy`, `examine` and `remove`."""
 
     def __init__(
         self,
@@ -56,7 +56,7 @@ class TableFile:
         return self._database is not None
 
     def scratch(self) -> TableFile:
-        """A temporary table file in the same directory, not created yet. `close` and `remove` it when done."""
+        """Returns a temporary table file in the same directory, not created yet. `close` and `remove` it when done."""
         directory, name = self.path.parent.parent, f"scratch{TEMPORARY}"
         other = TableFile(
             directory, self._tables, filesystem=self.filesystem, open_database=self._open_database, name=name
@@ -104,6 +104,7 @@ class TableFile:
         database = self._database or self._open()
 
         def commit(write: Callable[[sqlite3.Connection, list[RowChange]], None]) -> int:
+            """Writes the batch's new changes with `write` in one transaction, and returns the file's new index."""
             with errors.translated(self.path), _transaction(database, durable=durable) as connection:
                 found = index_of(connection, self.path)  # may exceed `self.index` after a failed sync
                 write(connection, [change for index, rows in batch if index > found for change in rows])
@@ -123,7 +124,7 @@ class TableFile:
                 self._database.connection.execute("PRAGMA wal_checkpoint(TRUNCATE)").fetchall()
 
     def reader(self) -> sqlite3.Connection | None:
-        """See `Database.reader`; None while there is no file."""
+        """Returns a connection that keeps seeing the data that is committed now, or None while there is no file."""
         if self._database is None and self.index:
             raise errors.full(self.path)
         with errors.translated(self.path):
@@ -185,7 +186,7 @@ class TableFile:
                 self.remove(self.path.with_name(name))
 
     def close(self) -> None:
-        """Idempotent."""
+        """Closes the database. Idempotent."""
         database, self._database = self._database, None
         if database is not None:
             database.close()
@@ -195,7 +196,7 @@ class TableFile:
 
 
 def index_of(connection: sqlite3.Connection, path: Path) -> int:
-    """The last entry whose changes this connection sees."""
+    """Returns the last entry whose changes this connection sees."""
     try:
         rows = connection.execute("SELECT applied_index FROM _log").fetchall()
     except sqlite3.OperationalError as error:
@@ -212,6 +213,7 @@ def _pragma(connection: sqlite3.Connection, name: str) -> int:
 
 
 def _format(connection: sqlite3.Connection, path: Path) -> int:
+    """Returns the file's format version. Raises FailedPrecondition (CoordinatorTooOld) for a newer one."""
     version = _pragma(connection, "user_version")
     if version > FORMAT:
         raise FailedPrecondition(
@@ -241,7 +243,7 @@ def _transaction(database: Database, *, durable: bool = False) -> Iterator[sqlit
 
 
 def _write_each(connection: sqlite3.Connection, changes: Sequence[RowChange]) -> None:
-    """Skips bad changes. Failing instead would stop every member, again at each restart."""
+    """Writes the changes one by one, and skips bad ones. Failing would stop every member, again at each restart."""
     for change in changes:
         try:
             statements.write(connection, [change])  # one statement, which has no effect if it fails

@@ -31,7 +31,7 @@ _BATCH_ENTRIES: Final = 256
 
 
 def table_file(directory: Path) -> TableFile:
-    """The unopened table file of a coordinator's store."""
+    """Returns the unopened table file of a coordinator's store."""
     return TableFile(directory, registry.DISK_TABLES, filesystem=OsFilesystem(), open_database=OsDatabase)
 
 
@@ -71,8 +71,8 @@ class _Replaying(FabricMachine):
 
 @contextmanager
 def replayed(directory: Path, *, trust_domain: str) -> Iterator[tuple[State, int, int, Path | None]]:
-    """As `Inspector.newest`, plus a temporary table file with all entries applied (None if there are no rows). The
-    coordinator's own file is unchanged, because the last entries may be uncommitted. Raises Corrupt, DiskFull."""
+    """Replays the whole log, and yields the state, its index and term, and a temporary table file (None without rows).
+    The coordinator's own file is unchanged, because the last entries may be uncommitted. Raises Corrupt, DiskFull."""
     own = table_file(directory)
     scratch = own.scratch()
     try:
@@ -121,7 +121,7 @@ def reset(directory: Path, *, force: bool = False) -> Path:
     try:
         replaying = _Replaying("", None)
         state, _, _ = Inspector(directory, replaying).newest()
-        if sum(not each.removed for each in state.coordinators.values()) > 1 and not force:
+        if sum(not record.removed for record in state.coordinators.values()) > 1 and not force:
             raise FailedPrecondition(
                 "the fabric has other coordinators, whose tables would differ from this one's",
                 reason="OtherCoordinators",

@@ -26,7 +26,8 @@ _VALUES_PER_STATEMENT: Final = 32_766 if sqlite3.sqlite_version_info >= (3, 32) 
 
 
 class BadRow(Exception):
-    """A change does not fit its table, or `derive` raised: a bug that affects every member equally."""
+    """Signals that a change does not fit its table, or that `derive` raised: a bug that affects every member
+    equally."""
 
 
 def quoted(names: Iterable[str]) -> str:
@@ -52,14 +53,16 @@ def migrate(connection: sqlite3.Connection, table: DiskTable) -> None:
 
 
 def bounds(table: DiskTable, *comparisons: tuple[str, RowKey]) -> tuple[str, list[object]]:
-    """A condition that compares the key with each bound, and its parameters. Empty bounds are left out."""
+    """Returns a condition that compares the key with each bound, and its parameters. Empty bounds are left out."""
     given = [(operator, bound) for operator, bound in comparisons if bound]
-    terms = [f"({quoted(table.key[: len(bound)])}) {operator} ({_marks(len(bound))})" for operator, bound in given]
+    terms = [
+        f"({quoted(table.key[: len(bound)])}) {operator} ({_placeholders(len(bound))})" for operator, bound in given
+    ]
     return " AND ".join(terms) or "1", [value for _, bound in given for value in bound]
 
 
 def select(table: DiskTable, condition: str, *, reverse: bool) -> str:
-    """A SELECT statement whose parameters are the condition's parameters, then a limit."""
+    """Returns a SELECT statement whose parameters are the condition's parameters, then a limit."""
     order = ", ".join(f'"{name}" {"DESC" if reverse else "ASC"}' for name in table.key)
     return f'SELECT {quoted(table.columns)} FROM "{table.name}" WHERE {condition} ORDER BY {order} LIMIT ?'  # noqa: S608
 
@@ -95,7 +98,7 @@ def write(connection: sqlite3.Connection, changes: Iterable[RowChange]) -> None:
 
 
 def _stop_of(connection: sqlite3.Connection, deletion: DeleteRange) -> RowKey:
-    """The key of the first row that a deletion leaves."""
+    """Returns the key of the first row that a deletion leaves."""
     if not deletion.limit:
         return deletion.stop
     table = deletion.table
@@ -106,6 +109,7 @@ def _stop_of(connection: sqlite3.Connection, deletion: DeleteRange) -> RowKey:
 
 
 def _derived(connection: sqlite3.Connection, table: DiskTable, run: Sequence[AppendRow]) -> list[Row]:
+    """Returns the rows that the table derives from appended items, each from the row before it. Raises BadRow."""
     last: Row | None = connection.execute(select(table, "1", reverse=True), (1,)).fetchone()
     positions = [list(table.columns).index(name) for name in table.key]
     rows = []
@@ -132,7 +136,7 @@ def _insert(connection: sqlite3.Connection, table: DiskTable, rows: Sequence[Row
     step = min(_ROWS_PER_STATEMENT, _VALUES_PER_STATEMENT // len(types))
     for start in range(0, len(rows), step):
         some = rows[start : start + step]
-        values = ",".join([f"({_marks(len(types))})"] * len(some))
+        values = ",".join([f"({_placeholders(len(types))})"] * len(some))
         statement = f'INSERT OR REPLACE INTO "{table.name}" ({quoted(table.columns)}) VALUES {values}'  # noqa: S608
         _execute(connection, table, statement, list(itertools.chain.from_iterable(some)))
 
@@ -150,12 +154,13 @@ def _execute(connection: sqlite3.Connection, table: DiskTable, statement: str, p
 
 
 def _check(table: DiskTable, names: Sequence[str], values: Sequence[object]) -> None:
-    """SQLite would convert a value of another type, and a derived row would then depend on the batch's size."""
+    """Raises BadRow unless the values have their columns' types. SQLite would convert a value of another type, and a
+    derived row would then depend on the batch's size."""
     types = [table.columns[name] for name in names]
     if len(values) != len(types) or not all(map(isinstance, values, types)):
         found = ", ".join(type(value).__name__ for value in values)
         raise BadRow(f"table {table.name}: the columns ({', '.join(names)}) cannot hold ({found})")
 
 
-def _marks(count: int) -> str:
+def _placeholders(count: int) -> str:
     return ",".join("?" * count)

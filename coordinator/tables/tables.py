@@ -40,8 +40,8 @@ _QUERY_STEPS: Final = 100_000  # SQLite VM instructions between two cancellation
 
 @dataclass(eq=False, repr=False)
 class Tables:
-    """One per store. `run_writer` and `run_reader` run blocking work outside the event loop. `on_failure` is called
-    once when the file can never be written again. Event loop only."""
+    """Manages one store's tables. `run_writer` and `run_reader` run blocking work outside the event loop. `on_failure`
+    is called once when the file can never be written again. Event loop only."""
 
     file: TableFile
     _: KW_ONLY
@@ -87,6 +87,7 @@ class Tables:
             self._schedule(BATCH_DELAY_S)
 
     def _hurry(self) -> None:
+        """Writes the queue as soon as possible; during recovery, at once on the event loop."""
         self.congested = self._started and self._queued_bytes >= self.queue_bytes_max
         QUEUED_BYTES.value = self._queued_bytes
         if self._started or self._full is not None:
@@ -115,7 +116,7 @@ class Tables:
             self._spawn(self._exclusively(self._write))
 
     def _spawn(self, work: Coroutine[object, object, T]) -> asyncio.Task[T]:
-        """Threads cannot be cancelled, so their work runs in a task that is never cancelled."""
+        """Runs `work` in a task that is never cancelled, because its threads cannot be."""
         task = self._loop.create_task(work)
         self._tasks.add(task)
         task.add_done_callback(self._ended)
@@ -127,6 +128,7 @@ class Tables:
             task.exception()  # already reported to the task's waiter, and by `_write`
 
     async def _exclusively(self, work: Callable[[], Awaitable[T]]) -> T:
+        """Runs `work` under the write lock, then updates the congestion state and schedules the next write."""
         try:
             async with self._writing:
                 self._check_usable()
@@ -204,6 +206,7 @@ class Tables:
             ) from None
 
     async def _until(self, condition: Callable[[], bool]) -> None:
+        """Hurries the writes until `condition` holds. Raises if the tables have failed or the disk is full."""
         while not condition():
             self._check_usable()
             if self._full is not None and self._queue:
@@ -247,7 +250,7 @@ class Tables:
             stop()
 
     def _reading(self, work: Callable[[], Any]) -> asyncio.Task[Any]:
-        """The file is neither replaced nor closed before the work has ended."""
+        """Runs `work` in a reader thread. The file is neither replaced nor closed before it has ended."""
 
         async def run() -> Any:
             try:
@@ -260,7 +263,7 @@ class Tables:
         return self._spawn(run())
 
     def temporary(self) -> Path:
-        """An unused name beside the file. A file that a crash leaves there is removed at the next start."""
+        """Returns an unused name beside the file. A file that a crash leaves there is removed at the next start."""
         return self.file.path.with_name(f"{self.file.path.stem}-{next(self._temporaries)}{TEMPORARY}")
 
     async def copy(self, capture: Callable[[], T]) -> tuple[T, TableCopy | None]:
@@ -278,6 +281,7 @@ class Tables:
                 raise
 
         async def begin() -> tuple[T, asyncio.Task[TableCopy] | None]:
+            """Calls `capture`, writes the queued changes, and starts copying the file as of that moment."""
             captured = capture()
             await self._write(durable=not self.file.is_open)
             index = self.file.index

@@ -1,4 +1,4 @@
-"""Queries of the on-disk tables."""
+"""Queries the on-disk tables."""
 
 from __future__ import annotations
 
@@ -16,15 +16,15 @@ _SCAN_ROWS: Final = 1000
 
 @dataclass(frozen=True, slots=True)
 class Page:
-    """`next` is the `after` of the next page; None on the last page."""
+    """Holds one page of rows. `next` is the `after` of the next page; None on the last page."""
 
     rows: list[Row]
     next: RowKey | None = None
 
 
 class View:
-    """The tables as of one log entry: `index` is the last entry that changed them. Every method blocks. Valid only
-    inside the function that was given to `Tables.read`."""
+    """Reads the tables as of one log entry: `index` is the last entry that changed them. Every method blocks. Valid
+    only inside the function that was given to `Tables.read`."""
 
     def __init__(self, connection: sqlite3.Connection | None, index: int) -> None:
         self._connection = connection  # None: no row was ever written
@@ -47,9 +47,9 @@ class View:
         parameters: Sequence[Any] = (),
         reverse: bool = False,
     ) -> Page:
-        """Up to `limit` rows (1 to `PAGE_ROWS_MAX`) with `start` <= key < `stop`, in ascending or descending key order,
-        starting after the key `after`. `where` is an SQL condition on the columns. It must be a constant of the
-        program: pass values as `parameters`, one for each `?`."""
+        """Returns up to `limit` rows (1 to `PAGE_ROWS_MAX`) with `start` <= key < `stop`, in ascending or descending
+        key order, starting after the key `after`. `where` is an SQL condition on the columns. It must be a constant of
+        the program: pass values as `parameters`, one for each `?`."""
         limit = max(1, min(limit, PAGE_ROWS_MAX))
         condition, bound = statements.bounds(table, ("<" if reverse else ">", after or ()), (">=", start), ("<", stop))
         statement = statements.select(table, f"{condition} AND ({where})", reverse=reverse)
@@ -57,7 +57,7 @@ class View:
         return Page(rows[:limit], table.key_of(rows[limit - 1]) if len(rows) > limit else None)
 
     def scan(self, table: DiskTable, *, start: RowKey = (), stop: RowKey = ()) -> Iterator[Row]:
-        """All rows of a range in key order, in bounded memory."""
+        """Yields all rows of a range in key order, in bounded memory."""
         after: RowKey | None = ()
         while after is not None:
             page = self.page(table, limit=_SCAN_ROWS, after=after, start=() if after else start, stop=stop)
@@ -65,7 +65,7 @@ class View:
             after = page.next
 
     def used_bytes(self) -> int:
-        """The size of the file without its free pages."""
+        """Returns the size of the file without its free pages."""
         rows = self.query(
             "SELECT (page_count - freelist_count) * page_size "
             "FROM pragma_page_count, pragma_freelist_count, pragma_page_size"
@@ -73,6 +73,6 @@ class View:
         return rows[0][0] if rows else 0
 
     def query(self, statement: str, parameters: Sequence[Any] = ()) -> list[Row]:
-        """Any SELECT with a bounded result, such as an aggregate. Before the first row was written to any table, the
-        result is empty, even for an aggregate."""
+        """Runs any SELECT with a bounded result, such as an aggregate. Before the first row was written to any table,
+        the result is empty, even for an aggregate."""
         return [] if self._connection is None else self._connection.execute(statement, parameters).fetchall()

@@ -1,4 +1,4 @@
-"""The usage history of nodes, apps, workloads and replicas (ADR 0074). It is not part of the replicated state.
+"""Keeps the usage history of nodes, apps, workloads and replicas (ADR 0074), outside the replicated state.
 
 collector    the loop that fetches the agents' samples
 copies       fills gaps from the other coordinators

@@ -22,7 +22,8 @@ _MEASURED: Final = Values._fields[:5]
 
 
 class Attribution:
-    """`former` returns the series of a replica that has left the state, if the history knows it."""
+    """Assigns one node's samples to series. `former` returns the series of a replica that has left the state, if the
+    history knows it."""
 
     def __init__(self, state: State, node_id: str, former: Callable[[str], Series | None]) -> None:
         self._state = state
@@ -32,7 +33,7 @@ class Attribution:
         self._targets: dict[tuple[str, str], dict[str, Series]] = {}
 
     def of(self, sample: pb.UsageSample) -> Iterator[tuple[Series, Values]]:
-        """A series may occur several times; its values are to be summed."""
+        """Yields the sample's values by series. A series may occur several times; its values are to be summed."""
         yield self._node, _values(sample.node)
         counted: set[tuple[Series, str]] = set()  # replicas may share a volume
         for measured in sample.replicas:
@@ -40,10 +41,10 @@ class Attribution:
             if series is None or series.node_id != self._node.name:
                 continue
             volumes = self._volumes(measured.replica_id)
-            for each in _with_owners(series):
-                fresh = [used for name, used in volumes.items() if (each, name) not in counted]
-                counted.update((each, name) for name in volumes)
-                yield each, _values(measured)._replace(disk_bytes=sum(fresh) if fresh else None)
+            for owner in _with_owners(series):
+                fresh = [used for name, used in volumes.items() if (owner, name) not in counted]
+                counted.update((owner, name) for name in volumes)
+                yield owner, _values(measured)._replace(disk_bytes=sum(fresh) if fresh else None)
         node = self._state.nodes.get(self._node.name)
         if node is None or node.labels.get(INGRESS_LABEL) != "true":
             return
@@ -52,9 +53,10 @@ class Attribution:
             yield self._node, values
             targets = self._targets_of(routed.namespace, routed.service)
             if target := targets.get(routed.endpoint.rpartition(":")[0], targets.get("")):
-                yield from ((each, values) for each in _with_owners(target))
+                yield from ((owner, values) for owner in _with_owners(target))
 
     def _replica(self, replica_id: str) -> Series | None:
+        """Returns a replica's series, from the state or else from the history."""
         replica = self._state.replicas.get(replica_id)
         if replica is None:
             return self._former(replica_id)
@@ -62,18 +64,21 @@ class Attribution:
         return Series(REPLICA, replica.namespace, replica.id, app, replica.workload, replica.node_id)
 
     def _workload(self, namespace: str, name: str) -> Series:
+        """Returns a workload's series, with its app."""
         record = self._state.workloads.get((namespace, name))
         return Series(WORKLOAD, namespace, name, record.metadata.labels.get(labels.APP, "") if record else "")
 
     def _volumes(self, replica_id: str) -> dict[str, int]:
+        """Returns the used bytes of a replica's persistent volumes, by name."""
         replica, volumes = self._state.replicas.get(replica_id), self._state.table(PersistentVolume)
         if replica is None:
             return {}
-        found = {each.volume: volumes.get((replica.namespace, each.volume)) for each in replica.volumes}
+        found = {mount.volume: volumes.get((replica.namespace, mount.volume)) for mount in replica.volumes}
         return {name: volume.status.used_bytes for name, volume in found.items() if volume is not None}
 
     def _targets_of(self, namespace: str, name: str) -> dict[str, Series]:
-        """The service's replicas by address. "" has the workload that gets all other requests, such as a 503."""
+        """Returns the service's replicas by address. "" has the workload that gets all other requests, such as a
+        503."""
         if (namespace, name) not in self._targets:
             targets = self._targets[namespace, name] = {}
             service = self._state.table(Service).get((namespace, name))
@@ -86,6 +91,7 @@ class Attribution:
 
 
 def _with_owners(series: Series) -> Iterator[Series]:
+    """Yields the series, and those of its workload and its app."""
     yield series
     if series.kind == REPLICA:
         yield Series(WORKLOAD, series.namespace, series.workload, series.app)

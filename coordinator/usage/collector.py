@@ -41,7 +41,8 @@ log = structlog.get_logger(__name__)
 
 
 class UsageCollector:
-    """`others` returns the ids of the other coordinators, and `fetch` streams the history of one. Event loop only."""
+    """Collects the nodes' samples. `others` returns the ids of the other coordinators, and `fetch` streams the history
+    of one. Event loop only."""
 
     def __init__(
         self,
@@ -83,7 +84,7 @@ class UsageCollector:
                 self._cause = error.message
 
     async def collect(self) -> None:
-        """One round. Raises as `UsageHistory.run`."""
+        """Fetches the samples of every node once, and rolls them up. Raises as `UsageHistory.run`."""
         if self._failures != self._history.failures:
             self._failures, self._newest_ms = self._history.failures, {}
         minute, known = self._clock.now_ms() // MINUTE_MS, self._state().nodes
@@ -95,6 +96,7 @@ class UsageCollector:
         waiting = iter(nodes)
 
         async def work(delay_s: float) -> None:
+            """Collects from the waiting nodes one after another, at a limited rate, after `delay_s`."""
             await asyncio.sleep(delay_s)
             for turn, node_id in enumerate(waiting):
                 await asyncio.sleep(_NODES_AT_ONCE / _NODES_PER_S if turn else 0)
@@ -155,6 +157,7 @@ class UsageCollector:
             self._finish(db)
 
     def _finish(self, db: sqlite3.Connection) -> None:
+        """Rolls up the added minutes, and trims the history to its size limit."""
         added, self._added = self._added, set()
         tiers.roll_up(db, added)
         tiers.trim(db, bytes_max=self._history.room_bytes())

@@ -20,7 +20,7 @@ _VALUE_MAX: Final = 2**62  # SQLite turns a sum that overflows into a float
 
 
 async def parts(history: UsageHistory, *, start_minute: int) -> AsyncIterator[pb.CopyUsageHistoryResponse]:
-    """The rows of every step that ends after `start_minute`. Raises as `UsageHistory.run`."""
+    """Yields the rows of every step that ends after `start_minute`, in parts. Raises as `UsageHistory.run`."""
     for step, _ in reversed(TIERS):
         for minute in await history.run(partial(tiers.times, step=step)):
             if minute + step > start_minute:
@@ -61,7 +61,7 @@ def merge(history: UsageHistory, part: pb.CopyUsageHistoryResponse, db: sqlite3.
     if part.step_minutes not in dict(TIERS):
         return
     rows = [
-        (Series(*row.series[: len(Series._fields)]), [None if v < 0 else v for v in row.values[: len(tiers.COLUMNS)]])
+        (Series(*row.series[: len(Series._fields)]), [None if n < 0 else n for n in row.values[: len(tiers.COLUMNS)]])
         for row in part.rows
     ]
     tiers.merge(db, part.step_minutes, part.minute, rows)

@@ -1,4 +1,4 @@
-"""The file of the usage history, and the one thread that reads and writes it.
+"""Manages the file of the usage history, and the one thread that reads and writes it.
 
 Changes stay in an open transaction until `commit`, so that a memory card is written only every few minutes. Queries
 use the same connection, and see them at once.
@@ -33,8 +33,9 @@ log = structlog.get_logger(__name__)
 
 
 class UsageHistory:
-    """`complete_minute`: every connected node was asked for the minutes before it; later sums may lack nodes. It is
-    None until the first collection. `failures` counts the times that uncommitted changes were lost."""
+    """Stores the usage history. `complete_minute`: every connected node was asked for the minutes before it; later sums
+    may lack nodes. It is None until the first collection. `failures` counts the times that uncommitted changes were
+    lost."""
 
     def __init__(self, data_dir: Path, *, bytes_max: int) -> None:
         self.path = data_dir / FILE
@@ -51,7 +52,7 @@ class UsageHistory:
         return await asyncio.get_running_loop().run_in_executor(self._thread, self._run, work)
 
     async def commit(self) -> None:
-        """Raises as `run`."""
+        """Commits the open transaction, if there is one. Raises as `run`."""
         if self._db is not None:
             await self.run(self._commit)
 
@@ -62,7 +63,7 @@ class UsageHistory:
         self._thread.shutdown(wait=False)
 
     def room_bytes(self) -> int:
-        """The size limit of the rows. The file stops growing while the disk is nearly full. Blocks."""
+        """Returns the size limit of the rows. The file stops growing while the disk is nearly full. Blocks."""
         disk = shutil.disk_usage(self.path.parent)
         if not disk_room.nearly_full(free_bytes=disk.free, total_bytes=disk.total):
             self._frozen_bytes = 0

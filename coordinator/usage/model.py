@@ -1,4 +1,4 @@
-"""Series, their values, and the resolutions at which they are kept. Times are minutes since the Unix epoch."""
+"""Defines series, their values, and the resolutions at which they are kept. Times are minutes since the epoch."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ RETENTION_MS: Final = 30 * 24 * 60 * MINUTE_MS
 
 
 class Series(NamedTuple):
-    """`kind`, `namespace` and `name` identify it. The rest is as of its last sample."""
+    """Describes a series, which `kind`, `namespace` and `name` identify. The rest is as of its last sample."""
 
     kind: str
     namespace: str
@@ -30,7 +30,8 @@ class Series(NamedTuple):
 
 
 class Values(NamedTuple):
-    """None: not measured. Integers, because SQLite stores small ones in few bytes."""
+    """Holds a sample's values; None is not measured. They are integers, because SQLite stores small ones in few
+    bytes."""
 
     cpu_micros: int | None = None
     memory_bytes: int | None = None

@@ -20,7 +20,7 @@ _POINTS_IN_ALL: Final = 24_000  # keeps a response below 3 MB
 
 @dataclass(frozen=True, kw_only=True)
 class Query:
-    """An empty filter matches all series. `visible` is called with namespaces."""
+    """Selects series and a period. An empty filter matches all series. `visible` is called with namespaces."""
 
     kind: str
     start_minute: int
@@ -59,7 +59,8 @@ def read(db: sqlite3.Connection, query: Query) -> pb.UsageHistory:
 
 
 def _tier(db: sqlite3.Connection, query: Query) -> tuple[int, list[int]]:
-    """The step and times of the finest tier that reaches back to the start, or as far as the coarser ones do."""
+    """Returns the step and times of the finest tier that reaches back to the start, or as far as the coarser ones
+    do."""
     step, times = TIERS[-1].step_minutes, tiers.times(db, TIERS[-1].step_minutes)
     for finer, _ in reversed(TIERS[:-1]):
         finer_times = tiers.times(db, finer)
@@ -70,7 +71,7 @@ def _tier(db: sqlite3.Connection, query: Query) -> tuple[int, list[int]]:
 
 
 def _series(db: sqlite3.Connection, query: Query, start: int, end: int) -> tuple[list[tuple[Series, int, int]], int]:
-    """The most recently measured series of the period with their ids and last minutes, and the number of others."""
+    """Returns the period's most recently measured series with their ids and last minutes, and the number of others."""
     filters = {name: value for name in ("kind", "namespace", "app", "workload") if (value := getattr(query, name))}
     rows = db.execute(
         f"SELECT {', '.join(Series._fields)}, id, last_minute FROM series "

@@ -1,4 +1,4 @@
-"""The tables of the usage history: adds samples, rolls them up into coarser tiers, and deletes the oldest. Blocks.
+"""Manages the usage history's tables: adds samples, rolls them up into coarser tiers, and deletes the oldest. Blocks.
 
 Rows are ordered by tier and time, then by series, so that each minute changes only the last pages of the file.
 """
@@ -93,7 +93,7 @@ def roll_up(db: sqlite3.Connection, minutes: Iterable[int]) -> None:
 
 
 def times(db: sqlite3.Connection, step: int) -> list[int]:
-    """The minutes at which a tier has rows, oldest first."""
+    """Returns the minutes at which a tier has rows, oldest first."""
     found = db.execute(
         "WITH RECURSIVE seen(at) AS (SELECT min(minute) FROM points WHERE step = :step UNION ALL "
         "SELECT (SELECT min(minute) FROM points WHERE step = :step AND minute > at) FROM seen WHERE at IS NOT NULL) "
@@ -125,6 +125,7 @@ def trim(db: sqlite3.Connection, *, bytes_max: int) -> None:
 
 
 def _series_id(db: sqlite3.Connection, series: Series, minute: int) -> int:
+    """Returns the id of a series, after creating its row or extending it to this minute."""
     known = db.execute(
         "SELECT id, first_minute, last_minute FROM series WHERE kind = ? AND namespace = ? AND name = ?", series[:3]
     ).fetchone()

@@ -1,4 +1,4 @@
-"""Persistent volumes, their snapshots, and their moves between nodes.
+"""Manages persistent volumes, their snapshots, and their moves between nodes.
 
 persistent  the Volume kind: the commands and RPCs of users
 core        pure rules that the scheduler, the reconciler and apply share

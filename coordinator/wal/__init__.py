@@ -1,4 +1,4 @@
-"""The write-ahead log and the snapshots: a coordinator's data on disk.
+"""Implements the write-ahead log and the snapshots: a coordinator's data on disk.
 
     DIR/lock                     held (flock) by the one process that uses DIR
     DIR/wal/<sequence>.wal       append-only segments; each starts with a marker record

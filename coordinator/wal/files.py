@@ -1,4 +1,4 @@
-"""The file operations that durable storage needs: a protocol and its real implementation.
+"""Defines the file operations that durable storage needs: a protocol and its real implementation.
 
 The log and the snapshots do all I/O through `Filesystem`, so that `cloudless.testing.fakes.disk.SimDisk` can lose, tear
 and fail writes in tests. Both pass one conformance suite (`test/conformance/test_wal_filesystem.py`).
@@ -20,7 +20,7 @@ NO_SPACE = frozenset({errno.ENOSPC, errno.EDQUOT, errno.EFBIG})
 
 
 class AppendFile(Protocol):
-    """One file, open for writing at its end, by one writer. Errors are OSError, with the system's errno."""
+    """Writes at the end of one file, for one writer. Errors are OSError, with the system's errno."""
 
     def append(self, data: bytes) -> None:
         """Appends all of `data`. After an error, any prefix of `data` may be in the file."""
@@ -36,13 +36,13 @@ class AppendFile(Protocol):
         ...
 
     def sync(self) -> None:
-        """fdatasync: once this returns, the contents and size survive a power failure. After an error it is unknown
-        which earlier writes are on disk, even if a retry succeeds. The caller must therefore give up (fsyncgate, LWN
-        752063)."""
+        """Calls fdatasync: once this returns, the contents and size survive a power failure. After an error it is
+        unknown which earlier writes are on disk, even if a retry succeeds. The caller must therefore give up
+        (fsyncgate, LWN 752063)."""
         ...
 
     def size_bytes(self) -> int:
-        """The file's size, including the reserved tail."""
+        """Returns the file's size, including the reserved tail."""
         ...
 
     def close(self) -> None: ...
@@ -53,7 +53,8 @@ class DirectoryLock(Protocol):
 
 
 class Filesystem(Protocol):
-    """A name created, renamed or removed survives a power cut only after `fsync_dir` of its directory."""
+    """Provides file operations. A name created, renamed or removed survives a power cut only after `fsync_dir` of its
+    directory."""
 
     def make_dir(self, path: Path) -> None:
         """Creates the directory and its parents (mode 0700), durably; no error when it exists."""
@@ -65,11 +66,12 @@ class Filesystem(Protocol):
         ...
 
     def read(self, path: Path, *, offset: int = 0, length: int | None = None) -> bytes:
-        """Up to `length` bytes; fewer at the end of the file. FileNotFoundError when there is no such file."""
+        """Reads up to `length` bytes; fewer at the end of the file. Raises FileNotFoundError if there is no such
+        file."""
         ...
 
     def list_names(self, directory: Path) -> tuple[str, ...]:
-        """The sorted names of the files in the directory; empty if it does not exist."""
+        """Returns the sorted names of the files in the directory; empty if it does not exist."""
         ...
 
     def rename(self, source: Path, target: Path) -> None:
@@ -139,10 +141,10 @@ class _OsLock:
 
 
 class OsFilesystem:
-    """The operating system's files (Linux)."""
+    """Implements `Filesystem` with the operating system's files (Linux)."""
 
     def make_dir(self, path: Path) -> None:
-        missing = [p for p in (path, *path.parents) if not p.exists()]
+        missing = [directory for directory in (path, *path.parents) if not directory.exists()]
         for folder in reversed(missing):
             folder.mkdir(mode=0o700, exist_ok=True)
             self.fsync_dir(folder.parent)

@@ -26,7 +26,8 @@ _resume = False
 
 @contextmanager
 def paused(*, freeze: bool = False) -> Iterator[None]:
-    """No automatic collection inside, in any thread. May be nested and used from several threads.
+    """Disables automatic garbage collection in all threads within the block. May be nested and used from several
+    threads.
 
     `freeze`: excludes all objects that exist at the end from future collections. Use it for rare work that creates many
     long-lived objects while the process is serving; otherwise the next collection would scan them all at once (a second

@@ -14,7 +14,7 @@ class IncomingSnapshotFile:
     """
 
     def __init__(self, snapshots: Snapshots, index: int, total_bytes: int) -> None:
-        """Raises DiskFull, OSError."""
+        """Creates the temporary file. Raises DiskFull, OSError."""
         self.index = index
         self.total_bytes = total_bytes
         self._snapshots = snapshots
@@ -31,7 +31,7 @@ class IncomingSnapshotFile:
 
     @property
     def offset(self) -> int:
-        """The bytes received and synced, which is the offset of the next chunk."""
+        """Returns the bytes received and synced, which is the offset of the next chunk."""
         return self._offset
 
     def append(self, data: bytes) -> None:
@@ -76,6 +76,7 @@ class IncomingSnapshotFile:
             self._snapshots.remove(self._temporary.name)
 
     def _give_up(self, error: OSError) -> None:
+        """Discards the file, and raises DiskFull if the error means that the disk is full."""
         self.discard()
         if error.errno in NO_SPACE:
             raise full(self.index, self.total_bytes, error) from error

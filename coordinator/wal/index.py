@@ -1,4 +1,4 @@
-"""The in-memory index of the log: each entry's segment, offset and term."""
+"""Keeps the in-memory index of the log: each entry's segment, offset and term."""
 
 from __future__ import annotations
 
@@ -12,8 +12,9 @@ Place = tuple[int, int, int]  # (segment, the record's start offset, its end off
 
 
 class Index:
-    """Entries are numbered without gaps after `base_index`, the last compacted one. The index is two integer arrays
-    plus the positions where the segment or term changes, so a million entries take 8 MB. `Log` does the locking."""
+    """Locates the log's entries. Entries are numbered without gaps after `base_index`, the last compacted one. The
+    index is two integer arrays plus the positions where the segment or term changes, so a million entries take 8 MB.
+    `Log` does the locking."""
 
     def __init__(self) -> None:
         self.base_index = 0
@@ -27,7 +28,7 @@ class Index:
 
     @property
     def term_runs(self) -> tuple[tuple[int, int], ...]:
-        """(first index, term) wherever the term changes, after the base."""
+        """Returns (first index, term) wherever the term changes, after the base."""
         return tuple(self._terms)
 
     def begin(self, index: int, term: int) -> None:
@@ -61,7 +62,7 @@ class Index:
         self.last_index, self.last_term = index - 1, self._terms[-1][1] if self._terms else self.base_term
 
     def last_index_in(self, segment: int) -> int:
-        """The last index in `segment`, which must be the oldest; the base index if it has no entries."""
+        """Returns the last index in `segment`, which must be the oldest; the base index if it has no entries."""
         for first, other in self._segments:
             if other > segment:
                 return first - 1
@@ -78,7 +79,7 @@ class Index:
             del self._starts[:count], self._ends[:count]
 
     def term_at(self, index: int) -> int:
-        """The term of an entry, or of the base. Raises Compacted, or IndexError past the end."""
+        """Returns the term of an entry, or of the base. Raises Compacted, or IndexError past the end."""
         if index == self.base_index:
             return self.base_term
         if index < self.base_index:
@@ -88,7 +89,8 @@ class Index:
         return _value_at(self._terms, index)
 
     def places(self, from_index: int, to_index: int) -> list[Place]:
-        """The locations of the entries from `from_index` to before `to_index`; fewer at the end. Raises Compacted."""
+        """Returns the locations of the entries from `from_index` to before `to_index`; fewer at the end. Raises
+        Compacted."""
         if from_index <= self.base_index:
             raise self.compacted(from_index)
         stop = min(to_index, self.last_index + 1)
@@ -98,11 +100,12 @@ class Index:
             end = min(stop, self._segments[at][0]) if at < len(self._segments) else stop
             low, high = from_index - self.base_index - 1, end - self.base_index - 1
             segment = self._segments[at - 1][1]
-            found += [(segment, *p) for p in zip(self._starts[low:high], self._ends[low:high], strict=True)]
+            found += [(segment, *span) for span in zip(self._starts[low:high], self._ends[low:high], strict=True)]
             from_index = end
         return found
 
     def compacted(self, index: int) -> Compacted:
+        """Returns the error for an entry that was compacted."""
         return Compacted(f"entry {index} was compacted; the log begins at {self.base_index + 1}")
 
 
@@ -115,6 +118,7 @@ def _value_at(runs: list[tuple[int, int]], index: int) -> int:
 
 
 def _behind(runs: list[tuple[int, int]], index: int, last_index: int) -> list[tuple[int, int]]:
+    """Returns the runs that remain after the entries up to `index` are dropped."""
     if index >= last_index:
         return []
     later = [run for run in runs if run[0] > index + 1]

@@ -51,7 +51,8 @@ class SnapshotReport:
 
 @dataclass(frozen=True, slots=True)
 class Report:
-    """`damage` is the error with which a coordinator would refuse to start; the fields after it are then empty.
+    """Reports on a data directory. `damage` is the error with which a coordinator would refuse to start; the fields
+    after it are then empty.
 
     `replay_hash` is the state hash after a replay of the whole log; empty when its beginning is compacted. It must
     equal `state_hash`: see `consistent`.
@@ -74,7 +75,7 @@ class Report:
 
 
 class _ReadOnlyFile:
-    """A file that ignores recovery's writes, such as the truncation of a torn tail."""
+    """Ignores recovery's writes, such as the truncation of a torn tail."""
 
     def __init__(self, size_bytes: int) -> None:
         self._size_bytes = size_bytes
@@ -162,7 +163,7 @@ class Inspector(Generic[S]):
         self._snapshots = Snapshots(self._filesystem, directory / "snapshots")
 
     def entries(self) -> list[LogEntry]:
-        """Every entry that is still in the log. Raises Corrupt."""
+        """Returns every entry that is still in the log. Raises Corrupt."""
         wal = self._open_log(self._read_log(next(self._snapshots.good(), None)))
         return wal.entries(wal.first_index, wal.last_index + 1)
 
@@ -173,8 +174,8 @@ class Inspector(Generic[S]):
         return Log.open(self._filesystem, self._wal_directory, segment_bytes=2**62, salt=lambda: 0, content=content)
 
     def newest(self) -> tuple[S, int, int]:
-        """The state after all entries, committed or not, with the last entry's index and term. Raises Corrupt, or the
-        machine's errors."""
+        """Returns the state after all entries, committed or not, with the last entry's index and term. Raises Corrupt,
+        or the machine's errors."""
         reached, start, wal = self._replayed()
         if start is not None and start.index >= wal.last_index:
             return reached.state, start.index, start.term
@@ -244,12 +245,12 @@ class Inspector(Generic[S]):
 
 
 def inspect(directory: Path, machine: Machine[S], *, filesystem: Filesystem | None = None) -> Report:
-    """The report on a data directory; reads only."""
+    """Returns the report on a data directory, without changing it."""
     return Inspector(directory, machine, filesystem).report()
 
 
 def fabric_inspector(directory: Path, *, trust_domain: str) -> Inspector[State]:
-    """An inspector for a coordinator's directory. A snapshot's trust domain takes precedence."""
+    """Returns an inspector for a coordinator's directory. A snapshot's trust domain takes precedence."""
     machine = FabricMachine(trust_domain)
     snapshots = Snapshots(ReadOnlyFilesystem(OsFilesystem()), directory / "snapshots")
     reached = _RebuiltState(machine)
@@ -296,7 +297,8 @@ def _text(report: Report) -> str:
 
 
 def main(argv: Sequence[str] | None = None) -> int:
-    """Returns 0 if the directory is healthy; 1 if a coordinator would not start, or snapshot and log disagree."""
+    """Prints the report. Returns 0 if the directory is healthy; 1 if a coordinator would not start, or snapshot and log
+    disagree."""
     parser = argparse.ArgumentParser("cloudless.coordinator.wal.inspect", description=(__doc__ or "").split("\n")[0])
     parser.add_argument("directory", type=Path, help="the directory that contains wal/ and snapshots/")
     parser.add_argument("--entries", action="store_true", help="print one line of JSON for each log entry")

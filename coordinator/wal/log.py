@@ -1,4 +1,4 @@
-"""The append-only log: segments, group append with one fdatasync, recovery, truncation and compaction.
+"""Implements the append-only log: segments, group append with one fdatasync, recovery, truncation and compaction.
 
 Entries are numbered from 1 without gaps. `append` is durable when it returns. A truncated suffix
 (Raft entries that conflict with the leader's) is not overwritten; a TRUNCATE record voids it, which preserves any term
@@ -55,7 +55,7 @@ _DISK_FAILED_REMEDY = (
 
 
 class Log:
-    """Created by `Log.open`."""
+    """Reads and writes the log's segments. Created by `Log.open`."""
 
     def __init__(
         self,
@@ -168,12 +168,12 @@ class Log:
 
     @property
     def first_index(self) -> int:
-        """Index of the oldest entry that can be read; `last_index + 1` when there is none."""
+        """Returns the index of the oldest entry that can be read; `last_index + 1` when there is none."""
         return self._index.base_index + 1
 
     @property
     def base_index(self) -> int:
-        """The index before the first entry, which a snapshot must cover; 0 if nothing was compacted."""
+        """Returns the index before the first entry, which a snapshot must cover; 0 if nothing was compacted."""
         return self._index.base_index
 
     @property
@@ -181,7 +181,8 @@ class Log:
         return self._index.base_term
 
     def term_runs(self) -> tuple[tuple[int, int], ...]:
-        """(first index, term) of each run of entries with the same term after `base_index`: one per election."""
+        """Returns (first index, term) of each run of entries with the same term after `base_index`: one per
+        election."""
         with self._guard:
             return self._index.term_runs
 
@@ -199,11 +200,11 @@ class Log:
 
     @property
     def last_sync_s(self) -> float:
-        """How long the last fdatasync took, in seconds."""
+        """Returns how long the last fdatasync took, in seconds."""
         return self._last_sync_s
 
     def term_at(self, index: int) -> int:
-        """The term of an entry, or of the base. Raises Compacted, or IndexError past the end."""
+        """Returns the term of an entry, or of the base. Raises Compacted, or IndexError past the end."""
         with self._guard:
             return self._index.term_at(index)
 
@@ -327,7 +328,7 @@ class Log:
 
     @property
     def descriptor(self) -> int:
-        """The active file's descriptor, for syncing it elsewhere. The caller must not write until it has called
+        """Returns the active file's descriptor, for syncing it elsewhere. The caller must not write until it calls
         `synced`."""
         self._check_usable()
         assert isinstance(self._file, OsAppendFile)
@@ -364,7 +365,7 @@ class Log:
         self._roll_bytes = 0
 
     def is_purged(self, index: int) -> bool:
-        """Whether no file holds an entry at or below `index`."""
+        """Returns whether no file holds an entry at or below `index`."""
         return self.base_index >= index and not self._void
 
     def reset(self, index: int, term: int) -> None:
@@ -404,7 +405,8 @@ class Log:
             self._failure = self._failure or Unavailable("the log is closed", reason="StoreClosed")
 
     def _remove(self, path: Path, *, durably: bool = False) -> bool:
-        """Whether the file is gone. A full copy-on-write file system may refuse the removal, which is harmless."""
+        """Removes a file, and returns whether it is gone. A full copy-on-write file system may refuse, which is
+        harmless."""
         try:
             with contextlib.suppress(FileNotFoundError):
                 self._filesystem.unlink(path)
@@ -452,6 +454,7 @@ class Log:
         self._room = self._size
 
     def _roll(self) -> None:
+        """Ends the active segment durably, and starts the next."""
         self._end_file()  # sync before the next segment exists: from then on, trailing bytes count as corruption
         self.sync()
         self._start_segment(SegmentHead(self._sequence + 1, self.last_index, self.last_term, self._salt()))
@@ -524,6 +527,7 @@ class Log:
         )
 
     def _fail(self, doing: str, error: OSError) -> Unavailable:
+        """Marks the log as permanently failed, and returns the DiskFailed error."""
         self._failure = Unavailable(
             f"the disk failed: cannot {doing} the log at {self._directory}: {error.strerror or error}; "
             "the outcome of the last writes is unknown",

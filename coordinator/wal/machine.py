@@ -1,4 +1,4 @@
-"""The state machine interface that the log uses, and its implementation for the fabric's state.
+"""Defines the state machine interface that the log uses, and its implementation for the fabric's state.
 
 The log, recovery and the store depend only on `Machine`, and know nothing about nodes or workloads.
 """
@@ -36,7 +36,7 @@ class Applied(Protocol[S_co]):
 
 
 class Machine(Protocol[S]):
-    """Pure functions over an immutable state. `encode` runs in a thread while the state moves on."""
+    """Defines pure functions over an immutable state. `encode` runs in a thread while the state moves on."""
 
     def empty(self) -> S: ...
 
@@ -56,19 +56,21 @@ class Machine(Protocol[S]):
         ...
 
     def apply(self, state: S, data: bytes, *, index: int, term: int) -> Applied[S]:
-        """Total and deterministic. Raises CloudlessError only if this member must stop."""
+        """Applies one entry, deterministically and for any data. Raises CloudlessError only if this member must
+        stop."""
         ...
 
     def encode(self, state: S, *, index: int, term: int) -> bytes: ...
 
     def decode(self, data: bytes) -> tuple[S, int, int]:
-        """State, index and term. Raises Corrupt or ValueError; any other CloudlessError as `apply` does."""
+        """Decodes a snapshot into state, index and term. Raises Corrupt or ValueError; other CloudlessErrors as `apply`
+        does."""
         ...
 
     def state_hash(self, state: S) -> str: ...
 
     def events(self, state: S) -> Iterable[Event]:
-        """The events that the state keeps, newest first."""
+        """Returns the events that the state keeps, newest first."""
         ...
 
 
@@ -79,7 +81,7 @@ class TableMachine(Protocol):
     def disk_tables(self) -> Sequence[DiskTable]: ...
 
     def rows_index(self, state: object) -> int:
-        """The index of the last entry that had `rows`; 0 if there is none."""
+        """Returns the index of the last entry that had `rows`; 0 if there is none."""
         ...
 
 
@@ -120,7 +122,8 @@ class FabricMachine:
         traceparent: str = "",
         since_index: int = 0,
     ) -> bytes:
-        """Raises FailedPrecondition (UpgradeNotFinished) for a command that a member does not understand yet."""
+        """Encodes a log entry. Raises FailedPrecondition (UpgradeNotFinished) if a member does not understand its
+        command yet."""
         understood = versions.schema_of_all(state, known=self.schema)
         if understood < schemas.SCHEMA:
             refusal = versions.refusal(command, state, needed=registry.schema_of(command), known=self.schema)

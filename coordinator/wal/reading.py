@@ -33,9 +33,9 @@ from cloudless.errors import Corrupt
 
 @dataclass(slots=True)
 class LogContent:
-    """`salts`: one per valid segment, in ascending order. `internal`: the engine's own entries (`record.INTERNAL`).
-    `newest`: the segment to continue, or None if there is no log. `void`: the numbers of the obsolete files, ascending.
-    """
+    """Holds the result of reading a log. `salts`: one per valid segment, in ascending order. `internal`: the engine's
+    own entries (`record.INTERNAL`). `newest`: the segment to continue, or None if there is no log. `void`: the numbers
+    of the obsolete files, ascending."""
 
     index: Index = field(default_factory=Index)
     salts: dict[int, int] = field(default_factory=dict)
@@ -46,8 +46,8 @@ class LogContent:
 
 
 def read_log(filesystem: Filesystem, directory: Path, *, covered_index: int = 0) -> LogContent:
-    """`covered_index`: the newest entry that a readable snapshot covers. Raises Corrupt for damage that a crash cannot
-    explain (see `segment`)."""
+    """Reads and indexes the log. `covered_index` is the newest entry that a readable snapshot covers. Raises Corrupt
+    for damage that a crash cannot explain (see `segment`)."""
     found = sequences(filesystem, directory)
     begin, missing = _beginning(filesystem, directory, found)
     content = LogContent(void=found[:begin])
@@ -60,7 +60,8 @@ def read_log(filesystem: Filesystem, directory: Path, *, covered_index: int = 0)
 
 
 def _beginning(filesystem: Filesystem, directory: Path, found: tuple[int, ...]) -> tuple[int, Path | None]:
-    """The position in `found` of the first valid segment, and the missing file before it if it follows a gap."""
+    """Returns the position in `found` of the first valid segment, and the missing file before it if it follows a
+    gap."""
     for at in range(len(found) - 1, 0, -1):
         if read_head(filesystem, directory / file_name(found[at])).reset:
             return at, None

@@ -1,4 +1,4 @@
-"""The framing of a log record.
+"""Defines the framing of a log record.
 
 A record is a header of 40 bytes (little-endian) and a payload:
 
@@ -124,7 +124,7 @@ def encode(kind: Kind, *, term: int, index: int, payload: bytes, synced: int, sa
 
 
 def encode_entries(entries: Sequence[LogEntry], *, synced: int, salt: int) -> list[bytes]:
-    """Like `encode` for each entry, but returns three pieces per entry: the header, its checksum and the payload."""
+    """Encodes entries as records, in three pieces each: the header, its checksum and the payload."""
     pieces: list[bytes] = []
     add, head, checksum, crc32, kind = pieces.append, _HEADER.pack, _CRC.pack, zlib.crc32, int(Kind.ENTRY)
     for entry in entries:
@@ -137,8 +137,8 @@ def encode_entries(entries: Sequence[LogEntry], *, synced: int, salt: int) -> li
 
 
 def decode(data: bytes, offset: int, *, salt: int, origin: int = 0) -> Record:
-    """The record at `offset` of `data`, which begins at offset `origin` of its file. Raises BadRecord for any invalid
-    bytes, and never another error."""
+    """Decodes the record at `offset` of `data`, which begins at offset `origin` of its file. Raises BadRecord for any
+    invalid bytes, and never another error."""
     if len(data) - offset < HEADER_BYTES:
         raise BadRecord(offset, f"{len(data) - offset} bytes are left, but a header needs {HEADER_BYTES}")
     magic, kind_number, length, payload_crc, synced, term, index = _HEADER.unpack_from(data, offset)
@@ -166,7 +166,7 @@ def encode_segment_head(head: SegmentHead) -> bytes:
 
 
 def decode_segment_head(data: bytes) -> tuple[SegmentHead, int]:
-    """The head of a segment file and the offset after it. Raises BadRecord."""
+    """Returns the head of a segment file and the offset after it. Raises BadRecord."""
     record = decode(data, 0, salt=0)
     if record.kind is not Kind.SEGMENT or len(record.payload) != _SEGMENT.size:
         raise BadRecord(0, "a segment must start with its marker")
@@ -177,7 +177,7 @@ def decode_segment_head(data: bytes) -> tuple[SegmentHead, int]:
 
 
 def good_records_after(data: bytes, offset: int, *, salt: int) -> Iterator[Record]:
-    """Every valid record that starts after `offset`, found by its magic and checksums."""
+    """Yields every valid record that starts after `offset`, found by its magic and checksums."""
     at = data.find(MAGIC, offset + 1)
     while at >= 0:
         try:

@@ -76,7 +76,7 @@ def file_name(sequence: int) -> str:
 
 
 def sequences(filesystem: Filesystem, directory: Path) -> tuple[int, ...]:
-    """Numbers of the segment files, ascending."""
+    """Returns the numbers of the segment files, ascending."""
     found = (
         int(name.removesuffix(SUFFIX))
         for name in filesystem.list_names(directory)
@@ -95,7 +95,7 @@ def read_head(filesystem: Filesystem, path: Path) -> SegmentHead:
 
 
 def _head(path: Path, data: bytes) -> tuple[SegmentHead, int]:
-    """The head, and the offset after it."""
+    """Decodes a segment's head, and returns it with the offset after it. Raises Corrupt."""
     try:
         # The head is never torn: it was synced under a temporary name before the file was renamed.
         head, offset = record.decode_segment_head(data)

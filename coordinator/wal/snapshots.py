@@ -1,4 +1,4 @@
-"""Snapshot files: each holds the state at one index, with a checksum. The newest two are kept.
+"""Stores snapshot files, each with the state at one index and a checksum. The newest two are kept.
 
 A snapshot is created atomically: written under a temporary name, synced and renamed, then the directory is synced. If
 the newest snapshot is corrupt, recovery uses the older snapshot and the log after it. The log is therefore compacted
@@ -53,7 +53,7 @@ _PIECE_BYTES = 2 * 2**20
 
 @dataclass(frozen=True, slots=True)
 class StoredSnapshot:
-    """`configuration` belongs to the engine, and is opaque here."""
+    """Holds a snapshot. `configuration` belongs to the engine, and is opaque here."""
 
     index: int
     term: int
@@ -76,8 +76,8 @@ def encode(snapshot: StoredSnapshot) -> bytes:
 
 
 def decode_head(data: bytes) -> tuple[StoredSnapshot, int, int, int]:
-    """The snapshot without its body, offset and length of the body, and the checksum. `data`: the beginning of a file,
-    with the configuration. Raises ValueError."""
+    """Returns the snapshot without its body, the body's offset and length, and the checksum. `data` is the beginning of
+    a file, with the configuration. Raises ValueError."""
     if len(data) < _FIXED_BYTES:
         raise ValueError(f"it has only {len(data)} bytes")
     magic, version, checksum = _HEAD.unpack_from(data)
@@ -100,7 +100,8 @@ def decode_head(data: bytes) -> tuple[StoredSnapshot, int, int, int]:
 
 
 def decode(data: bytes) -> StoredSnapshot:
-    """Raises a descriptive ValueError for anything that `encode` did not produce, and never another error."""
+    """Decodes a snapshot file. Raises a descriptive ValueError for anything not from `encode`, and never another
+    error."""
     _, start, _, _ = decode_head(data)
     return _with_body(data[:start], data[start:])
 
@@ -134,7 +135,7 @@ def file_name(index: int) -> str:
 
 
 class Snapshots:
-    """The snapshots of one directory. May be used from several threads."""
+    """Manages the snapshots of one directory. May be used from several threads."""
 
     def __init__(self, filesystem: Filesystem, directory: Path) -> None:
         self._filesystem = filesystem
@@ -153,7 +154,7 @@ class Snapshots:
         return self._filesystem
 
     def indexes(self) -> tuple[int, ...]:
-        """The indexes of all snapshot files, newest first, including damaged files."""
+        """Returns the indexes of all snapshot files, newest first, including damaged files."""
         found = (
             int(name.removesuffix(SUFFIX))
             for name in self._filesystem.list_names(self._directory)
@@ -162,14 +163,14 @@ class Snapshots:
         return tuple(sorted(found, reverse=True))
 
     def read(self, index: int) -> StoredSnapshot:
-        """One snapshot. Raises Corrupt, naming the file."""
+        """Reads and verifies one snapshot. Raises Corrupt, naming the file."""
         found, size = read_file(self._filesystem, self._directory / file_name(index), index=index)
         with self._guard:
             self._good[index] = size
         return found
 
     def good(self) -> Iterator[StoredSnapshot]:
-        """The readable snapshots, newest first; damaged files are skipped with a warning."""
+        """Yields the readable snapshots, newest first; damaged files are skipped with a warning."""
         for index in self.indexes():
             try:
                 yield self.read(index)
@@ -182,13 +183,13 @@ class Snapshots:
             self._good.pop(index, None)
 
     def newest(self) -> int:
-        """The index of the newest snapshot that this process has fully read or written; 0 if there is none."""
+        """Returns the index of the newest snapshot that this process has fully read or written; 0 if there is none."""
         with self._guard:
             return max(self._good, default=0)
 
     def compactable_index(self) -> int:
-        """The index up to which the log may be compacted: the lowest index among the held snapshots and the `KEEP`
-        newest valid snapshots. It is 0 while fewer than `KEEP` are valid."""
+        """Returns the index up to which the log may be compacted: the lowest index among the held snapshots and the
+        `KEEP` newest valid snapshots. It is 0 while fewer than `KEEP` are valid."""
         with self._guard:
             newest = sorted(self._good, reverse=True)[:KEEP]
             return min((newest[-1], *self._held)) if len(newest) == KEEP else 0
@@ -205,12 +206,12 @@ class Snapshots:
                 del self._held[index]
 
     def file_size(self, index: int) -> int:
-        """The file's size in bytes. Raises KeyError unless this process has fully read or written the file."""
+        """Returns the file's size in bytes. Raises KeyError unless this process has fully read or written the file."""
         with self._guard:
             return self._good[index]
 
     def read_part(self, index: int, offset: int, length: int) -> bytes:
-        """A range of the raw file; fewer bytes at its end. Raises FileNotFoundError if it was removed."""
+        """Reads a range of the raw file; fewer bytes at its end. Raises FileNotFoundError if it was removed."""
         return self._filesystem.read(self._directory / file_name(index), offset=offset, length=length)
 
     def save(self, snapshot: StoredSnapshot) -> int:
@@ -269,8 +270,8 @@ class Snapshots:
 
 
 def _write(file: AppendFile, head: bytes, body: bytes) -> None:
-    """Syncs a large body in chunks. One large sync delays the log's syncs three times as long (measured with 150 MB: up
-    to 68 ms, against 20 ms in chunks)."""
+    """Writes a snapshot's head and body, and syncs a large body in chunks. One large sync delays the log's syncs three
+    times as long (measured with 150 MB: up to 68 ms, against 20 ms in chunks)."""
     if len(body) <= _PIECE_BYTES:
         file.append(head + body)
         return

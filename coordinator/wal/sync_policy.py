@@ -35,4 +35,5 @@ class SyncPolicy:
 
     @property
     def quick(self) -> bool:
+        """Returns whether recent syncs were fast enough for the next to run on the event loop."""
         return self._slow.bit_count() <= _SLOW_MAX and self._slowest_s <= STALL_S

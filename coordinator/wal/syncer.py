@@ -24,7 +24,8 @@ Synced: TypeAlias = Callable[[OSError | None, float], None]
 
 
 class Syncer:
-    """One sync at a time. Made by `Syncer.open`; all methods and callbacks belong to the event loop."""
+    """Runs one sync at a time in its thread. Made by `Syncer.open`; all methods and callbacks belong to the event
+    loop."""
 
     def __init__(self, serve: Callable[[int, int], object]) -> None:
         self._loop = asyncio.get_running_loop()
@@ -37,7 +38,8 @@ class Syncer:
 
     @classmethod
     def open(cls) -> Syncer | None:
-        """Returns None if the C extension was not built, because the installation had no compiler."""
+        """Starts a syncer, or returns None if the C extension was not built, because the installation had no
+        compiler."""
         found = find_spec(MODULE)
         if found is None or found.origin is None:
             return None

@@ -1,4 +1,4 @@
-"""Workflows on a coordinator. The pure engine that advances a run is `cloudless.workflow.engine`.
+"""Runs workflows on a coordinator. The pure engine that advances a run is `cloudless.workflow.engine`.
 
 In the order in which a run meets them:
 

@@ -1,4 +1,4 @@
-"""Workloads: which replicas should exist, and on which nodes.
+"""Decides which replicas of each workload should exist, and on which nodes.
 
 The decisions are pure, and live in `core`. Start at `core.reconcile.workload`, which compares one workload with its
 replicas and returns a plan. It calls `core.scheduler` to select a node for each new replica. `core.assignments` lists

@@ -36,20 +36,23 @@ _OF_USERS: Final = ("UnknownUser", "RunAsNonRoot")
 async def fetch_images(
     hub: SessionHub, state: State, record: WorkloadRecord, tell: Callable[[str], None] = lambda _: None
 ) -> Fetched:
-    """Has no time limit, and may be cancelled: a repeated pull resumes. `tell` gets the progress.
+    """Has nodes pull the workload's images, and returns the outcome. It has no time limit, and may be cancelled: a
+    repeated pull resumes. `tell` gets the progress.
 
-    If the rollout stops nothing before its successor is available, one node that gets the images is enough."""
+    If the rollout stops nothing before its successor is available, one node that gets the images is enough.
+    """
     slots = asyncio.Semaphore(_NODES_AT_ONCE)
 
     async def on(node_id: str) -> Fetched:
+        """Fetches the images on one node, within the limit on concurrent nodes."""
         async with slots:
             return await _Node(hub, state, node_id, record, tell).fetch()
 
     answers = await asyncio.gather(*map(on, pulling_nodes(state, record)))
-    bad = [each for each in answers if each.obstacle or each.unanswered]
+    bad = [answer for answer in answers if answer.obstacle or answer.unanswered]
     if bad and (stops_first(record.spec) or len(bad) == len(answers)):
-        return min(bad, key=lambda each: each.obstacle is None)
-    return Fetched(digests=frozenset(digest for each in answers for digest in each.digests))
+        return min(bad, key=lambda answer: answer.obstacle is None)
+    return Fetched(digests=frozenset(digest for answer in answers for digest in answer.digests))
 
 
 def user_of(spec: WorkloadSpec, container: Container) -> SecurityContext:
@@ -81,8 +84,8 @@ class _Node:
         return Fetched(digests=frozenset(digests - {""}))
 
     def _source(self, container: Container) -> Container | None:
-        """The image or module that this node would run, without the container's variables."""
-        runs_images = any(each.available and each.name == "containerd" for each in self._device.runtimes)
+        """Returns a container with just the image or module that this node would run, or None for a process."""
+        runs_images = any(runtime.available and runtime.name == "containerd" for runtime in self._device.runtimes)
         if container.image and (runs_images or not (container.module or container.process)):
             user = user_of(self._record.spec, container)
             return Container(
@@ -93,10 +96,11 @@ class _Node:
         return None
 
     async def _fetch(self, name: str, container: Container) -> str:
+        """Has the node get one image or module, and returns its digest, or "" if that is unknown."""
         record = self._record
         request = pb.PullImageOpen(reference=name, digest=digests_of(record).get(name, ""))
         request.pull_secrets.namespace = record.metadata.namespace
-        request.pull_secrets.names.extend(each.name for each in record.spec.image_pull_secrets)
+        request.pull_secrets.names.extend(secret.name for secret in record.spec.image_pull_secrets)
         if self._device.spec_schema < REVISIONS_SCHEMA:
             if self._device.spec_schema >= DIGESTS_SCHEMA and container.image and not name.startswith(_BUILT_IN):
                 await self._fetch_on_older_agent(request, container)
@@ -107,7 +111,8 @@ class _Node:
         return await self._ask(pb.OpenChannel(pull_image=request))
 
     async def _fetch_on_older_agent(self, request: pb.PullImageOpen, container: Container) -> None:
-        """It ignores the pull policy, and uses pull secrets only for a resolved tag."""
+        """Pulls an image on an older agent, which ignores the pull policy and uses pull secrets only for a resolved
+        tag."""
         lookup = pb.ResolveImageOpen(reference=request.reference, cached=True, pull_secrets=request.pull_secrets)
         with suppress(*(() if pull_policy(container) is ImagePullPolicy.NEVER else (CloudlessError,))):
             if not await self._ask(pb.OpenChannel(resolve_image=lookup)) or not request.digest:
@@ -119,6 +124,7 @@ class _Node:
             await self._ask(pb.OpenChannel(pull_image=request))
 
     async def _ask(self, order: pb.OpenChannel) -> str:
+        """Sends a request to the node, reports its progress, and returns the digest in its answer, or ""."""
         digest = ""
         async with await self._hub.open_channel(self._id, order) as channel:
             async for frame in frames(channel):

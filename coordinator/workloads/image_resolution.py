@@ -34,7 +34,7 @@ PULL_S: Final = 3600.0
 
 @dataclass(frozen=True, slots=True)
 class PullReport:
-    """The progress of one pull. The last report has `done`, and `failed` if the node did not get the image."""
+    """Reports the progress of one pull. The last report has `done`, and `failed` if the node did not get the image."""
 
     node_id: str
     reference: str
@@ -53,7 +53,7 @@ async def resolve_images(
     timeout_s: float | None = None,
     on_missing: Callable[[str], None] = lambda _: None,
 ) -> tuple[dict[str, str], dict[str, str]]:
-    """The digest of each tag of the specs, and the problem of each tag that could not be resolved, both by reference.
+    """Returns the digest of each tag of the specs, and the problem of each unresolved tag, both by reference.
 
     Without `fresh`, a digest that a node has cached wins, and the registry is asked only for other tags. With `fresh`,
     only the registry counts. An imported image has neither a digest nor a problem. `only` selects tags.
@@ -92,7 +92,8 @@ async def resolve_images(
 
 
 async def _resolve(backend: Backend, namespace: str, spec: WorkloadSpec, tag: str, *, fresh: bool) -> str:
-    """Empty for an imported image. Raises the first node's error if no node has an answer."""
+    """Asks nodes for a tag's digest, which is "" for an imported image. Raises the first node's error if none
+    answers."""
     state, connected = backend.state, backend.hub.connected()
     nodes = resolvers(state, namespace, spec, tag, among=connected)
 
@@ -103,7 +104,7 @@ async def _resolve(backend: Backend, namespace: str, spec: WorkloadSpec, tag: st
             return "".join([frame.image.digest async for frame in frames(channel)])
 
     if not fresh and nodes:
-        answers = [asyncio.ensure_future(asyncio.wait_for(ask(each, cached=True), _CACHE_S)) for each in nodes]
+        answers = [asyncio.ensure_future(asyncio.wait_for(ask(node_id, cached=True), _CACHE_S)) for node_id in nodes]
         try:
             for answer in answers:  # in order of preference
                 try:
@@ -174,7 +175,9 @@ async def pull_images(
 
 
 def pull_secrets(state: State, node_id: str, namespace: str, spec: WorkloadSpec) -> pb.PullSecretNames | None:
-    names = [each.name for each in spec.image_pull_secrets]
+    """Returns the names of the spec's pull secrets for a request, or None if it has none or the node may not get
+    them."""
+    names = [secret.name for secret in spec.image_pull_secrets]
     if not names or not may_have_secrets(state, node_id, namespace=namespace, names=names):
         return None
     return pb.PullSecretNames(namespace=namespace, names=names)

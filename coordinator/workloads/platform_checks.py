@@ -61,9 +61,10 @@ class PlatformChecks(LeaderLoop):
         return _POLL_S if image_platforms.is_mixed(state) else _IDLE_S
 
     async def _check(self, state: State, record: WorkloadRecord, term: int) -> None:
+        """Asks one node of each platform about the workload's images, and records the platforms that they lack."""
         nodes = image_platforms.nodes_to_ask(state, record)
         async with self._slots:
-            found = await asyncio.gather(*(self._lacking(state, record, each) for each in nodes.values()))
+            found = await asyncio.gather(*(self._lacking(state, record, node_id) for node_id in nodes.values()))
         answers = {platform: image for platform, image in zip(nodes, found, strict=True) if image is not None}
         now = self._backend.state.workloads.get((record.metadata.namespace, record.metadata.name))
         if now is None or (now.created_at_ms, now.generation) != (record.created_at_ms, record.generation):
@@ -75,7 +76,7 @@ class PlatformChecks(LeaderLoop):
                 log.info("image.platforms_not_recorded", workload=record.metadata.name, cause=error.message)
 
     async def _lacking(self, state: State, record: WorkloadRecord, node_id: str) -> str | None:
-        """The first image that lacks the node's platform; empty if none does, and None if that is unknown."""
+        """Returns the first image that lacks the node's platform, "" if none does, or None if that is unknown."""
         is_known = True
         for image in image_platforms.images_of(record.spec):
             imported = imported_as(state, image, state.nodes[node_id].device.arch)
@@ -86,8 +87,10 @@ class PlatformChecks(LeaderLoop):
         return "" if is_known else None
 
     async def _ask(self, state: State, record: WorkloadRecord, node_id: str, image: str) -> str:
-        """The reason for which the node cannot confirm the image; empty if it can."""
-        policies = {each.image_pull_policy for each in all_containers(record.spec) if each.image == image}
+        """Asks the node to check an image's platform, and returns why it cannot confirm it, or "" if it can."""
+        policies = {
+            container.image_pull_policy for container in all_containers(record.spec) if container.image == image
+        }
         request = pb.ResolveImageOpen(
             reference=image,
             cached=ImagePullPolicy.NEVER in policies,

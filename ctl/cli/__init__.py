@@ -1,4 +1,4 @@
-"""The command tree: lazy loading, shared options, completion and suggestions for unknown commands.
+"""Builds the command tree: lazy loading, shared options, completion and suggestions for unknown commands.
 
 May import: `resources`, `output` and `app`; commands are loaded by name.
 """

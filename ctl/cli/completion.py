@@ -1,4 +1,4 @@
-"""Shell completion: the scripts for bash, zsh and fish, and the answers to their requests.
+"""Provides shell completion: the scripts for bash, zsh and fish, and the answers to their requests.
 
 A script runs the program with `_CLOUDLESSCTL_COMPLETE=SHELL_complete` and the command line in COMP_WORDS and
 COMP_CWORD. Each candidate in the answer has a type: `plain` is a word; `file` and `dir` ask the shell to complete a
@@ -25,7 +25,7 @@ class _Shell(ShellComplete):
         return {"function": self.func_name, "variable": self.complete_var, "program": self.prog_name}
 
     def get_completion_args(self) -> tuple[list[str], str]:
-        """The words before the cursor, and the word at it. COMP_CWORD is the index of that word."""
+        """Returns the words before the cursor, and the word at it. COMP_CWORD is the index of that word."""
         at = int(self.current)
         return self.words[1:at], self.words[at] if at < len(self.words) else ""
 
@@ -109,7 +109,8 @@ complete --command %(program)s --no-files --arguments '(%(function)s)'
 """
 
     def get_completion_args(self) -> tuple[list[str], str]:
-        """In fish, COMP_CWORD is the word at the cursor, and COMP_WORDS ends at the cursor."""
+        """Returns the words before the cursor, and the word at it. In fish, COMP_CWORD is that word, and COMP_WORDS
+        ends there."""
         incomplete = next(iter(split_arg_string(self.current)), "")
         before = self.words[1:]
         return before[:-1] if incomplete and before[-1:] == [incomplete] else before, incomplete

@@ -35,7 +35,7 @@ def follow(app: App, name: str, *, read: Callable[[], Any], doing: Callable[[Any
 
 
 def read_again(app: App, name: str, read: Callable[[], object], *, end_ms: int) -> Any:
-    """Outlasts a restart of the coordinators, as the awaited work does. Raises Unavailable at `end_ms`."""
+    """Calls `read`, and retries while the coordinators are unavailable. Raises Unavailable at `end_ms`."""
     is_noted = False
     while True:
         try:

@@ -1,4 +1,4 @@
-"""Options that several commands share, and completion of resource names, contexts and paths."""
+"""Defines the options that several commands share, and completes resource names, contexts and paths."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ COMPLETION_TIMEOUT_MS = 1_000
 
 
 def output(*choices: str) -> object:
-    """The `-o` option of a command with these formats. It rejects others before the command runs."""
+    """Returns the `-o` option of a command with these formats. It rejects others before the command runs."""
 
     def check(text: str) -> str:
         return formats.check_choice(text, choices)
@@ -25,29 +25,32 @@ def output(*choices: str) -> object:
 
 
 def label(noun: str) -> Any:
+    """Returns the repeatable `--label` option for a kind of resource."""
     return typer.Option("--label", metavar="KEY=VALUE", help=f"Label of the {noun}; repeatable.")
 
 
 def node(flag: str, help: str) -> Any:
+    """Returns an option that takes a node's name, with completion."""
     return typer.Option(flag, metavar="NODE", autocompletion=names_of("node"), help=help)
 
 
 def path(*flags: str, help: str, metavar: str = "FILE", **kinds: bool) -> Any:
-    """An option whose value the shell completes as a path. `kinds` are the switches of `PathType`."""
+    """Returns an option whose value the shell completes as a path. `kinds` are the switches of `PathType`."""
     return typer.Option(*flags, metavar=metavar, click_type=PathType(**kinds), help=help)  # type: ignore[arg-type]
 
 
 def directory(flag: str, help: str, *, readable: bool = True) -> Any:
-    """Without `readable`, the command itself reports a missing permission, with a hint."""
+    """Returns a directory option. Without `readable`, the command itself reports a missing permission, with a hint."""
     return path(flag, metavar="DIR", file_okay=False, readable=readable, help=help)
 
 
 def manifests(help: str) -> Any:
+    """Returns the `-f` option, which takes a file, a directory or `-`."""
     return path("-f", "--filename", metavar="FILE|DIR|-", allow_dash=True, help=help)
 
 
 def number(flag: str, help: str, *, metavar: str = "N", max: int | None = 2**62) -> Any:
-    """An option whose default, 0, means that it is not given."""
+    """Returns a non-negative integer option whose default, 0, means that it is not given."""
     return typer.Option(flag, metavar=metavar, min=0, max=max, show_default=False, help=help)
 
 
@@ -99,7 +102,7 @@ Timeout = Annotated[str, typer.Option("--timeout", metavar="DURATION", help="How
 
 
 class PathType(TyperPath):
-    """The `click_type` of a path that the shell completes. A `str` parameter receives the path exactly as typed."""
+    """Is the `click_type` of a path that the shell completes. A `str` parameter receives the path exactly as typed."""
 
     def shell_complete(self, ctx: Context, param: Parameter, incomplete: str) -> list[CompletionItem]:
         return [CompletionItem(incomplete, type="file" if self.file_okay else "dir")]
@@ -120,6 +123,7 @@ ProjectDirectory = Annotated[
 
 
 def app_of(ctx: Context) -> App:
+    """Returns the App for a completion, with the command line's context and namespace, and a short timeout."""
     app = ctx.find_object(App) or App()
     every: Context | None = ctx
     while every is not None:
@@ -132,7 +136,7 @@ def app_of(ctx: Context) -> App:
 
 
 def names_of(kind: str) -> Callable[[typer.Context, str], list[str]]:
-    """Completes names of one kind, and `TYPE/NAME`. An error (no fabric, no permission) yields no candidates."""
+    """Returns a completer for names of one kind, and `TYPE/NAME`. An error (no fabric, no permission) yields none."""
 
     def complete(ctx: typer.Context, incomplete: str) -> list[str]:
         return _typed(ctx, incomplete) if "/" in incomplete else _names(app_of(ctx), kind)
@@ -160,7 +164,7 @@ def complete_targets(ctx: typer.Context, incomplete: str) -> list[str]:
 def _typed(ctx: Context, incomplete: str) -> list[str]:
     """Completes the name in `TYPE/NAME`."""
     kind = incomplete.partition("/")[0]
-    return [f"{kind}/{found}" for found in _names(app_of(ctx), kind)]
+    return [f"{kind}/{name}" for name in _names(app_of(ctx), kind)]
 
 
 def complete_contexts(ctx: typer.Context) -> list[str]:
@@ -173,6 +177,7 @@ def complete_contexts(ctx: typer.Context) -> list[str]:
 
 
 def _names(app: App, kind: str) -> list[str]:
+    """Returns the names of the namespace's resources of one kind; none after an error."""
     from cloudless.ctl.resources import Query, find
     from cloudless.errors import CloudlessError
 

@@ -1,4 +1,4 @@
-"""The arguments and options that the commands for workflow runs share."""
+"""Defines the arguments and options that the commands for workflow runs share."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from cloudless.resources import registered
 
 
 def complete_steps(ctx: typer.Context, incomplete: str) -> list[str]:
-    """The steps of the run that the command line names."""
+    """Returns the steps of the run that the command line names."""
     from cloudless.ctl.resources.run import calls
 
     # While an option lacks its value, the arguments are not assigned yet.
@@ -43,6 +43,7 @@ Timeout = Annotated[str, typer.Option("--timeout", metavar="DURATION", help="How
 
 
 def timeout_ms(timeout: str, *, wait: bool) -> int | None:
+    """Parses `--timeout` into ms, or None if it is empty. Raises a usage error if it is given without `--wait`."""
     from cloudless.ctl.arguments import duration_ms, usage
 
     if timeout and not wait:
@@ -51,6 +52,6 @@ def timeout_ms(timeout: str, *, wait: bool) -> int | None:
 
 
 def workflow_name(text: str) -> str:
-    """Accepts `NAME` or `workflow/NAME`."""
+    """Returns the NAME in `NAME` or `workflow/NAME`."""
     kind, slash, name = text.partition("/")
     return name if slash and name and kind.lower() in registered("Workflow").names else text

@@ -1,4 +1,4 @@
-"""Hints for unknown commands: the likely spelling, or the equivalent of a kubectl, Nomad or Swarm command."""
+"""Gives hints for unknown commands: the likely spelling, or the equivalent of a kubectl, Nomad or Swarm command."""
 
 from __future__ import annotations
 
@@ -143,8 +143,8 @@ _ELSEWHERE: Final[Mapping[str, Mapping[str, str]]] = {
 
 
 def unknown_command(path: str, name: str, known: Sequence[str], *, followed_by: Sequence[str] = ()) -> CloudlessError:
-    """The error for a command that a group does not have. `path` is the group's, as in `cloudlessctl rollout`; `known`
-    are its commands; `followed_by` are the words after `name`."""
+    """Returns the error for a command that a group does not have. `path` is the group's, as in `cloudlessctl rollout`;
+    `known` are its commands; `followed_by` are the words after `name`."""
     program, _, group = path.partition(" ")
     second = next((word for word in followed_by if not word.startswith("-")), "")
     elsewhere = "" if group else _ELSEWHERE.get(name, {}).get(second, "")

@@ -1,4 +1,4 @@
-"""The command tree: Typer commands and groups that are imported on first use and accept the global flags."""
+"""Builds the command tree: Typer commands and groups that are imported on first use and accept the global flags."""
 
 from __future__ import annotations
 
@@ -193,13 +193,14 @@ def _take_global_flags(ctx: Context) -> App:
 
 
 def _help_flags(command: BaseCommand) -> list[str]:
-    """Not a context setting: a command caches the flags of the first context that it is used with."""
+    """Returns those of `-h` and `--help` that the command does not use otherwise. They are no context setting, because
+    a command caches the flags of the first context that it is used with."""
     taken = {flag for param in command.params for flag in (*param.opts, *param.secondary_opts)}
     return [flag for flag in ("-h", "--help") if flag not in taken]
 
 
 def option_rows(params: Iterable[Parameter], ctx: Context) -> list[tuple[str, str]]:
-    """The flags and the help of each visible option, without Typer's ranges, such as `[x>=0]`: an error states them."""
+    """Returns each visible option's flags and help, without Typer's ranges, such as `[x>=0]`: an error states them."""
     records = (param.get_help_record(ctx) for param in params if isinstance(param, TyperOption))
     bounds = r"(?:[\d.-]+<=?)?x[<>]=?[\d.-]+"
     ranges = rf"; {bounds}|(?<=\[){bounds}; |  \[{bounds}\]"
@@ -231,6 +232,7 @@ class Command(TyperCommand):
 
     @property
     def valued_flags(self) -> set[str]:
+        """Returns the flags that take a value."""
         options = [param for param in self.params if isinstance(param, TyperOption)]
         return {flag for option in options if not option.is_flag for flag in option.opts}
 
@@ -293,8 +295,8 @@ class Group(TyperGroup):
         return _help_flags(self)
 
     def add(self, *commands: BaseCommand) -> None:
-        for each in commands:
-            self.add_command(each)
+        for added in commands:
+            self.add_command(added)
 
     def add_lazy(self, name: str, location: str) -> None:
         """Adds a command that is imported only when it runs or is listed."""
@@ -342,19 +344,20 @@ class Group(TyperGroup):
 
 
 def _aliased(ctx: Context, group: str, name: str) -> BaseCommand | None:
-    """The command that an alias runs. A former group, such as `auth`, consists of its aliases."""
+    """Returns the command that an alias runs, if any. A former group, such as `auth`, consists of its aliases."""
     from cloudless.ctl import aliases
 
     if alias := aliases.below(group).get(name):
         return _load(alias.own) if alias.own else _named(ctx, alias.current)
     if group or not name or not (moved := aliases.below(name)):
         return None
-    names = "; ".join(f"`{word}` is now `{each.current}`" for word, each in moved.items())
-    commands = {word: _named(ctx, each.current) for word, each in moved.items()}
+    names = "; ".join(f"`{word}` is now `{target.current}`" for word, target in moved.items())
+    commands = {word: _named(ctx, target.current) for word, target in moved.items()}
     return Group(name=name, help=f"These commands have new names: {names}.", commands=commands)
 
 
 def _named(ctx: Context, words: str) -> BaseCommand:
+    """Returns the command at a path of words below the root, such as `user whoami`."""
     found: BaseCommand | None = root
     for word in words.split():
         assert isinstance(found, Group)
@@ -408,7 +411,7 @@ def _as_list(parameter: inspect.Parameter) -> inspect.Parameter:
 
 
 def with_examples(text: str, *calls: str) -> str:
-    """The help of a generated command. Each call is a command line without the program's name."""
+    """Returns a generated command's help, with examples. Each call is a command line without the program's name."""
     return f"{text}\n\n\b\n" + "\n".join(f"{PROGRAM} {call}" for call in calls)
 
 

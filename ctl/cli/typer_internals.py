@@ -1,4 +1,4 @@
-"""The only module that imports from Typer's private packages.
+"""Re-exports names from Typer's private packages, which no other module imports.
 
 Typer has no public name for its completion engine, nor for the classes in the signatures of the methods that
 `TyperCommand` and `TyperGroup` let a subclass override. pyproject.toml therefore allows one minor release of Typer.

@@ -27,7 +27,7 @@ def with_separator(words: Sequence[str], *, valued: Collection[str]) -> list[str
 
 
 def outside_values(words: Sequence[str], valued: Collection[str]) -> Iterator[int]:
-    """The positions of the flags and arguments before `--`. The caller may replace a word at its position."""
+    """Yields the positions of the flags and arguments before `--`. The caller may replace a word at its position."""
     at = 0
     while at < len(words) and words[at] != "--":
         yield at

@@ -1,4 +1,4 @@
-"""The CLI's use of `cloudless.client`'s transport: signals, concurrent calls, watches and tracing.
+"""Adapts `cloudless.client`'s transport to the CLI: signals, concurrent calls, watches and tracing.
 
 May import: `terminal`.
 """

@@ -1,4 +1,4 @@
-"""The CLI's client: the library's blocking transport, with the CLI's signal handling and hints."""
+"""Defines the CLI's client: the library's blocking transport, with the CLI's signal handling and hints."""
 
 from __future__ import annotations
 
@@ -44,7 +44,8 @@ class Client(Transport):
         return True
 
     def _abandons(self, held: object) -> bool:
-        """After a signal, cleanup is deferred until the program exits: see `signals.keep`."""
+        """Returns whether a signal has arrived, and if so defers the cleanup of `held` until the program exits; see
+        `signals.keep`."""
         if not signals.has_arrived():
             return False
         signals.keep(held)
@@ -70,7 +71,7 @@ def gather(functions: Iterable[Callable[[], Any]], *, threads: int = 16) -> list
 
 
 def gather_all(functions: Iterable[Callable[[], Any]]) -> list[Any]:
-    """Like `gather`, but raises the first error once all calls have ended."""
+    """Runs the calls concurrently like `gather`, but raises the first error once all have ended."""
     results = gather(functions)
     for result in results:
         if isinstance(result, CloudlessError):

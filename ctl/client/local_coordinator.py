@@ -20,7 +20,7 @@ _POLL_S: Final = 0.25
 def wait_if_starting(port: int, *, clock: Clock, timeout_ms: int, note: Callable[[str], None]) -> bool:
     """Returns whether a coordinator of this computer listens on the port, after waiting for one that starts."""
     end_ms, has_told = clock.monotonic_ms() + timeout_ms, False
-    installed = [each for each in (Installation(home=Path.home()), Installation()) if _api_port(each) == port]
+    installed = [place for place in (Installation(home=Path.home()), Installation()) if _api_port(place) == port]
     while any(map(_is_wanted, installed)) and clock.monotonic_ms() < end_ms:
         with socket.socket() as probe:
             probe.settimeout(_POLL_S)
@@ -34,7 +34,8 @@ def wait_if_starting(port: int, *, clock: Clock, timeout_ms: int, note: Callable
 
 
 def _api_port(installation: Installation) -> int | None:
-    """Returns None if the installation has no coordinator whose settings this user can read."""
+    """Returns the API port of an installation's coordinator, or None if it has none whose settings this user can
+    read."""
     try:
         settings = yaml.safe_load((installation.settings / f"{COORDINATOR}.yaml").read_bytes()) or {}
         return int((settings.get("listen") or {}).get("api", ":8443").rpartition(":")[2])
@@ -43,7 +44,7 @@ def _api_port(installation: Installation) -> int | None:
 
 
 def _is_wanted(installation: Installation) -> bool:
-    """Whether the coordinator's service runs or is about to."""
+    """Returns whether the coordinator's service runs or is about to."""
     host = Scripts if installation.script(COORDINATOR).exists() else Systemd
     try:
         return host(installation).is_wanted(COORDINATOR)

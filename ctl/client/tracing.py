@@ -19,7 +19,8 @@ _SEND_TIMEOUT_S: Final = 0.75  # short, so that a slow collector does not delay 
 
 
 class Trace:
-    """`traceparent` is sent with each call; it is empty if this invocation is not sampled."""
+    """Holds an invocation's span. `traceparent` is sent with each call; it is empty if the invocation is not
+    sampled."""
 
     def __init__(self, span: Span, traceparent: str, end: Callable[[], None]) -> None:
         self.traceparent = traceparent
@@ -28,7 +29,7 @@ class Trace:
 
     @property
     def id(self) -> str:
-        """The trace id, for searching in Jaeger."""
+        """Returns the trace id, for searching in Jaeger."""
         return self.traceparent.split("-")[1] if self.traceparent else ""
 
     def end(self, exit_code: int) -> None:

@@ -1,4 +1,4 @@
-"""A watch that resumes from its last revision when the stream breaks."""
+"""Follows a watch, and resumes it from its last revision when the stream breaks."""
 
 from __future__ import annotations
 

@@ -1,1 +1,1 @@
-"""One module or package per command. `cloudless.ctl.cli.tree` maps command names to modules."""
+"""Holds one module or package per command. `cloudless.ctl.cli.tree` maps command names to modules."""

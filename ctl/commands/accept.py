@@ -1,4 +1,4 @@
-"""`node accept` and `volume accept`: continue with a disk that is older than the fabric remembers."""
+"""Implements `node accept` and `volume accept`, which continue with a disk that is older than the fabric remembers."""
 
 from __future__ import annotations
 

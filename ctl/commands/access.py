@@ -1,4 +1,5 @@
-"""`access`: adds, lists and revokes private devices. A private key is made here, printed once, and never sent."""
+"""Implements `access`, which adds, lists and revokes private devices. A private key is made here, printed once, and
+never sent."""
 
 from __future__ import annotations
 
@@ -82,7 +83,10 @@ def add(
     public_key = public_key or keys.public_of(private_key)
     # `-n` must not be ignored: the device would get more than the user meant.
     namespaces = only or tuple(filter(None, [] if apps else [app.explicit_namespace]))
-    limits = {"namespaces": namespaces, "apps": [each if "/" in each else f"{app.namespace}/{each}" for each in apps]}
+    limits = {
+        "namespaces": namespaces,
+        "apps": [one_app if "/" in one_app else f"{app.namespace}/{one_app}" for one_app in apps],
+    }
     if apps or owner or replace:
         configuration.check_knows_apps(_listed(app))
     deliver = delivery.destination(app, file, name=name, replace=replace)
@@ -117,13 +121,13 @@ def renew(app: App, *, name: Name, ttl: Ttl = "", owner: Owner = "", format: opt
     """
     if not ttl:  # a default would make a guest's device permanent
         raise usage("--ttl is missing", "give a time such as --ttl 30d, or --ttl max for the longest possible")
-    theirs = (each for each in _listed(app).devices if (each.device.owner == _actor(owner) if owner else each.own))
-    device = next((each.device for each in theirs if each.device.name == name), None)
+    theirs = (view for view in _listed(app).devices if (view.device.owner == _actor(owner) if owner else view.own))
+    device = next((view.device for view in theirs if view.device.name == name), None)
     if device is None:
         raise NotFound(
             f"{f'{owner} has' if owner else 'you have'} no device named {name}", remedy="see `cloudlessctl access list`"
         )
-    namespaces = [each for each in device.namespaces if each != ALL_NAMESPACES]
+    namespaces = [namespace for namespace in device.namespaces if namespace != ALL_NAMESPACES]
     renewed = _add(
         app, ttl, name=name, public_key=device.public_key, namespaces=namespaces, apps=device.apps, owner=owner
     ).device
@@ -142,14 +146,14 @@ def list_(app: App, *, format: options.DataOutput = "table", no_headers: options
     found, now_ms = _listed(app).devices, app.clock.now_ms()
     rows = [
         (
-            each.device.name,
-            each.device.owner,
-            each.device.address,
-            ",".join(each.reaches) or "-",
-            f"{age(each.device.last_handshake_ms, now_ms)} ago" if each.device.last_handshake_ms else "never",
-            "expired" if each.expired else instant(each.device.expires_at_ms) if each.device.expires_at_ms else "never",
+            view.device.name,
+            view.device.owner,
+            view.device.address,
+            ",".join(view.reaches) or "-",
+            f"{age(view.device.last_handshake_ms, now_ms)} ago" if view.device.last_handshake_ms else "never",
+            "expired" if view.expired else instant(view.device.expires_at_ms) if view.device.expires_at_ms else "never",
         )
-        for each in found
+        for view in found
     ]
     header = ("NAME", "OWNER", "ADDRESS", "NAMESPACES", "LAST HANDSHAKE", "EXPIRES")
     empty = "There are no devices. Add one: cloudlessctl access add phone"
@@ -166,13 +170,13 @@ def gateways(app: App, *, format: options.DataOutput = "table", no_headers: opti
     found = _listed(app).gateways
     rows = [
         (
-            each.node_id,
-            each.endpoint or "-",
-            each.public_key or "-",
-            each.implementation or "-",
-            each.problem or "Ready",
+            gateway.node_id,
+            gateway.endpoint or "-",
+            gateway.public_key or "-",
+            gateway.implementation or "-",
+            gateway.problem or "Ready",
         )
-        for each in found
+        for gateway in found
     ]
     header = ("NODE", "ENDPOINT", "PUBLIC KEY", "WIREGUARD", "STATUS")
     empty = f"There are no gateways. Choose one: cloudlessctl label node NODE {GATEWAY_LABEL}=true"
@@ -213,7 +217,7 @@ def _listed(app: App) -> pb.ListAccessDevicesResponse:
 
 
 def _summary(device: pb.AccessDevice) -> str:
-    parts = (*device.namespaces, *(f"app {each}" for each in device.apps))
+    parts = (*device.namespaces, *(f"app {app}" for app in device.apps))
     where = "all your namespaces" if ALL_NAMESPACES in device.namespaces else ", ".join(parts)
     until = instant(device.expires_at_ms) if device.expires_at_ms else "it is revoked"
     return f"device {device.name} reaches {where} until {until}"

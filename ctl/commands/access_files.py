@@ -18,7 +18,8 @@ Deliver = Callable[[str, dict[str, Any], str], None]
 
 
 def destination(app: App, file: str, *, name: str, replace: bool) -> Deliver:
-    """Checks the file before the device is added. Raises InvalidArgument."""
+    """Checks the output file before the device is added, and returns the function that delivers the configuration.
+    Raises InvalidArgument."""
     path = Path(file).expanduser()
     if file and path.exists() and not (replace and path.is_file()):
         raise InvalidArgument(
@@ -47,7 +48,8 @@ def destination(app: App, file: str, *, name: str, replace: bool) -> Deliver:
 
 
 def explained(error: AlreadyExists, *, name: str, owner: str) -> AlreadyExists:
-    """A shell empties the file of `> FILE` before the command starts, so the configuration may be gone by now."""
+    """Adds a remedy to the error for an existing device, and a note if the shell's `> FILE` has emptied its
+    configuration."""
     if error.reason != "AccessDeviceExists":
         return error
     again = f"cloudlessctl access add {name}{f' --owner {owner}' if owner else ''} --replace --out FILE"
@@ -70,7 +72,7 @@ def _print(app: App, format: str, added: dict[str, object], text: str) -> None:
 
 
 def _output_file() -> os.stat_result | None:
-    """None unless standard output is a regular file."""
+    """Returns the status of standard output if it is a regular file, or else None."""
     try:
         status = os.fstat(sys.stdout.fileno())
     except OSError:  # some streams have no descriptor

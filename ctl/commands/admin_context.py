@@ -1,4 +1,4 @@
-"""`user restore-access`: issues a context on a coordinator's machine, for a user whose certificate has expired."""
+"""Implements `user restore-access`, which issues a context on a coordinator's machine for a locked-out user."""
 
 from __future__ import annotations
 
@@ -129,8 +129,9 @@ def _check_free(path: Path, *, force: bool) -> None:
 
 
 def _first_that_works(issue: Callable[[str], Context], names: Callable[[], Sequence[str]], *, named: bool) -> Context:
-    """A coordinator notes a change of its administrators within a second, and one whose clock is ahead refuses a new
-    certificate for as long after `revoke-credential --others`. So this tries again."""
+    """Issues a context for the first of the users who is not locked out, with retries. A coordinator notes a change of
+    its administrators within a second, and one whose clock is ahead refuses a new certificate for as long after
+    `revoke-credential --others`."""
     for attempt in itertools.count(1):
         refusals = []
         for name in names():

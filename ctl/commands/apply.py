@@ -1,4 +1,4 @@
-"""`apply`: creates or updates resources from manifests. If any manifest is invalid, nothing is applied."""
+"""Implements `apply`, which creates or updates resources from manifests. If one is invalid, none is applied."""
 
 from __future__ import annotations
 
@@ -44,11 +44,12 @@ _WORDS: Final = {"created": "created", "updated": "configured", "unchanged": "un
 
 @dataclass
 class _WithNodes(Terminal):
-    """Also writes the Node manifests."""
+    """A terminal front end for a deployment that also applies the Node manifests."""
 
     changes: Sequence[Any] = ()
 
     def before_writes(self, read: Parsed, options: Options) -> None:
+        """Also applies the node changes that precede the workloads; a dry run checks the user's role for them."""
         super().before_writes(read, options)
         if options.dry_run and any(change.is_due for change in self.changes):
             nodes.check_role(self.app)
@@ -56,6 +57,7 @@ class _WithNodes(Terminal):
             change.put_before_workloads(dry_run=options.dry_run)
 
     def after_workloads(self, options: Options, *, accepted: bool) -> None:
+        """Applies the node changes that must follow the workloads, such as NoExecute taints."""
         for change in self.changes:
             change.put_after_workloads(accepted=accepted, dry_run=options.dry_run)
 
@@ -134,7 +136,7 @@ def apply(
     namespaces.note_no_action(app, read.namespaces)
     suffix = f" ({dry_run} dry run)" if dry_run != "none" else ""
     if dry_run == "client":
-        _print_manifests(app, [each for each in read.documents if each.kind is not NAMESPACE], format, suffix)
+        _print_manifests(app, [doc for doc in read.documents if doc.kind is not NAMESPACE], format, suffix)
         return 0
     server = dry_run == "server"
     wanted = Options(
@@ -169,19 +171,20 @@ def apply(
     result = deployment.run()
     _warn_of_new_values(app, of_helm, result.outcomes, dry_run=server)
     outcomes = list(_shown(app, result.checked(), dry_run=server))
-    workloads = [each for each in outcomes if each.kind == "Workload"]
+    workloads = [outcome for outcome in outcomes if outcome.kind == "Workload"]
     changed = [
-        Outcome("Node", *each.manifest.key, each.changed, each.revision, each.error) for each in front_end.changes
+        Outcome("Node", *change.manifest.key, change.changed, change.revision, change.error)
+        for change in front_end.changes
     ]
     ports, published = _published(app, outcomes) if not server else ([], [])
-    failure = _report(app, [*changed, *outcomes], format, suffix, partial(_data, ports, result.findings))
+    failure = _report(app, [*changed, *outcomes], format, suffix, partial(_outcome_data, ports, result.findings))
     if dag_images and not failure:
         removed.pause(app, removed_dags, dry_run=server)
     if format == "table" and not server:
         from cloudless.ctl.resources.workload import pinned_tags
 
         pinned_tags.note_unchecked(app, split_apps(read)[0].manifests, workloads)
-    if any(COMPOSE_SERVICE in each.metadata.labels for each in read.manifests):
+    if any(COMPOSE_SERVICE in manifest.metadata.labels for manifest in read.manifests):
         _note_idle(app, workloads)
     if wait and not suffix:
         from cloudless.ctl.resources.workload import image_volumes
@@ -190,64 +193,72 @@ def apply(
         if keys := result.workloads:
             done = partial(waiting.print_available, app) if format == "table" else lambda _: None
             waiting.available(app, keys, timeout_ms=timeout_ms, done=done)
-        has_data = any(each.spec.volumes or COMPOSE_SERVICE in each.metadata.labels for each in read.manifests)
+        has_data = any(
+            manifest.spec.volumes or COMPOSE_SERVICE in manifest.metadata.labels for manifest in read.manifests
+        )
         if format == "table" and has_data and any(outcome.changed != "unchanged" for outcome in outcomes):
             from cloudless.ctl.resources.volume.summary import note_protection
 
             note_protection(app, set(keys))
-        if services := {each.key for each in read.documents if COMPOSE_SERVICE in each.metadata.labels} & set(keys):
+        if services := {doc.key for doc in read.documents if COMPOSE_SERVICE in doc.metadata.labels} & set(keys):
             image_volumes.warn_of_ephemeral(app, services)
-        if ingresses := [(each.namespace, each.name) for each in outcomes if each.kind == "Ingress"]:
+        if ingresses := [(outcome.namespace, outcome.name) for outcome in outcomes if outcome.kind == "Ingress"]:
             from cloudless.ctl.resources.ingress import wait as serving
 
             for ingress in serving.settled(app, ingresses, timeout_ms=timeout_ms):
                 serving.report(app, ingress, table=format == "table" and len(ingresses) <= LINES_MAX)
-    elif any(each.kind == "Ingress" and each.record and not each.record.status.nodes for each in outcomes):
+    elif any(outcome.kind == "Ingress" and outcome.record and not outcome.record.status.nodes for outcome in outcomes):
         app.note(NO_INGRESS_NODE)
     if format == "table":
         app.print_lines(published)
     if wait and published:
         from cloudless.ctl.resources.service.published import require_open
 
-        require_open(app, [each.record for each in outcomes if each.kind == "Service"])
+        require_open(app, [outcome.record for outcome in outcomes if outcome.kind == "Service"])
     return failure
 
 
 def _helm_secrets(app: App, documents: Sequence[Document]) -> dict[tuple[str, str], int]:
-    """The current version of each stored secret that a chart made, in the namespaces of these secrets."""
-    keys = [each.key for each in documents if each.kind.name == "Secret"]
+    """Returns the version of each stored secret that Helm manages, in the namespaces of the given secrets."""
+    keys = [doc.key for doc in documents if doc.kind.name == "Secret"]
     stored = app.fabric.listed("Secret", keys, "app.kubernetes.io/managed-by=Helm")
-    return {(each.metadata.namespace, each.metadata.name): each.version for each in stored}
+    return {(secret.metadata.namespace, secret.metadata.name): secret.version for secret in stored}
 
 
 def _warn_of_new_values(
     app: App, versions: dict[tuple[str, str], int], outcomes: Sequence[Outcome], *, dry_run: bool
 ) -> None:
-    for each in (each for each in outcomes if each.kind == "Secret" and each.record is not None):
-        if (old := versions.get((each.namespace, each.name))) and each.record.version != old:
-            undo = f"`cloudlessctl -n {each.namespace} secret rollback {each.name} --to-version {old}`"
+    """Warns of each Helm secret whose version differs from that in `versions`, and says how to roll it back."""
+    for secret in (outcome for outcome in outcomes if outcome.kind == "Secret" and outcome.record is not None):
+        if (old := versions.get((secret.namespace, secret.name))) and secret.record.version != old:
+            undo = f"`cloudlessctl -n {secret.namespace} secret rollback {secret.name} --to-version {old}`"
             app.note(
-                f"warning: the values of secret/{each.name} {'would change' if dry_run else 'have changed'}, and "
+                f"warning: the values of secret/{secret.name} {'would change' if dry_run else 'have changed'}, and "
                 f"`helm template` generates new passwords each time. If a database still has the old one, {undo} "
                 f"restores it; `cloudlessctl app apply --chart` keeps generated values"
             )
 
 
 def _shown(app: App, result: Result, *, dry_run: bool) -> Iterator[Outcome]:
-    """The written resources, with the workloads before their routes, whether or not they are in an app."""
-    for each in sorted(result.outcomes, key=lambda each: _ORDER.get(each.kind, 0)):
-        if each.changed == "deleted" and each.kind == "Ingress":
-            app.note(f"note: ingress/{each.name} is deleted, because no label defines its route any more")
-        elif each.error or (each.changed in _WORDS and (each.kind != "App" or each.record is not None)):
-            if each.record is None and not dry_run and each.kind in ("Service", "Ingress"):
-                each.record = resources.find(each.kind.lower()).get(app, each.name)
-            yield each
+    """Yields the outcomes to show, with the workloads before their routes, whether or not they are in an app.
+
+    Fetches the missing records of services and ingresses, and prints a note for each deleted ingress.
+    """
+    for outcome in sorted(result.outcomes, key=lambda item: _ORDER.get(item.kind, 0)):
+        if outcome.changed == "deleted" and outcome.kind == "Ingress":
+            app.note(f"note: ingress/{outcome.name} is deleted, because no label defines its route any more")
+        elif outcome.error or (outcome.changed in _WORDS and (outcome.kind != "App" or outcome.record is not None)):
+            if outcome.record is None and not dry_run and outcome.kind in ("Service", "Ingress"):
+                outcome.record = resources.find(outcome.kind.lower()).get(app, outcome.name)
+            yield outcome
 
 
 def _note_idle(app: App, outcomes: Sequence[Outcome]) -> None:
-    """`apply` starts nothing that was stopped or has exited, because a script that repeats it must not repeat a
-    migration or undo a stop."""
-    changes = {(each.namespace, each.name): each.changed for each in outcomes if not each.error}
+    """Prints a note for each Compose workload that stays stopped or exited after the apply.
+
+    `apply` does not start these, because a script that repeats it must not repeat a migration or undo a stop.
+    """
+    changes = {(outcome.namespace, outcome.name): outcome.changed for outcome in outcomes if not outcome.error}
     old = [key for key, changed in changes.items() if changed != "created"]
     for workload in app.fabric.listed("Workload", old, COMPOSE_SERVICE):
         key, status = (workload.metadata.namespace, workload.metadata.name), workload.status
@@ -259,19 +270,20 @@ def _note_idle(app: App, outcomes: Sequence[Outcome]) -> None:
 
 
 def _published(app: App, applied: Sequence[Outcome]) -> tuple[list[object], list[str]]:
-    """Where the services' node ports are reachable, and summary lines. Refreshes the services' records."""
-    services = [each for each in applied if each.kind == "Service"]
+    """Returns the services' reachable node ports, and summary lines. Refreshes the services' records."""
+    services = [outcome for outcome in applied if outcome.kind == "Service"]
     if not services:
         return [], []
     from cloudless.ctl.resources.service import published
 
-    for outcome, service in zip(services, published.reported(app, [each.record for each in services]), strict=True):
+    for outcome, service in zip(services, published.reported(app, [entry.record for entry in services]), strict=True):
         outcome.record = service
-    ports = published.published_ports(app, [each.record for each in services])
-    return [each for each in ports if not each.problem], list(published.summary(ports))
+    ports = published.published_ports(app, [entry.record for entry in services])
+    return [port for port in ports if not port.problem], list(published.summary(ports))
 
 
 def _print_manifests(app: App, parsed: Sequence[Document], format: str, suffix: str) -> None:
+    """Prints the result of a client dry run: the parsed manifests, or that they are well formed."""
     if format in ("json", "yaml"):
         from cloudless.manifest import encode
 
@@ -286,11 +298,11 @@ def _print_manifests(app: App, parsed: Sequence[Document], format: str, suffix: 
         )
 
 
-def _full_name(outcome: Outcome) -> str:
+def _kind_and_name(outcome: Outcome) -> str:
     return f"{outcome.kind.lower()}/{outcome.name}"
 
 
-def _data(ports: Sequence[Any], findings: Sequence[Finding], outcome: Outcome) -> dict[str, object]:
+def _outcome_data(ports: Sequence[Any], findings: Sequence[Finding], outcome: Outcome) -> dict[str, object]:
     key, error = (outcome.kind, outcome.namespace, outcome.name), outcome.error
     message = control_pb2.ApplyOutcome(
         namespace=key[1], name=key[2], changed=outcome.changed, revision=outcome.revision
@@ -299,11 +311,18 @@ def _data(ports: Sequence[Any], findings: Sequence[Finding], outcome: Outcome) -
         message.error_code, message.error_reason = error.code, error.reason
         message.error_message, message.error_remedy = error.message, error.remedy
     published = [
-        {"node": e.node, "address": e.address, "port": e.port, "protocol": e.protocol, "targetPort": e.target_port}
-        for e in ports
-        if ("Service", e.namespace, e.service) == key
+        {
+            "node": port.node,
+            "address": port.address,
+            "port": port.port,
+            "protocol": port.protocol,
+            "targetPort": port.target_port,
+        }
+        for port in ports
+        if ("Service", port.namespace, port.service) == key
     ]
-    more = {"published": published, "findings": [asdict(e) for e in findings if (e.kind, e.namespace, e.name) == key]}
+    own = [asdict(finding) for finding in findings if (finding.kind, finding.namespace, finding.name) == key]
+    more = {"published": published, "findings": own}
     kind = {} if outcome.kind == "Workload" else {"kind": outcome.kind}
     return {**kind, **formats.plain(message), **{name: items for name, items in more.items() if items}}
 
@@ -317,21 +336,24 @@ def _report(
     else:
         _lines(app, outcomes, format, suffix)
     codes = [
-        app.note_error(each.error, naming(each.kind.lower(), each.namespace, each.name, each.error.message))
-        for each in outcomes
-        if each.error
+        app.note_error(
+            outcome.error, naming(outcome.kind.lower(), outcome.namespace, outcome.name, outcome.error.message)
+        )
+        for outcome in outcomes
+        if outcome.error
     ]
     return codes[0] if codes else 0
 
 
 def _lines(app: App, outcomes: Sequence[Outcome], format: str, suffix: str) -> None:
+    """Prints a line for each applied resource, or only the changed ones and a summary if there are many."""
     done = [outcome for outcome in outcomes if not outcome.error]
     many = len(outcomes) > LINES_MAX
     for outcome in done:
         if format == "name":
-            app.print(_full_name(outcome))
+            app.print(_kind_and_name(outcome))
         elif not many or (outcome.changed != "unchanged" and len(done) <= 2 * LINES_MAX):
-            app.print(f"{_full_name(outcome)} {_WORDS.get(outcome.changed, outcome.changed)}{suffix}")
+            app.print(f"{_kind_and_name(outcome)} {_WORDS.get(outcome.changed, outcome.changed)}{suffix}")
     if many and format != "name":
         counts = Counter(_WORDS.get(outcome.changed, outcome.changed) for outcome in done)
         parts = [f"{counts[word]} {word}" for word in _WORDS.values() if counts[word]]

@@ -1,4 +1,4 @@
-"""`attach`: streams the new output of a running container."""
+"""Implements `attach`, which streams the new output of a running container."""
 
 from __future__ import annotations
 

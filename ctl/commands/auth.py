@@ -1,4 +1,4 @@
-"""`user can-i` and `user token`: checks what you may do, and manages API tokens."""
+"""Implements `user can-i`, which checks what you may do, and `user token`, which manages API tokens."""
 
 from __future__ import annotations
 
@@ -40,6 +40,7 @@ _METHODS: Final = {
 
 
 def _method(verb: str, type_name: str) -> str:
+    """Returns the name of the RPC that a verb and a resource type stand for."""
     if not type_name or verb in _METHODS:
         return _METHODS.get(verb, verb)
     kind = next((kind for kind in _TYPES if type_name.lower() in kind.names), None)
@@ -52,7 +53,7 @@ def _method(verb: str, type_name: str) -> str:
 
 
 def _ttl_ms(text: str) -> int:
-    """Also accepts whole days, unlike other duration flags."""
+    """Parses `--ttl`; empty text gives 0. Unlike other duration flags, it also accepts whole days."""
     if days := re.fullmatch(r"([1-9][0-9]{0,4})d", text):
         return int(days[1]) * 24 * 3_600_000
     if text and not duration_ms(text, "--ttl"):
@@ -60,7 +61,7 @@ def _ttl_ms(text: str) -> int:
     return duration_ms(text, "--ttl") if text else 0
 
 
-def _plain(api_token: auth_pb2.ApiToken) -> dict[str, object]:
+def _data_without_hash(api_token: auth_pb2.ApiToken) -> dict[str, object]:
     return {key: value for key, value in formats.plain(api_token).items() if key != "secretSha256"}
 
 
@@ -116,7 +117,7 @@ def create(
     )
     answer = rpc.CreateApiToken(app.client, request)
     if format != "table":
-        formats.print_data(app, format, {"bearerToken": answer.bearer_token, "token": _plain(answer.token)})
+        formats.print_data(app, format, {"bearerToken": answer.bearer_token, "token": _data_without_hash(answer.token)})
         return
     made = answer.token
     app.note(f"# API token {made.id}: {roles(made.bindings)}, until {instant(made.expires_at_ms)}")
@@ -131,10 +132,12 @@ def list_(app: App, *, format: options.DataOutput = "table", no_headers: options
     cloudlessctl user token list
     """
     tokens, _ = rpc.ListApiTokens.pages(app.client, auth_pb2.ListApiTokensRequest())
-    tokens.sort(key=lambda each: each.created_at_ms)
+    tokens.sort(key=lambda item: item.created_at_ms)
     header, empty = ("ID", "OWNER", "ROLES", "EXPIRES", "DESCRIPTION"), "No API tokens found."
-    rows = [(t.id, t.owner, roles(t.bindings), instant(t.expires_at_ms), t.description) for t in tokens]
-    formats.print_list(app, format, map(_plain, tokens), header, rows, empty=empty, no_headers=no_headers)
+    rows = [
+        (item.id, item.owner, roles(item.bindings), instant(item.expires_at_ms), item.description) for item in tokens
+    ]
+    formats.print_list(app, format, map(_data_without_hash, tokens), header, rows, empty=empty, no_headers=no_headers)
 
 
 @command("revoke")

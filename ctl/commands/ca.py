@@ -1,4 +1,4 @@
-"""`cluster ca`: rotates the fabric's root certificate."""
+"""Implements `cluster ca`, which rotates the fabric's root certificate."""
 
 from __future__ import annotations
 
@@ -47,8 +47,13 @@ def _show(app: App, status: pb.AuthorityStatus, format: str) -> None:
     if status.dependents:
         app.print()
         rows = [
-            (each.member, each.public_key_sha256[:12] or "-", "yes" if each.blocking else "no", each.detail)
-            for each in status.dependents
+            (
+                dependent.member,
+                dependent.public_key_sha256[:12] or "-",
+                "yes" if dependent.blocking else "no",
+                dependent.detail,
+            )
+            for dependent in status.dependents
         ]
         table.show(app, ("WAITING FOR", "KEY", "BLOCKS FINISH", "DETAIL"), rows)
 

@@ -1,4 +1,4 @@
-"""`cluster`: coordinator status, membership and leadership transfer."""
+"""Implements `cluster`: coordinator status, membership and leadership transfer."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ def status(app: App, *, format: options.DataOutput = "table") -> None:
     """
     answer: Any = rpc.GetStatus(app.client, control_pb2.GetStatusRequest())
     if answer.leader_id not in ("", answer.coordinator_id) and not app.stale:
-        answer = _of_leader(app, answer)
+        answer = _leader_status(app, answer)
     if format != "table":
         formats.print_data(app, format, formats.plain(answer))
         return
@@ -60,7 +60,7 @@ def status(app: App, *, format: options.DataOutput = "table") -> None:
     ):
         app.print(pair(label, text))
     if answer.heartbeat_interval_ms:
-        app.print(pair("Heartbeats", _heartbeats(answer)))
+        app.print(pair("Heartbeats", _describe_heartbeats(answer)))
     if answer.master_key_source:
         app.print(pair("Master key", answer.master_key_problem or answer.master_key_notice or answer.master_key_source))
     if answer.coordinators:
@@ -69,7 +69,7 @@ def status(app: App, *, format: options.DataOutput = "table") -> None:
         table.show(app, ("COORDINATOR", "ROLE", "BEHIND", "LAST CONTACT", "ROUND TRIP", "VERSION", "ADDRESS"), rows)
 
 
-def _heartbeats(answer: control_pb2.GetStatusResponse) -> str:
+def _describe_heartbeats(answer: control_pb2.GetStatusResponse) -> str:
     causes = {"nodes": " because of the number of nodes", "load": " because the coordinator is overloaded"}
     text = f"every {answer.heartbeat_interval_ms / 1000:g} s{causes.get(answer.heartbeat_interval_cause, '')}"
     if answer.heartbeat_interval_battery_ms > answer.heartbeat_interval_ms:
@@ -77,7 +77,7 @@ def _heartbeats(answer: control_pb2.GetStatusResponse) -> str:
     return text
 
 
-def _of_leader(app: App, answer: control_pb2.GetStatusResponse) -> control_pb2.GetStatusResponse:
+def _leader_status(app: App, answer: control_pb2.GetStatusResponse) -> control_pb2.GetStatusResponse:
     """Returns the leader's status, or `answer` if the leader is unreachable."""
     views = (view.coordinator for view in answer.coordinators if view.coordinator.id == answer.leader_id)
     addresses = [address for coordinator in views for address in coordinator.api_addresses]

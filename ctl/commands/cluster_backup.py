@@ -1,4 +1,4 @@
-"""Backup files of the fabric's state, and recovery from quorum loss."""
+"""Saves and restores backup files of the fabric's state, and recovers from quorum loss."""
 
 from __future__ import annotations
 
@@ -67,6 +67,7 @@ def backup(
 
 
 def check_target(path: Path, *, force: bool) -> None:
+    """Raises if the file exists without `force`, or if its directory does not exist."""
     if path.exists() and not force:
         raise FailedPrecondition(
             f"{path} already exists", reason="FileExists", remedy="choose another name, or overwrite it with --force"
@@ -82,7 +83,7 @@ def print_backup(app: App, path: Path, info: file.BackupInfo, format: str, **mor
 
 
 def _newest(app: App) -> Client:
-    """A client of the reachable coordinator with the highest applied index; without a leader, they differ."""
+    """Returns a client of the reachable coordinator with the highest applied index; without a leader, they differ."""
     answered = {reply.address: reply.status.applied_index for reply in ask_all(app) if reply.status is not None}
     if not answered:
         return app.client  # its error gives the cause
@@ -118,7 +119,7 @@ def restore(
 
 
 def restore_file(app: App, path: Path, directory: Path | None, format: str) -> None:
-    """Without a directory, it only verifies the file."""
+    """Verifies a backup file, places it in the data `directory` if one is given, and prints the result."""
     info = file.verify(path) if directory is None else file.place(path, directory.absolute())
     print_backup(app, path, info, format, **({} if directory is None else {"dataDir": str(directory.absolute())}))
     if format == "table" and directory is not None:

@@ -1,4 +1,4 @@
-"""`completion`: prints the shell script that completes commands, flags and resource names."""
+"""Implements `completion`, which prints the shell script that completes commands, flags and resource names."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`config`: manages the contexts file, which holds the addresses and credentials for each fabric."""
+"""Implements `config`, which manages the contexts file with the addresses and credentials for each fabric."""
 
 from __future__ import annotations
 
@@ -70,8 +70,15 @@ def get_contexts(
         return
     current = app.settings.text("context", "CLOUDLESS_CONTEXT") or contexts.current
     rows = [
-        ["*" if c.name == current else "", c.name, c.trust_domain, c.user, c.namespace, ",".join(c.coordinators)]
-        for c in contexts.contexts
+        [
+            "*" if ctx.name == current else "",
+            ctx.name,
+            ctx.trust_domain,
+            ctx.user,
+            ctx.namespace,
+            ",".join(ctx.coordinators),
+        ]
+        for ctx in contexts.contexts
     ]
     header = ["CURRENT", "NAME", "TRUST DOMAIN", "USER", "NAMESPACE", "COORDINATORS"]
     table.show(app, header, rows, show_header=not no_headers)
@@ -155,16 +162,16 @@ def view(
         return
     shown = [
         {
-            "name": c.name,
-            "coordinators": list(c.coordinators),
-            "trust-domain": c.trust_domain,
-            "namespace": c.namespace,
-            "user": c.user,
-            **{key: "REDACTED" for key in ("certificate", "key", "bundle", "token") if getattr(c, key)},
-            **({"token-file": c.token_file} if c.token_file else {}),
-            **({"certificate-expires": instant(c.expires_at_ms)} if c.expires_at_ms else {}),
+            "name": context.name,
+            "coordinators": list(context.coordinators),
+            "trust-domain": context.trust_domain,
+            "namespace": context.namespace,
+            "user": context.user,
+            **{key: "REDACTED" for key in ("certificate", "key", "bundle", "token") if getattr(context, key)},
+            **({"token-file": context.token_file} if context.token_file else {}),
+            **({"certificate-expires": instant(context.expires_at_ms)} if context.expires_at_ms else {}),
         }
-        for c in contexts.contexts
+        for context in contexts.contexts
     ]
     app.print(formats.to_yaml({"current-context": contexts.current, "contexts": shown}), end="")
 
@@ -218,11 +225,12 @@ def import_(
         raise InvalidArgument(f"{path} contains {len(taken.contexts)} contexts", remedy="omit --name and --coordinator")
 
     def added(known: Any) -> Any:
+        """Returns the known contexts with the imported ones added."""
         for context in taken.contexts:
             own = replace(context, name=name or context.name, coordinators=coordinators or context.coordinators)
             own.credentials()
             make_current = use and context.name in ("", taken.current, taken.contexts[0].name)
-            known = _added(known, own, make_current=make_current, alone=len(taken.contexts) == 1)
+            known = _add_context(known, own, make_current=make_current, alone=len(taken.contexts) == 1)
         return known
 
     change_contexts(app, added)
@@ -230,7 +238,7 @@ def import_(
         app.print(f"context {name or context.name!r} imported")
 
 
-def _added(known: Contexts, context: Context, *, make_current: bool, alone: bool) -> Contexts:
+def _add_context(known: Contexts, context: Context, *, make_current: bool, alone: bool) -> Contexts:
     try:
         return known.add(context, make_current=make_current)
     except AlreadyExists as error:

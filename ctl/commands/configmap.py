@@ -1,4 +1,4 @@
-"""`configmap`: creates config maps from files and literals, and shows and deletes them."""
+"""Implements `configmap`, which creates config maps from files and literals, and shows and deletes them."""
 
 from __future__ import annotations
 
@@ -91,6 +91,7 @@ configmap.add(describe_.describer("configmap", _DESCRIBE, "web"), delete_.delete
 
 
 def _values(files: tuple[str, ...], literals: tuple[str, ...], lists: tuple[str, ...]) -> Iterator[tuple[str, bytes]]:
+    """Yields the key and value of each literal, each line of the env files in `lists`, and each file."""
     for literal in literals:
         key, equals, value = literal.partition("=")
         if not equals:
@@ -108,19 +109,20 @@ def _values(files: tuple[str, ...], literals: tuple[str, ...], lists: tuple[str,
         if path == "-" and not key:
             raise usage("a value from stdin needs a key", "write --from-file KEY=-")
         if not key and Path(path).expanduser().is_dir():
-            yield from ((each.name, _read(str(each))) for each in _files_of(path))
+            yield from ((entry.name, _read(str(entry))) for entry in _files_of(path))
         else:
             yield key or Path(path).name, _read(path)
 
 
 def _files_of(directory: str) -> list[Path]:
     try:
-        return sorted(each for each in Path(directory).expanduser().iterdir() if each.is_file())
+        return sorted(path for path in Path(directory).expanduser().iterdir() if path.is_file())
     except OSError as error:
         raise InvalidArgument(f"cannot read {directory}: {error.strerror}", remedy="check the path") from None
 
 
 def _read(name: str) -> bytes:
+    """Reads a file, or stdin for `-`, and raises if it is too large for a config map."""
     from cloudless.resources.configmap.model import DATA_BYTES_MAX
 
     data = read_input(name, DATA_BYTES_MAX + 1)

@@ -1,4 +1,4 @@
-"""`console`: serves the web console on loopback, with the current context."""
+"""Implements `console`, which serves the web console on loopback with the current context."""
 
 from __future__ import annotations
 
@@ -55,13 +55,17 @@ def console(
 
 
 def path_of(page: str) -> str:
-    """The URL with this path carries a login key, so the path must not change its host or start its fragment."""
+    """Returns a console page as an escaped absolute URL path.
+
+    The URL with this path carries a login key, so the path must not change its host or start its fragment.
+    """
     if "://" in page:
         raise usage(f"{page!r} is not a page of the console", "give only its path, such as /problems")
     return "/" + quote(page.lstrip("/"), safe="/%?=&", errors="replace")
 
 
 async def _serve(app: App, user: str, port: int, path: str, directory: Path | None) -> None:
+    """Serves the console until it is cancelled, prints its login URL, and opens a browser if `directory` is given."""
     try:
         from cloudless.console.local import LocalHost, serving
     except ModuleNotFoundError as error:
@@ -95,7 +99,7 @@ async def _serve(app: App, user: str, port: int, path: str, directory: Path | No
 
 
 def _log_to_stderr() -> None:
-    """By default, structlog prints to stdout, and its tracebacks show local variables such as credentials."""
+    """Sends structlog's output to stderr, with tracebacks that omit local variables, which may hold credentials."""
     import structlog
 
     processors = [structlog.processors.format_exc_info, structlog.dev.ConsoleRenderer(colors=False)]
@@ -111,12 +115,17 @@ def redirect_file(directory: Path, url: str) -> str:
 
 
 def _private_directory() -> tempfile.TemporaryDirectory[str]:
-    """In the home directory on Ubuntu, whose browsers are snaps that see neither /tmp nor hidden directories."""
+    """Returns a temporary directory that the user's browser can read.
+
+    On Ubuntu it is in the home directory, because browsers are snaps that see neither /tmp nor hidden directories.
+    """
     has_snaps = (Path.home() / "snap").is_dir() and os.access(Path.home(), os.W_OK)
     return tempfile.TemporaryDirectory(prefix="cloudless-console-", dir=Path.home() if has_snaps else None)
 
 
 def _on_enter(action: Callable[[], object]) -> None:
+    """Starts a thread that calls `action` whenever the user presses Enter."""
+
     def read() -> None:
         with contextlib.suppress(OSError, RuntimeError):  # in the background, or after the loop has closed
             while os.read(0, 1024):

@@ -1,4 +1,4 @@
-"""The commands of `user` that list and revoke single credentials."""
+"""Implements the commands of `user` that list and revoke single credentials."""
 
 from __future__ import annotations
 
@@ -88,7 +88,7 @@ def revoke_credential(
     if answer.ended:
         table.show(app, _HEADER, _rows(app, answer.ended))
     count = len(answer.ended)
-    app.print(f"{count} credential{'s' * (count != 1)} {'would be revoked' if dry_run else 'revoked'}")
+    app.print(f"{count} credential{'' if count == 1 else 's'} {'would be revoked' if dry_run else 'revoked'}")
     if others:
         app.note(f"# certificates of this user that are not listed {'would end' if dry_run else 'have ended'} too")
     for line in answer.remaining:
@@ -99,14 +99,14 @@ def _rows(app: App, found: Sequence[pb.Credential]) -> list[tuple[str, ...]]:
     now_ms = app.clock.now_ms()
     return [
         (
-            each.id,
-            each.owner.removeprefix("user/"),
-            each.kind,
-            instant(each.created_at_ms),
-            "in use" if each.current else f"{age(each.used_at_ms, now_ms)} ago" if each.used_at_ms else "-",
-            instant(each.expires_at_ms)[:10],
-            each.made_with or "-",
-            each.description or "-",
+            item.id,
+            item.owner.removeprefix("user/"),
+            item.kind,
+            instant(item.created_at_ms),
+            "in use" if item.current else f"{age(item.used_at_ms, now_ms)} ago" if item.used_at_ms else "-",
+            instant(item.expires_at_ms)[:10],
+            item.made_with or "-",
+            item.description or "-",
         )
-        for each in found
+        for item in found
     ]

@@ -11,6 +11,7 @@ if TYPE_CHECKING:
 
 
 def dag_image(app: App, image: DagImage) -> PinnedImage:
+    """Builds the DAG files' image if necessary, and returns its pinned reference."""
     from cloudless.ctl.commands.workflow.building.dags import provided  # few commands need it
 
     return provided(app, image)

@@ -1,4 +1,4 @@
-"""`delete`: deletes resources by name, label or manifest."""
+"""Implements `delete`, which deletes resources by name, label or manifest."""
 
 from __future__ import annotations
 
@@ -108,10 +108,10 @@ def run(
         for orphan in leftovers.orphans_of(app.fabric, found, app.fabric.are_two_directories):
             app.note(compose_apps.orphan_warning(orphan))
         spaces = found.namespaces
-        named = sorted((each for each in found.every if each.kind in kinds.APPLIED), key=lambda each: -each.rank())
-        chosen = [(resources.load(each.kind), *each.key) for each in named]
-        for each in found.nodes:  # cleaning up after a test must not remove a device from the fabric
-            app.note(f"node/{each.metadata.name} stays; to remove it: cloudlessctl node remove {each.metadata.name}")
+        named = sorted((doc for doc in found.every if doc.kind in kinds.APPLIED), key=lambda item: -item.rank())
+        chosen = [(resources.load(document.kind), *document.key) for document in named]
+        for node in found.nodes:  # cleaning up after a test must not remove a device from the fabric
+            app.note(f"node/{node.metadata.name} stays; to remove it: cloudlessctl node remove {node.metadata.name}")
     else:
         chosen = selected(app, what, selector, confirmed=yes) if many else _named(app, what)
     if volumes and (apps := [name for resource, _, name in chosen if resource.kind.name == "App"]):
@@ -162,19 +162,23 @@ def deleter(kind: str, help: str, example: str) -> Command:
 
 
 def _is_asked_for(going: set[tuple[str, str, str]], finding: Finding, *, from_files: bool) -> bool:
-    """The deletions are concurrent, so a workload may lose its secret just before it goes itself."""
+    """Returns whether a finding is an expected result of deleting the resources in `going`.
+
+    The deletions are concurrent, so a workload may lose its secret just before it goes itself.
+    """
     if finding.reason == Reason.CHANGED_OUTSIDE_APP:
         return from_files
     return finding.reason != Reason.REACH_WIDENED and (finding.kind, finding.namespace, finding.name) in going
 
 
 def _named(app: App, what: tuple[str, ...]) -> list[Target]:
+    """Returns the type, namespace and name of each resource that the arguments name."""
     found = [(resources.find(word), name) for word, name in targets(what)]
     return [(resource, default_namespace(app, resource.kind), name) for resource, name in found]
 
 
 def _cause(target: Target, error: CloudlessError) -> str:
-    """A missing resource is reported as `get` reports it. Other errors name the resource."""
+    """Returns the error's message, naming the resource. A missing resource is reported as `get` reports it."""
     resource, namespace, name = target
     if not isinstance(error, NotFound):
         return naming(resource.singular, namespace, name, error.message)
@@ -190,7 +194,7 @@ def delete_all(
     notes: Callable[[Target], Iterable[str]],
     allow_wider: bool = False,
 ) -> int:
-    """Deletes them concurrently and prints each result. Returns the exit status of the first failure, or 0."""
+    """Deletes the targets concurrently and prints each result. Returns the first failure's exit status, or 0."""
     jobs = []
     for resource, namespace, name in chosen:
         if resource.delete is None:

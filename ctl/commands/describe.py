@@ -1,4 +1,4 @@
-"""`describe`: shows the details of resources."""
+"""Implements `describe`, which shows the details of resources."""
 
 from __future__ import annotations
 

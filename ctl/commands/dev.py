@@ -1,4 +1,4 @@
-"""`dev`: runs a local fabric, the same one as `make demo`."""
+"""Implements `dev`, which runs a local fabric, the same one as `make demo`."""
 
 from __future__ import annotations
 

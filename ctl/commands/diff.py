@@ -1,4 +1,4 @@
-"""`diff`: shows line by line what `apply` would change."""
+"""Implements `diff`, which shows line by line what `apply` would change."""
 
 from __future__ import annotations
 
@@ -59,8 +59,8 @@ def diff(
     if read.builds:
         read = compose_builds.without_building(app, read)
     findings = preview(app, read, compose)
-    applied = [(resources.load(each.kind), each) for each in read.documents if each.kind in kinds.APPLIED]
-    pairs = [(*_versions(app, resource, each), each) for resource, each in applied if resource.to_manifest]
+    applied = [(resources.load(doc.kind), doc) for doc in read.documents if doc.kind in kinds.APPLIED]
+    pairs = [(*_versions(app, resource, doc), doc) for resource, doc in applied if resource.to_manifest]
     for change in nodes.changes(app, read.nodes):
         pairs.append((encode.node_manifest(*change.before()), encode.document(change.manifest), change.manifest))
     differs = 0
@@ -73,7 +73,7 @@ def diff(
         if document.kind.name == "Secret":  # write-only: ask the coordinator
             request = put_request(document)
             request.dry_run = True
-            request.take_over = any(each.reason == Reason.OWNED_BY_ANOTHER for each in findings)
+            request.take_over = any(finding.reason == Reason.OWNED_BY_ANOTHER for finding in findings)
             answer = app.fabric.call(rpc.PutSecret, request)
             if answer.changed != "unchanged":
                 name = f"{resource.singular}/{document.metadata.name}"
@@ -83,13 +83,14 @@ def diff(
 
 
 def _lines(before: dict[str, object], after: dict[str, object], document: Document) -> Iterator[str]:
+    """Returns the unified diff from the stored manifest to the new one."""
     name = f"{document.kind.singular}/{document.metadata.name}"
-    old, new = (formats.to_yaml(each).splitlines() if each else [] for each in (before, after))
+    old, new = (formats.to_yaml(manifest).splitlines() if manifest else [] for manifest in (before, after))
     return difflib.unified_diff(old, new, f"{name} now", f"{name} in {document.file}", lineterm="")
 
 
 def _versions(app: App, resource: Resource, document: Document) -> tuple[dict[str, object], dict[str, object]]:
-    """The stored manifest, empty if there is none, and the one that `apply` would store."""
+    """Returns the stored manifest, which is empty if there is none, and the one that `apply` would store."""
     assert resource.stub is not None
     assert resource.to_manifest is not None
     try:

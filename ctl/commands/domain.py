@@ -1,4 +1,4 @@
-"""`domain`: gives an app a host name with an audience, beside its files."""
+"""Implements `domain`, which gives an app a host name with an audience, outside its files."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ _FLAGS: Final = (
 )
 
 
-def _repeated(flag: str, metavar: str, help: str) -> object:
+def _repeatable_option(flag: str, metavar: str, help: str) -> object:
     return typer.Option(flag, metavar=metavar, help=f"{help}; repeatable.")
 
 
@@ -46,11 +46,15 @@ def add(
     name: AppName,
     host: Host,
     anyone: Annotated[bool, typer.Option("--anyone", help="Admit anyone.")] = False,
-    users: Annotated[tuple[str, ...], _repeated("--user", "NAME", "Admit this person after a login")] = (),
-    groups: Annotated[tuple[str, ...], _repeated("--group", "NAME", "Admit this group of the identity provider")] = (),
-    networks: Annotated[tuple[str, ...], _repeated("--network", "CIDR", "Admit clients of this network")] = (),
+    users: Annotated[tuple[str, ...], _repeatable_option("--user", "NAME", "Admit this person after a login")] = (),
+    groups: Annotated[
+        tuple[str, ...], _repeatable_option("--group", "NAME", "Admit this group of the identity provider")
+    ] = (),
+    networks: Annotated[tuple[str, ...], _repeatable_option("--network", "CIDR", "Admit clients of this network")] = (),
     devices: Annotated[bool, typer.Option("--devices", help="Admit private devices; see `access`.")] = False,
-    removed: Annotated[tuple[str, ...], _repeated("--remove-user", "NAME", "No longer admit this person")] = (),
+    removed: Annotated[
+        tuple[str, ...], _repeatable_option("--remove-user", "NAME", "No longer admit this person")
+    ] = (),
     replace: Annotated[bool, typer.Option("--replace", help="Admit only those that this command names.")] = False,
     allow_wider: options.AllowWider = False,
     service: Annotated[
@@ -89,12 +93,12 @@ def add(
         service=service,
         port=port,
         anyone=anyone,
-        users=_split(users),
+        users=_split_commas(users),
         groups=groups,
-        networks=_split(networks),
+        networks=_split_commas(networks),
         devices=devices,
         add=not replace,
-        remove_users=_split(removed),
+        remove_users=_split_commas(removed),
         allow_wider=allow_wider,
         dry_run=True,
     )
@@ -108,14 +112,14 @@ def add(
     if not dry_run:
         request.dry_run = False
         answer = _put(app, request)
-    for each in (each for each in answer.plan.findings if each.reason != Reason.REACH_OPENED):
-        app.note(Finding.of(each).line())
+    for finding in (item for item in answer.plan.findings if item.reason != Reason.REACH_OPENED):
+        app.note(Finding.of(finding).line())
     for route in answer.exposures if format == "table" else ():
         at = f", port {answer.port}" if route.domain and answer.port else ""
         verbs = ("would be", "lead") if dry_run else ("is", "leads")
         app.print(f"{route.address} {verbs[0]} open to {route.open_to}, and {verbs[1]} to {leads_to(route)}{at}")
     _name_the_others(app, request, answer)
-    if not (dry_run or chooses_ca) and format == "table" and _is_terminal() and _checked(app, host).offers_acme:
+    if not (dry_run or chooses_ca) and format == "table" and _is_terminal() and _check_domain(app, host).offers_acme:
         https.offer(app, host)
     found = [] if dry_run else _settled(app, host, timeout_ms if wait else 0)
     if format != "table":
@@ -131,7 +135,7 @@ def _is_terminal() -> bool:
 
 
 def _put(app: App, request: pb.PutDomainRequest) -> pb.PutDomainResponse:
-    """The coordinator's remedies name no flag, because the console shows them too."""
+    """Calls PutDomain, and adds flags to an error's remedy, which names none because the console shows it too."""
     try:
         return rpc.PutDomain(app.client, request)
     except InvalidArgument as error:
@@ -149,7 +153,10 @@ def _confirm_guess(app: App, request: pb.PutDomainRequest, trial: pb.PutDomainRe
 
 
 def _name_the_others(app: App, request: pb.PutDomainRequest, answer: pb.PutDomainResponse) -> None:
-    """An earlier release replaced the audience, and a script may rely on that to shut somebody out."""
+    """Prints who stays in the audience without being named, and who has left it.
+
+    An earlier release replaced the audience, and a script may rely on that to shut somebody out.
+    """
     had = _names(answer.earlier)
     has = {name for route in answer.exposures if route.address == route.host for name in _names(route.audience)}
     named = {name.lower() for name in (*request.users, *request.groups, *request.networks)}
@@ -161,12 +168,13 @@ def _name_the_others(app: App, request: pb.PutDomainRequest, answer: pb.PutDomai
 
 
 def _names(audience: pb.Audience) -> list[str]:
+    """Returns the users, groups, networks and devices of an audience, without networks that match everyone."""
     networks = (network for network in audience.networks if not network.endswith("/0"))
     return [*audience.login_users, *audience.login_groups, *networks, *([_DEVICES] if audience.devices else ())]
 
 
-def _split(texts: Sequence[str]) -> list[str]:
-    return [part.strip() for each in texts for part in each.split(",")]
+def _split_commas(texts: Sequence[str]) -> list[str]:
+    return [part.strip() for text in texts for part in text.split(",")]
 
 
 @command("check")
@@ -186,16 +194,19 @@ def check(app: App, *, host: Host, format: options.DataOutput = "table") -> None
     _require_working(found, "the domain does not work:")
 
 
-def _checked(app: App, host: str) -> pb.CheckDomainResponse:
+def _check_domain(app: App, host: str) -> pb.CheckDomainResponse:
     return rpc.CheckDomain(app.client, pb.CheckDomainRequest(namespace=app.namespace, host=host))
 
 
 def _settled(app: App, host: str, timeout_ms: int) -> list[pb.DomainCheck]:
-    """A certificate cannot arrive while the DNS records are wrong, so that is not waited for."""
+    """Polls the domain's checks until none is pending, one fails or the timeout passes, and returns them.
+
+    A certificate cannot arrive while the DNS records are wrong, so that is not waited for.
+    """
     end_ms = app.clock.monotonic_ms() + timeout_ms
     while True:
-        found = list(_checked(app, host).checks)
-        states = {each.name: each.state for each in found}
+        found = list(_check_domain(app, host).checks)
+        states = {item.name: item.state for item in found}
         if states["DNS"] == "warning":
             del states["Certificate"]
         if "pending" not in states.values() or "failed" in states.values() or app.clock.monotonic_ms() >= end_ms:
@@ -205,13 +216,13 @@ def _settled(app: App, host: str, timeout_ms: int) -> list[pb.DomainCheck]:
 
 def _show(app: App, found: Sequence[pb.DomainCheck]) -> None:
     if found:
-        table.show(app, ("CHECK", "STATE", "MESSAGE"), [(each.name, each.state, each.message) for each in found])
-    for each in (each for each in found if each.remedy and each.state != "failed"):
-        app.note(f"hint: {table.safe(each.remedy)}")
+        table.show(app, ("CHECK", "STATE", "MESSAGE"), [(item.name, item.state, item.message) for item in found])
+    for hinted in (item for item in found if item.remedy and item.state != "failed"):
+        app.note(f"hint: {table.safe(hinted.remedy)}")
 
 
 def _require_working(found: Sequence[pb.DomainCheck], start: str) -> None:
-    if failed := next((each for each in found if each.state == "failed"), None):
+    if failed := next((item for item in found if item.state == "failed"), None):
         raise FailedPrecondition(f"{start} {failed.message}", reason="DomainFails", remedy=failed.remedy)
 
 
@@ -231,19 +242,19 @@ def list_(
     """
     request = pb.ListExposuresRequest(namespace=app.namespace, all_namespaces=all_namespaces, app=name)
     answer = rpc.ListExposures(app.client, request)
-    found = [each for each in (*answer.exposures, *answer.remembered) if each.type == "route"]
-    found.sort(key=lambda each: each.address)
+    found = [way for way in (*answer.exposures, *answer.remembered) if way.type == "route"]
+    found.sort(key=lambda way: way.address)
     header = ("ADDRESS", "OPEN TO", "LEADS TO", "APP", "NAMESPACE", "SET BY")
     rows = [
         (
-            e.address,
-            e.open_to,
-            leads_to(e),
-            e.app or "-",
-            e.namespace,
-            "files" if e.name and not e.domain else "domain add",
+            way.address,
+            way.open_to,
+            leads_to(way),
+            way.app or "-",
+            way.namespace,
+            "files" if way.name and not way.domain else "domain add",
         )
-        for e in found
+        for way in found
     ]
     empty = "there are no domains; `cloudlessctl domain add` adds one"
     formats.print_list(app, format, map(formats.plain, found), header, rows, empty=empty)

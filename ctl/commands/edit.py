@@ -1,4 +1,4 @@
-"""`edit`: opens a stored manifest in an editor and applies the result."""
+"""Implements `edit`, which opens a stored manifest in an editor and applies the result."""
 
 from __future__ import annotations
 
@@ -52,7 +52,7 @@ def edit(
     try:
         live.stub.put(app, _read(app, edited, full_name), expected_revision=live.item.revision, allow_wider=allow_wider)
     except CloudlessError:
-        app.note(f"your changes are in {_keep(edited)}")
+        app.note(f"your changes are in {_save_to_temp_file(edited)}")
         raise
     app.print(f"{full_name} configured")
 
@@ -66,7 +66,7 @@ def _read(app: App, text: str, full_name: str) -> Any:
         for problem in parsed.problems:
             app.note(str(problem))
         raise InvalidArgument("nothing was changed", reason="BadManifest")
-    found = [f"{each.kind.singular}/{each.metadata.name}" for each in parsed.every]
+    found = [f"{doc.kind.singular}/{doc.metadata.name}" for doc in parsed.every]
     if full_name not in found:
         raise InvalidArgument(
             f"the manifest no longer describes {full_name}", remedy="apply a new one with `cloudlessctl apply -f`"
@@ -80,7 +80,7 @@ def _read(app: App, text: str, full_name: str) -> Any:
     return parsed.every[0]
 
 
-def _keep(text: str) -> str:
+def _save_to_temp_file(text: str) -> str:
     handle, path = tempfile.mkstemp(prefix="cloudless-edit-", suffix=".yaml")
     with os.fdopen(handle, "w") as file:
         file.write(text)

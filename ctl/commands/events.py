@@ -1,4 +1,4 @@
-"""`events`: lists and watches events."""
+"""Implements `events`, which lists and watches events."""
 
 from __future__ import annotations
 
@@ -97,7 +97,7 @@ def _table(app: App, events: Sequence[types_pb2.Event], query: Query, format: st
 
 
 def _widths(app: App, events: Sequence[types_pb2.Event], query: Query, format: str) -> list[int]:
-    """The column widths for a watch's initial table and its later rows."""
+    """Returns the column widths for a watch's initial table and its later rows."""
     header, rows = _table(app, events, query, format)
     needed = table.columns(header, rows)
     return [max(width, _WIDTHS_MIN.get(name, 0)) for name, width in zip(header, needed, strict=True)]
@@ -178,7 +178,7 @@ def _show(app: App, event: types_pb2.Event, query: Query, format: str, widths: l
 
 
 def _resource(app: App, text: str) -> tuple[str, bool]:
-    """The resource as events name it, and whether it lies outside namespaces."""
+    """Parses `--for`. Returns the resource as events name it, and whether it lies outside namespaces."""
     if not text:
         return "", False
     kind, slash, name = text.partition("/")

@@ -1,4 +1,4 @@
-"""`exec`: runs a program in a replica and relays its input, output, terminal and exit code."""
+"""Implements `exec`, which runs a program in a replica and relays its input, output, terminal and exit code."""
 
 from __future__ import annotations
 
@@ -79,8 +79,11 @@ def execute(
     interactive: bool,
     tty: bool,
 ) -> int:
-    """Returns the program's exit status. `extras` is an ExecOptions without a command. It is not sent if it is empty,
-    so that older coordinators and agents can run the program."""
+    """Runs a program in a replica, relays its streams, and returns its exit status.
+
+    `extras` is an ExecOptions without a command. It is not sent if it is empty, so that older coordinators and agents
+    can run the program.
+    """
     is_plain = not extras.ByteSize()
     extras.command.extend(program)
     columns, rows = terminal.size()
@@ -119,6 +122,7 @@ def execute(
 
 
 def _output(messages: Iterator[control_pb2.ExecResponse]) -> int:
+    """Writes the program's output to stdout and stderr, and returns its exit code."""
     for message in messages:
         kind = message.WhichOneof("message")
         if kind == "stdout":
@@ -148,7 +152,8 @@ class _Session:
         self._stopped.set()
 
     def requests(self) -> Iterator[control_pb2.ExecRequest]:
-        """Consumed by gRPC on a thread of its own."""
+        """Yields the start message and then the queued ones until stopped. gRPC consumes them on a thread of its
+        own."""
         yield control_pb2.ExecRequest(start=self._start)
         while not self._stopped.is_set():
             with suppress(queue.Empty):
@@ -161,14 +166,14 @@ class _Session:
                 return
 
     def resize(self, columns: int, rows: int) -> None:
-        """Called by a signal handler, so it never blocks. If the queue is full, the size is dropped until the next
-        resize."""
+        """Queues the terminal's new size. A signal handler calls it, so it never blocks: a full queue drops the
+        size."""
         request = control_pb2.ExecRequest(resize=session_pb2.TerminalSize(columns=columns, rows=rows))
         if not self._queue.full():
             self._queue.put_nowait(request)
 
     def signal(self, number: int) -> bool:
-        """Called by a signal handler. Returns whether the program will receive the signal."""
+        """Queues a signal for the program, and returns False if the queue is full. A signal handler calls it."""
         if self._queue.full():
             return False
         self._queue.put_nowait(control_pb2.ExecRequest(signal=number))

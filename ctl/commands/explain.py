@@ -1,4 +1,4 @@
-"""`explain`: documents manifest fields, using the dataclasses that manifests are decoded into."""
+"""Implements `explain`, which documents manifest fields from the dataclasses that manifests are decoded into."""
 
 from __future__ import annotations
 
@@ -105,23 +105,23 @@ def explain(
         _explain_flat(app, document, below)
         return
     if not below:
-        _overview(app, document, recursive)
+        _print_overview(app, document, recursive)
         return
     path = _prefix(document) + below
     cls, field = resolve(path)
     if field is None:
         app.print(f"{path}  <object>\n    {document.field_docs[below]}\n")
-        _children(app, cls, path, 0, recursive)
+        _print_fields(app, cls, path, 0, recursive)
         return
     app.print(_line(cls, field, path, "", path))
     inner = inner_class(field.type)
     if inner is not None:
         app.print()
-        _children(app, inner, path, 0, recursive)
+        _print_fields(app, inner, path, 0, recursive)
 
 
 def _explain_flat(app: App, document: type[Document], field: str) -> None:
-    """For a kind without a spec, which has only top-level fields."""
+    """Prints the documentation of a kind without a spec, which has only top-level fields."""
     docs = document.field_docs
     if field and field not in docs:
         raise _unknown(field, list(docs), document.kind.singular)
@@ -132,7 +132,7 @@ def _explain_flat(app: App, document: type[Document], field: str) -> None:
 
 
 def _split(path: str) -> tuple[type[Document], str]:
-    """The kind that a path starts with, and the rest of the path. The default kind is Workload."""
+    """Returns the kind that a path starts with, by default Workload, and the rest of the path."""
     word, _, below = path.partition(".")
     return (_CLASSES[word.lower()], below) if word.lower() in _CLASSES else (Manifest, path)
 
@@ -142,31 +142,32 @@ def _prefix(document: type[Document]) -> str:
 
 
 def _roots(document: type[Document]) -> dict[str, object]:
-    """The dataclass of `metadata` and of `spec`. Empty for a kind without a spec."""
+    """Returns the dataclasses of `metadata` and `spec` by name, or nothing for a kind without a spec."""
     types = field_types(document)
     return {name: types[name] for name in document.field_docs} if "spec" in types else {}
 
 
-def _overview(app: App, document: type[Document], recursive: bool) -> None:
+def _print_overview(app: App, document: type[Document], recursive: bool) -> None:
     app.print(f"apiVersion: {schema.API_VERSION}\nkind: {document.kind.name}\n")
     for name, cls in _roots(document).items():
         app.print(f"{name}  <object>\n    {document.field_docs[name]}")
         if recursive:
-            _children(app, cls, _prefix(document) + name, 1, recursive)
+            _print_fields(app, cls, _prefix(document) + name, 1, recursive)
 
 
-def _children(app: App, cls: Any, path: str, depth: int, recursive: bool) -> None:
+def _print_fields(app: App, cls: Any, path: str, depth: int, recursive: bool) -> None:
     indent = "    " * depth
     for field in schema.fields(cls):
         app.print(_line(cls, field, f"{path}.{field.key}", indent))
         inner = inner_class(field.type)
         if recursive and inner not in (None, cls):  # steps contain steps
-            _children(app, inner, f"{path}.{field.key}", depth + 1, recursive)
+            _print_fields(app, inner, f"{path}.{field.key}", depth + 1, recursive)
     for key in schema.UNSUPPORTED.get(cls, ()):
         app.print(f"{indent}{key}  (not supported by this version)")
 
 
 def _line(cls: Any, field: Field, path: str, indent: str, shown: str = "") -> str:
+    """Returns a field's name, type and default, with its description on a second line."""
     default = default_of(path, field)
     text = f"{indent}{shown or field.key}  <{type_words(field.type)}>"
     if default:
@@ -175,6 +176,7 @@ def _line(cls: Any, field: Field, path: str, indent: str, shown: str = "") -> st
 
 
 def inner_class(kind: Type) -> object:
+    """Returns the dataclass of an object type or of a list's items, or None for any other type."""
     if kind.kind == "object":
         return kind.cls
     if kind.kind == "list" and kind.item is not None and kind.item.kind == "object":
@@ -183,8 +185,10 @@ def inner_class(kind: Type) -> object:
 
 
 def resolve(path: str) -> tuple[object, Field | None]:
-    """The dataclass that holds a field, and the field; for `metadata` and `spec` the class itself and None. Raises
-    NotFound with a suggestion."""
+    """Returns the dataclass that holds a field, and the field. Raises NotFound with a suggestion.
+
+    For `metadata` and `spec`, it returns the class itself and None.
+    """
     document, rest = _split(path)
     words, roots = rest.split("."), _roots(document)
     if words[0] not in roots:
@@ -209,7 +213,7 @@ def _unknown(word: str, known: list[str], parent: str) -> NotFound:
 
 
 def default_of(path: str, field: Field) -> str:
-    """The default that the coordinator fills in, as the manifest writes it; empty where there is none."""
+    """Returns the default that the coordinator fills in, as a manifest writes it, or "" if there is none."""
     value = _defaults().get(path)
     if value in (None, 0, "", (), False) or field.type.kind in ("object", "list", "map"):
         return ""
@@ -219,7 +223,7 @@ def default_of(path: str, field: Field) -> str:
 
 
 def _defaults() -> dict[str, Any]:
-    """The default of each path, taken from a workload in which all optional fields are omitted."""
+    """Returns the default of each path, taken from a workload in which all optional fields are omitted."""
     found: dict[str, Any] = {}
     probe = Probe(http=HttpProbe())
     container = Container(ports=(ContainerPort(),), startup_probe=probe, liveness_probe=probe, readiness_probe=probe)
@@ -233,6 +237,7 @@ def _defaults() -> dict[str, Any]:
 
 
 def _collect(value: object, path: str, found: dict[str, object]) -> None:
+    """Adds the value of every nested field to `found`, by its path."""
     cls: Any = type(value)
     for field in schema.fields(cls):
         here = f"{path}.{field.key}"
@@ -244,6 +249,7 @@ def _collect(value: object, path: str, found: dict[str, object]) -> None:
 
 
 def paths() -> list[str]:
+    """Returns the dotted path of every manifest field."""
 
     def below(cls: object, path: str) -> list[str]:
         found = [path]
@@ -253,5 +259,5 @@ def paths() -> list[str]:
             found += [here] if inner in (None, cls) else below(inner, here)
         return found
 
-    roots = [(cls, _prefix(each) + name) for each in CLASSES.values() for name, cls in _roots(each).items()]
+    roots = [(cls, _prefix(document) + name) for document in CLASSES.values() for name, cls in _roots(document).items()]
     return [path for cls, root in roots for path in below(cls, root)]

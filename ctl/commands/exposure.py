@@ -1,4 +1,4 @@
-"""`exposure`: lists the ways into the fabric, with their audiences."""
+"""Implements `exposure`, which lists the routes, ports and buckets that are reachable, with their audiences."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ def leads_to(way: pb.Exposure) -> str:
 
 
 def _target(way: pb.Exposure) -> str:
-    """Names resources, as released scripts expect, and as the list of a whole fabric needs."""
+    """Returns a route's backend by its resource name, as released scripts expect and a fabric-wide list needs."""
     if way.outage:
         return f"{way.target} (no answer: {way.outage})"
     return way.target or leads_to(way)
@@ -54,9 +54,9 @@ def exposure(
     """
     request = pb.ListExposuresRequest(namespace=app.namespace, all_namespaces=not app.explicit_namespace, app=name)
     answer = rpc.ListExposures(app.client, request)
-    public = [each for each in answer.exposures if each.audience_kind == "anyone"]
+    public = [way for way in answer.exposures if way.audience_kind == "anyone"]
     shown = public if anyone else [*answer.exposures, *answer.remembered]
-    rows = [(e.open_to, e.type, e.address, _target(e), e.app or "-", e.namespace) for e in shown]
+    rows = [(way.open_to, way.type, way.address, _target(way), way.app or "-", way.namespace) for way in shown]
     empty = "nothing is open to anyone" if anyone else "no route, published port or public bucket was found"
     formats.print_list(app, format, map(formats.plain, shown), _HEADER, rows, empty=empty)
     if answer.omitted:

@@ -1,4 +1,4 @@
-"""`backup fetch-fabric`: lists and downloads the backups that coordinators uploaded to an S3 bucket."""
+"""Implements `backup fetch-fabric`, which lists and downloads the backups that coordinators uploaded to S3."""
 
 from __future__ import annotations
 
@@ -74,7 +74,7 @@ def fetch_backup(
     )
     with contextlib.closing(S3Directory(destination.location)) as objects:
         listed = objects.sizes(name or "fabric-")
-        sizes = {each: listed[each] for each in sorted(listed) if remote_backup.NAME.fullmatch(each)}
+        sizes = {key: listed[key] for key in sorted(listed) if remote_backup.NAME.fullmatch(key)}
         if not sizes:
             raise NotFound(
                 f"there is no backup at {objects.url}{name}",
@@ -82,8 +82,8 @@ def fetch_backup(
                 remedy="use the coordinator's backup.s3.bucket and backup.s3.prefix",
             )
         if path is None:
-            values = ({"name": each, "bytes": size} for each, size in sizes.items())
-            rows = [(each, format_bytes(size)) for each, size in sizes.items()]
+            values = ({"name": key, "bytes": size} for key, size in sizes.items())
+            rows = [(key, format_bytes(size)) for key, size in sizes.items()]
             formats.print_list(app, format, values, ("NAME", "SIZE"), rows)
             return
         name, received = max(sizes), 0

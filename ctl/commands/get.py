@@ -1,4 +1,4 @@
-"""`get`: lists or watches resources in any output format."""
+"""Implements `get`, which lists or watches resources in any output format."""
 
 from __future__ import annotations
 
@@ -93,7 +93,7 @@ get = command("get", help=_help())(show)
 
 
 def show_items(app: App, resource: Resource, items: list[Any], query: Query, *, format: str, no_headers: bool) -> None:
-    """Like `show`, for items that the caller has selected from a query's result."""
+    """Prints items that the caller has selected from a query's result, as `show` would."""
     if format in _TABLES:
         _table(app, resource, items, format=format, no_headers=no_headers, query=query)
     else:
@@ -115,7 +115,7 @@ def _show_types(
     mixed = _ALL in map(str.lower, types)
     if watch and (mixed or len(types) > 1):
         raise usage("-w watches one type", "give a single type")
-    listed = [each for word in types for each in _types_of(word)]
+    listed = [resource for word in types for resource in _types_of(word)]
     shown: list[tuple[Resource, Any]] = []
     for resource in dict.fromkeys(listed) if mixed else listed:
         query = Query("" if all_namespaces or not resource.namespaced else app.namespace, all_namespaces, selector)
@@ -144,9 +144,9 @@ def _types_of(word: str) -> list[Resource]:
 
 
 def _with_full_names(resource: Resource) -> Resource:
-    """The type with `TYPE/NAME` in its NAME column."""
+    """Returns the resource type with `TYPE/NAME` in its NAME column."""
     name = Column("NAME", lambda item, _: resource.full_name(item))
-    return replace(resource, columns=tuple(name if each.header == name.header else each for each in resource.columns))
+    return replace(resource, columns=tuple(name if col.header == name.header else col for col in resource.columns))
 
 
 def lister(what: str) -> Command:
@@ -185,17 +185,19 @@ def _check_query(resource: Resource, query: Query) -> None:
 
 
 def _data(app: App, format: str, items: list[tuple[Resource, Any]], *, single: bool) -> None:
+    """Prints items of mixed types in a data format such as JSON or YAML."""
     formats.show_data(
         app,
         format,
         items,
         single=single,
-        data=lambda each: each[0].data(each[1]),
-        name=lambda each: each[0].full_name(each[1]),
+        data=lambda pair: pair[0].data(pair[1]),
+        name=lambda pair: pair[0].full_name(pair[1]),
     )
 
 
 def _table(app: App, resource: Resource, items: list[Message], *, format: str, no_headers: bool, query: Query) -> None:
+    """Prints the items as a table, or a note if there are none."""
     if not items:
         where = f" in namespace {query.namespace}" if query.namespace else ""
         app.note(f"no {resource.plural}{where}")
@@ -207,6 +209,7 @@ def _table(app: App, resource: Resource, items: list[Message], *, format: str, n
 
 
 def _sorted(app: App, resource: Resource, items: list[Message], path: str) -> list[Message]:
+    """Sorts the items by the value at a JSONPath, numbers before text. Warns if no item has it."""
     if not path:
         return items
     from cloudless.ctl.output import jsonpath
@@ -226,7 +229,7 @@ def _sorted(app: App, resource: Resource, items: list[Message], path: str) -> li
 def _watch(
     app: App, resource: Resource, query: Query, items: list[control_pb2.NodeView], revision: int, format: str
 ) -> None:
-    """A line or document for each change, until interrupted."""
+    """Prints a line or document for each change, until interrupted."""
     app.flush_lines()
     if resource.kind is kinds.EVENT:
         from cloudless.ctl.commands.events import watch_events

@@ -1,4 +1,4 @@
-"""`domain https`: chooses the ACME CA of public names, and records the agreement to its terms."""
+"""Implements `domain https`, which chooses the ACME CA of public names and records the agreement to its terms."""
 
 from __future__ import annotations
 
@@ -93,6 +93,7 @@ def offer(app: App, host: str) -> None:
 
 
 def _read(path: Path) -> str:
+    """Reads the CA's PEM file, in UTF-8 or UTF-16. Raises if it is unreadable, empty or too large."""
     try:
         with path.open("rb") as file:
             data = file.read(_CA_BYTES_MAX + 1)

@@ -1,4 +1,4 @@
-"""`join`: prints a shell command that installs the agent and joins a machine to the fabric."""
+"""Implements `join`, which prints a shell command that installs the agent and joins a machine to the fabric."""
 
 from __future__ import annotations
 
@@ -129,7 +129,7 @@ def join(
 
 
 def _warn_if_taken(app: App, node: str, *, is_new_device: bool) -> None:
-    """The line is still of use: to install that node again, or once it has been removed."""
+    """Warns if the node exists. The command is still of use to install it again, or once it has been removed."""
     try:
         exact_node(app, node)
     except NotFound:
@@ -142,9 +142,9 @@ def _supply_release(app: App) -> None:
     """Gives the fabric a release for every architecture, if it can. Raises CloudlessError if it then has none."""
     upload.restore_lost(app)
     served = {
-        each for release in upload.current_releases(app, only_stored=True) for each in supply.architectures_of(release)
+        arch for release in upload.current_releases(app, only_stored=True) for arch in supply.architectures_of(release)
     }
-    if not (missing := [each for each in ARCHITECTURES if each not in served]):
+    if not (missing := [arch for arch in ARCHITECTURES if arch not in served]):
         return
     try:
         check_reachable(rpc.ListCoordinators(app.client, control_pb2.ListCoordinatorsRequest()).api_addresses)
@@ -160,7 +160,7 @@ def _supply_release(app: App) -> None:
 
 
 def qr_code(text: str, *, columns: int) -> str:
-    """The text as a QR code of half blocks, or a message if the terminal is too narrow."""
+    """Returns the text as a QR code of half blocks, or a message if the terminal is too narrow."""
     import segno
 
     code = segno.make_qr(text, error="l", boost_error=False)

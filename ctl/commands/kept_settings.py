@@ -23,6 +23,7 @@ def stored(app: App, stub: Stub, name: str) -> Any:
 
 
 def labels_after(before: configmap_pb2.ConfigMap | secret_pb2.Secret | None, flags: Iterable[str]) -> dict[str, str]:
+    """Returns the labels of `before` with the `KEY=VALUE` and `KEY-` flags applied."""
     changed, removed = label_changes(flags)
     labels = {**(before.metadata.labels if before else {}), **changed}
     return {key: value for key, value in labels.items() if key not in removed}
@@ -31,7 +32,7 @@ def labels_after(before: configmap_pb2.ConfigMap | secret_pb2.Secret | None, fla
 def show(app: App, settings: Iterable[object], labels: Mapping[str, str], *, dropped: Iterable[str]) -> None:
     """Prints the settings that are not empty, and warns of the keys that the new values lack."""
     pairs = ", ".join(f"{key}={value}" for key, value in sorted(labels.items()))
-    if parts := [str(each) for each in (*settings, pairs and f"labels {pairs}") if each]:
+    if parts := [str(part) for part in (*settings, pairs and f"labels {pairs}") if part]:
         app.print(f"  {'; '.join(parts)}")
     if keys := sorted(dropped):
         app.note(f"warning: the new values replace all earlier ones, so these keys are gone: {', '.join(keys)}")

@@ -1,4 +1,4 @@
-"""`label`: sets and removes the labels of resources."""
+"""Implements `label`, which sets and removes the labels of resources."""
 
 from __future__ import annotations
 

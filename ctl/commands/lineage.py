@@ -1,4 +1,4 @@
-"""`lineage`: where a dataset comes from, what depends on it, and how fresh it is."""
+"""Implements `lineage`, which shows where a dataset comes from, what depends on it, and how fresh it is."""
 
 from __future__ import annotations
 
@@ -65,12 +65,12 @@ def _list(app: App, request: pb.ListDatasetsRequest, format: str) -> None:
         ("DATASET", "WRITERS", "READERS", "WRITTEN", "STATUS"),
         "no workflow step declares `reads` or `writes`",
     )
-    rows = [(each.name, len(each.writers), len(each.readers), *_status(each, response.now_ms)) for each in datasets]
+    rows = [(item.name, len(item.writers), len(item.readers), *_status(item, response.now_ms)) for item in datasets]
     formats.print_list(app, format, map(formats.plain, datasets), header, rows, empty=empty)
 
 
 def _status(dataset: pb.Dataset | None, now_ms: int) -> tuple[str, str]:
-    """The age of the last write, and a status."""
+    """Returns the age of the dataset's last write, and a status word."""
     if dataset is None:
         return "-", "-"
     words = {
@@ -91,7 +91,7 @@ def _described(response: pb.GetLineageResponse, namespace: str) -> Iterator[str]
     yield from _write("Last write", dataset.last_write, namespace, now_ms) if written else [pair("Last write", "none")]
     if dataset.HasField("last_failure"):
         yield from _write("Last failure", dataset.last_failure, namespace, now_ms)
-    known = {each.name: each for each in (dataset, *response.related)}
+    known = {item.name: item for item in (dataset, *response.related)}
     upstream = [(edge.depth, edge.source, edge.step, edge.target) for edge in response.upstream]
     downstream = [(edge.depth, edge.target, edge.step, edge.source) for edge in response.downstream]
     yield from block("Upstream", _edges("WRITES", upstream, known, namespace, now_ms))
@@ -99,7 +99,8 @@ def _described(response: pb.GetLineageResponse, namespace: str) -> Iterator[str]
 
 
 def _write(label: str, write: pb.DatasetWrite, namespace: str, now_ms: int) -> Iterator[str]:
-    by = f"run/{write.run}, step {_step(write.step, namespace)}"
+    """Yields the lines that describe one write of a dataset: its time, run, step and checks."""
+    by = f"run/{write.run}, step {_step_name(write.step, namespace)}"
     yield pair(label, f"{instant_and_age(write.time_ms, now_ms)} by {by}")
     results = {"failed": write.failed, "warned": write.warned, "passed": write.passed}
     if checks := "; ".join(f"{result}: {', '.join(names)}" for result, names in results.items() if names):
@@ -113,15 +114,16 @@ def _edges(
     namespace: str,
     now_ms: int,
 ) -> list[str]:
+    """Returns the lines of a table of lineage edges, with `verb` as the last column's heading."""
     rows = [
         [
             table.safe(cell)
-            for cell in (depth, far or "-", *_status(known.get(far), now_ms), _step(step, namespace), near)
+            for cell in (depth, far or "-", *_status(known.get(far), now_ms), _step_name(step, namespace), near)
         ]
         for depth, far, step, near in edges
     ]
     return table.layout(("DEPTH", "DATASET", "WRITTEN", "STATUS", "STEP", verb), rows) if rows else []
 
 
-def _step(step: pb.DatasetStep, namespace: str) -> str:
+def _step_name(step: pb.DatasetStep, namespace: str) -> str:
     return ("" if step.namespace == namespace else f"{step.namespace}/") + f"{step.workflow}/{step.step}"

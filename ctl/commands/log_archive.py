@@ -1,4 +1,4 @@
-"""`log-archive enable`, `disable` and `status`."""
+"""Implements `log-archive enable`, `disable` and `status`."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`node`: list, describe, approve, cordon, drain, label, taint and remove nodes.
+"""Implements `node`, which lists, describes, approves, cordons, drains, labels, taints and removes nodes.
 
 `cordon`, `uncordon` and `drain` are also top-level commands.
 """
@@ -45,7 +45,7 @@ def update(app: App, name: str, **changes: Any) -> control_pb2.NodeView:
 
 
 def _bare(name: str) -> str:
-    """`NAME` of `NAME` or `node/NAME`."""
+    """Returns the NAME of `NAME` or `node/NAME`, and raises for another kind."""
     kind, slash, rest = name.partition("/")
     if not slash:
         return name
@@ -160,9 +160,9 @@ def drain(
         view = update(app, name, cordoned=True, draining=True, erase_data=erase_data)
         drains.append(Drain(app, view.node, erased, quiet=format != "table"))
         drains[-1].announce()
-    for each in drains if wait else ():
-        each.finish(timeout_ms=timeout_ms)
-    formats.print_result(app, format, {"nodes": [each.data() for each in drains]})
+    for started in drains if wait else ():
+        started.finish(timeout_ms=timeout_ms)
+    formats.print_result(app, format, {"nodes": [item.data() for item in drains]})
 
 
 @command("label")
@@ -246,23 +246,23 @@ def remove(
         force=force, abandon_volumes=abandon_volumes, abandon_objects=abandon_objects, abandon_images=abandon_images
     )
     results = [_remove(app, name, consent) for name in [_bare(name) for name in names]]
-    results = [each for each in results if not (ignore_not_found and isinstance(each.error, NotFound))]
-    for each in results:
-        if each.volumes:
-            verb = "holds" if each.error else "was removed with"
-            app.note(f"warning: node/{each.name} {verb} the volumes {'; '.join(map(str, each.volumes))}")
-        if each.chunks is not None and each.chunks.chunks and each.error is None:
+    results = [result for result in results if not (ignore_not_found and isinstance(result.error, NotFound))]
+    for item in results:
+        if item.volumes:
+            verb = "holds" if item.error else "was removed with"
+            app.note(f"warning: node/{item.name} {verb} the volumes {'; '.join(map(str, item.volumes))}")
+        if item.chunks is not None and item.chunks.chunks and item.error is None:
             app.note(
-                f"warning: node/{each.name} held {describe_chunks(each.chunks)}; see `cloudlessctl storage status`"
+                f"warning: node/{item.name} held {describe_chunks(item.chunks)}; see `cloudlessctl storage status`"
             )
-        if each.error is not None:
-            missing = isinstance(each.error, NotFound)
-            cause = f"node {each.name!r} was not found" if missing else f"node/{each.name}: {each.error.message}"
-            app.note_error(each.error, cause)
+        if item.error is not None:
+            missing = isinstance(item.error, NotFound)
+            cause = f"node {item.name!r} was not found" if missing else f"node/{item.name}: {item.error.message}"
+            app.note_error(item.error, cause)
         elif format == "table":
-            app.print(f"node/{each.name} removed")
-    formats.print_result(app, format, {"nodes": [each.data() for each in results]})
-    return next((each.error.exit_code for each in results if each.error), 0)
+            app.print(f"node/{item.name} removed")
+    formats.print_result(app, format, {"nodes": [item.data() for item in results]})
+    return next((item.error.exit_code for item in results if item.error), 0)
 
 
 @dataclass(frozen=True, slots=True)
@@ -280,6 +280,7 @@ class _Removal:
 
 
 def _remove(app: App, name: str, consent: control_pb2.RemoveNodeRequest) -> _Removal:
+    """Tries to remove a node, and returns the volumes and chunks that it held, with the error if any."""
     volumes: list[HeldVolume] = []
     chunks = None
     with suppress(NotFound):  # the removal reports this, with a suggestion

@@ -1,4 +1,4 @@
-"""The commands of `user` that let people in and shut them out."""
+"""Implements the commands of `user` that invite, remove and readmit users, and set passwords."""
 
 from __future__ import annotations
 
@@ -57,10 +57,10 @@ def invite(
         raise usage(
             "--reset cannot take all roles away", f"run `cloudlessctl user remove {name}`, and invite them again"
         )
-    wanted = role_bindings(app, [each for each in bindings if each])
+    wanted = role_bindings(app, [text for text in bindings if text])
     if not (bindings or reset):
         users = rpc.ListUsers(app.client, control_pb2.ListUsersRequest()).users
-        wanted = [one for user in users if user.name == name and not user.revoked for one in user.bindings]
+        wanted = [binding for user in users if user.name == name and not user.revoked for binding in user.bindings]
     request = pb.InvitePersonRequest(name=name, bindings=wanted, ttl_ms=ttl_ms, reset=reset)
     answer = rpc.InvitePerson(app.client, request)
     formats.print_result(app, format, formats.plain(answer), answer.link)
@@ -143,7 +143,7 @@ def revoke(app: App, *, names: options.GroupNames) -> int:
 
 
 def remove_all(app: App, names: tuple[str, ...], *, word: str, dry_run: bool = False, format: str = "table") -> int:
-    """Continues after a failure, and returns the exit status of the first."""
+    """Removes each user and prints the result. Continues after a failure, and returns the first one's exit status."""
     code, answers = 0, []
     for name in names:
         try:
@@ -166,6 +166,7 @@ def remove_all(app: App, names: tuple[str, ...], *, word: str, dry_run: bool = F
 
 
 def _remove(app: App, name: str, *, dry_run: bool) -> pb.RemovePersonResponse:
+    """Removes one user, with RevokeUser as the fallback for an older coordinator."""
     try:
         return rpc.RemovePerson(app.client, pb.RemovePersonRequest(name=name, dry_run=dry_run))
     except CloudlessError as error:
@@ -207,7 +208,7 @@ def password(app: App) -> None:
 
 
 def own_name_and_password(app: App) -> tuple[str, str]:
-    """Asks a session's user for the password. A user with a certificate needs none."""
+    """Returns the user's name and current password. Only a session's user is asked; a certificate needs none."""
     from cloudless.api.v1 import control_pb2
 
     me = rpc.WhoAmI(app.client, control_pb2.WhoAmIRequest())

@@ -1,4 +1,4 @@
-"""`explain placement`: prints the scheduler's decision for a workload, node by node."""
+"""Implements `explain placement`, which prints the scheduler's decision for a workload, node by node."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from cloudless.resources import WORKLOAD
 
 
 def explain_placement(app: App, words: tuple[str, ...], format: str) -> None:
-    """`words`: `WORKLOAD`, `WORKLOAD/REPLICA` or `workload/WORKLOAD`."""
+    """Prints the placement decision for `WORKLOAD`, `WORKLOAD/REPLICA` or `workload/WORKLOAD`."""
     formats.check_choice(format, formats.DATA_FORMATS)
     name, replica = _named(words)
     answer = ask(app, app.namespace, name, replica)
@@ -29,6 +29,7 @@ def ask(app: App, namespace: str, name: str, replica: str = "") -> control_pb2.E
 
 
 def _named(words: tuple[str, ...]) -> tuple[str, str]:
+    """Parses the argument into the workload's name and the replica's id, which may be empty."""
     if len(words) != 1:
         raise usage("name one workload", "for example: cloudlessctl explain placement web, or web/web-x7k2p")
     first, slash, second = words[0].partition("/")

@@ -1,4 +1,4 @@
-"""`plan` and `simulate`: dry runs of the scheduler and the reconciler on the coordinator."""
+"""Implements `plan` and `simulate`, which are dry runs of the scheduler and the reconciler on the coordinator."""
 
 from __future__ import annotations
 
@@ -76,10 +76,14 @@ def plan(
             volume.metadata, request.volumes.add(size_bytes=volume.spec.size_bytes, node=volume.spec.node).metadata
         )
     answer = rpc.PlanWorkloads(app.client, request)
-    reasons = {(e.namespace, e.name): e.reason for e in findings if e.kind == "Workload" and e.level != Level.NOTE}
-    for each in answer.workloads:
-        if not each.message and (reason := reasons.get((each.namespace, each.name))):
-            each.message = f"{reason}: see the warning"
+    reasons = {
+        (item.namespace, item.name): item.reason
+        for item in findings
+        if item.kind == "Workload" and item.level != Level.NOTE
+    }
+    for outlook in answer.workloads:
+        if not outlook.message and (reason := reasons.get((outlook.namespace, outlook.name))):
+            outlook.message = f"{reason}: see the warning"
     _print(app, answer, format, findings)
 
 
@@ -130,15 +134,16 @@ def simulate(
 def _read(
     app: App, files: Sequence[str], compose: ComposeSettings, *, recursive: bool
 ) -> tuple[Sequence[Any], Sequence[Any], list[Finding]]:
-    """The workloads, the volumes and the findings. Raises InvalidArgument for another kind that affects placement."""
+    """Reads the manifests, and returns the workloads, volumes and findings. Raises for another kind that affects
+    placement."""
     parsed = manifests.read_all(app, files, recursive=recursive, compose=compose)
     namespaces.note_no_action(app, parsed.namespaces)
     if parsed.builds:
         from cloudless.ctl.commands.image import compose_builds
 
         parsed = compose_builds.without_building(app, parsed)
-    volumes = [each for each in parsed.others if each.kind is VOLUME.kind]
-    others = [each for each in parsed.others if each.kind is not VOLUME.kind]
+    volumes = [doc for doc in parsed.others if doc.kind is VOLUME.kind]
+    others = [doc for doc in parsed.others if doc.kind is not VOLUME.kind]
     for other in others:
         if other.affects_placement:
             raise InvalidArgument(
@@ -153,8 +158,7 @@ def _read(
 
 
 def moment_ms(text: str, now_ms: int) -> int:
-    """Wall clock milliseconds of `18:00` (the next one, local time), `+2h30m` or an RFC 3339 time. Raises
-    InvalidArgument."""
+    """Parses `18:00` (the next one, local time), `+2h30m` or an RFC 3339 time into Unix ms. Raises InvalidArgument."""
     if text.startswith("+"):
         return now_ms + duration_ms(text[1:], "--at")
     now = datetime.fromtimestamp(now_ms / 1000).astimezone()
@@ -170,6 +174,7 @@ def moment_ms(text: str, now_ms: int) -> int:
 
 
 def _split(values: Iterable[str]) -> list[str]:
+    """Returns the distinct parts of comma-separated values."""
     return list(dict.fromkeys(part.strip() for value in values for part in value.split(",") if part.strip()))
 
 
@@ -188,45 +193,50 @@ def _print(
     else:
         _tables(app, answer.changes, answer.workloads)
     if format == "table" and answer.data:
-        _data_table(app, answer.data)
+        _print_volumes(app, answer.data)
 
 
-def _data_table(app: App, data: Sequence[control_pb2.DataAtStake]) -> None:
+def _print_volumes(app: App, data: Sequence[control_pb2.DataAtStake]) -> None:
     rows = [
-        [each.name or "not reported", each.kind, each.effect, each.node_id,
-         f"{rough_bytes(each.used_bytes)} of {rough_bytes(each.size_bytes)}" if each.size_bytes
-         else f"{each.chunks:,} chunks" if each.chunks else "-",
-         each.replica_id or ",".join(each.workloads) or "-"]
-        for each in data[:LINES_MAX]
+        [item.name or "not reported", item.kind, item.effect, item.node_id,
+         f"{rough_bytes(item.used_bytes)} of {rough_bytes(item.size_bytes)}" if item.size_bytes
+         else f"{item.chunks:,} chunks" if item.chunks else "-",
+         item.replica_id or ",".join(item.workloads) or "-"]
+        for item in data[:LINES_MAX]
     ]  # fmt: skip
     app.print("")
     table.show(app, ["VOLUME", "KIND", "DATA", "NODE", "USED", "USED BY"], rows)
     if len(data) > LINES_MAX:
         app.print(f"and {len(data) - LINES_MAX} more: -o json lists all")
-    if any(each.effect == "erased" for each in data):
+    if any(item.effect == "erased" for item in data):
         app.note(
             "warning: ephemeral and image volumes are erased with their replica; only persistent volumes keep data"
         )
-    if any(each.effect == "erased" and each.protected for each in data):
+    if any(item.effect == "erased" and item.protected for item in data):
         app.note("warning: some of them may hold an application's data, so `apply` and `drain` need --erase-data")
 
 
 def _tables(
     app: App, changes: Sequence[control_pb2.PlannedChange], workloads: Sequence[control_pb2.WorkloadOutlook]
 ) -> None:
+    """Prints the table of replica changes, and that of each workload's placed replicas."""
     if changes:
         rows = [
-            [f"{c.workload}/{c.replica_id}" if c.replica_id else c.workload, _VERBS.get(c.change, c.change),
-             c.from_node or "-", c.to_node or "-", c.reason]
-            for c in changes[:LINES_MAX]
+            [f"{item.workload}/{item.replica_id}" if item.replica_id else item.workload,
+             _VERBS.get(item.change, item.change),
+             item.from_node or "-", item.to_node or "-", item.reason]
+            for item in changes[:LINES_MAX]
         ]  # fmt: skip
         table.show(app, ["REPLICA", "", "FROM", "TO", "WHY"], rows)
         if len(changes) > LINES_MAX:
-            counts = Counter(c.change for c in changes[LINES_MAX:])
+            counts = Counter(item.change for item in changes[LINES_MAX:])
             more = ", ".join(f"{count} {_VERBS.get(word, word)}" for word, count in sorted(counts.items()))
             app.print(f"and {len(changes) - LINES_MAX} more: {more}")
         app.print("")
     else:
         app.print("no replica would start, stop or move\n")
-    rows = [[w.name, str(w.desired), str(w.placed_before), str(w.placed_after), w.message or "fine"] for w in workloads]
+    rows = [
+        [item.name, str(item.desired), str(item.placed_before), str(item.placed_after), item.message or "fine"]
+        for item in workloads
+    ]
     table.show(app, ["WORKLOAD", "DESIRED", "PLACED NOW", "THEN", ""], rows)

@@ -1,4 +1,4 @@
-"""`policy`: manages policies and tests manifests against them."""
+"""Implements `policy`, which manages policies and tests manifests against them."""
 
 from __future__ import annotations
 
@@ -101,7 +101,7 @@ def _finding(finding: policy_pb2.PolicyFinding) -> str:
 
 def _show(app: App, verdicts: list[policy_pb2.PolicyVerdict], count: int, format: str) -> None:
     if format in ("json", "yaml"):
-        formats.print_data(app, format, {"policies": count, "items": [formats.plain(each) for each in verdicts]})
+        formats.print_data(app, format, {"policies": count, "items": [formats.plain(verdict) for verdict in verdicts]})
         return
     for verdict in verdicts:
         name = f"workload/{verdict.name}"

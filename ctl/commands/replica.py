@@ -1,4 +1,4 @@
-"""`replica`: noun-first forms of `get`, `describe`, `logs` and `exec`."""
+"""Defines `replica`, which has noun-first forms of `get`, `describe`, `logs` and `exec`."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`rollout`: shows and controls the replacement of a workload's replicas."""
+"""Implements `rollout`, which shows and controls the replacement of a workload's replicas."""
 
 from __future__ import annotations
 
@@ -32,6 +32,7 @@ _DONE: Final = {"Pause": "paused", "Resume": "resumed", "Promote": "promoted", "
 
 
 def _keys(app: App, names: tuple[str, ...]) -> list[tuple[str, str]]:
+    """Returns the namespace and name of each workload that the arguments name. Raises for another kind."""
     words = names[1:] if len(names) > 1 and names[0] in WORKLOAD.kind.names else names
     keys = []
     for kind, name in targets(words, default_type="workload"):
@@ -78,13 +79,13 @@ def status(
         if wait and not verdicts.is_available(workload):
             waiting.rolled_out(app, (namespace, name), timeout_ms=timeout_ms)
             workload = WORKLOAD.get(app, name)
-        app.print(f"workload/{name} generation {workload.generation} is {_progress(workload)}")
+        app.print(f"workload/{name} generation {workload.generation} is {_describe_progress(workload)}")
         if wait and field_word(workload.rollout, "phase") in ("Failed", "RolledBack"):
             code = FailedPrecondition.exit_code
     return code
 
 
-def _progress(workload: types_pb2.Workload) -> str:
+def _describe_progress(workload: types_pb2.Workload) -> str:
     state = workload.status
     if verdicts.has_runs(workload):
         return f"{verdicts.status(workload).lower()}: {state.message or 'no run yet'}"
@@ -139,6 +140,7 @@ def history(
 
 
 def _document(name: str, namespace: str, revision: types_pb2.WorkloadRevision) -> dict[str, object]:
+    """Returns the workload's manifest at one revision."""
     from cloudless.api.v1.convert import from_proto
     from cloudless.core.spec import Metadata, WorkloadSpec
     from cloudless.manifest.encode import manifest
@@ -159,7 +161,7 @@ def _print_history(
             marks.append("stable")
         if kept.failure:
             marks.append(f"failed: {kept.failure}")
-        images = ", ".join(_with_digest(each, kept.image_digests) for each in kept.spec.containers)
+        images = ", ".join(_with_digest(container, kept.image_digests) for container in kept.spec.containers)
         rows.append(
             [str(kept.generation), age(kept.created_at_ms, now_ms), images, kept.change_cause or "-", " ".join(marks)]
         )
@@ -180,6 +182,7 @@ def _control(
     erase_data: bool = False,
     allow_wider: bool = False,
 ) -> list[types_pb2.Workload]:
+    """Sends a rollout action for each named workload, prints the result, and returns the workloads."""
     changed = []
     for namespace, name in _keys(app, names):
         request = control_pb2.ControlRolloutRequest(
@@ -197,7 +200,7 @@ def _control(
     return changed
 
 
-def _simple(name: str, action: str, help: str) -> Command:
+def _action_command(name: str, action: str, help: str) -> Command:
     @command(name, help=with_examples(help, f"rollout {name} web"))
     def run(app: App, *, names: _Names) -> None:
         _control(app, names, action)
@@ -235,6 +238,8 @@ def undo(
 
 
 rollout.add(restart, status, history, undo)
-rollout.add(_simple("pause", "Pause", "Pause a rollout. Failed replicas are still replaced."))
-rollout.add(_simple("resume", "Resume", "Resume a paused rollout."))
-rollout.add(_simple("promote", "Promote", "Advance a canary to its next step, or switch a blue-green rollout now."))
+rollout.add(_action_command("pause", "Pause", "Pause a rollout. Failed replicas are still replaced."))
+rollout.add(_action_command("resume", "Resume", "Resume a paused rollout."))
+rollout.add(
+    _action_command("promote", "Promote", "Advance a canary to its next step, or switch a blue-green rollout now.")
+)

@@ -1,4 +1,4 @@
-"""`run`: starts a workflow, or a job or cron workload."""
+"""Implements `run`, which starts a workflow, or a job or cron workload."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`scale`: sets a workload's replica count."""
+"""Implements `scale`, which sets a workload's replica count."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`user 2fa`: manages the second factor of logins by password."""
+"""Implements `user 2fa`, which manages the second factor of logins by password."""
 
 from __future__ import annotations
 

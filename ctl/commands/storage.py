@@ -1,4 +1,4 @@
-"""`storage status`, `scrub`, `collect` and `resume`."""
+"""Implements `storage status`, `scrub`, `collect` and `resume`."""
 
 from __future__ import annotations
 
@@ -48,12 +48,12 @@ def status(app: App, *, format: options.DataOutput = "table") -> None:
     cloudlessctl storage status -o json
     """
     answer = rpc.GetStorageStatus(app.client, repair_pb2.GetStorageStatusRequest())
-    statuses = [one.status for one in ask_all(app) if one.status is not None] if answer.buckets else []
+    statuses = [reply.status for reply in ask_all(app) if reply.status is not None] if answer.buckets else []
     limit = metadata_survives(statuses)
     if format != "table":
         data = {**formats.plain(answer), "metadataSurvives": limit}
-        for each, health in zip(data["buckets"], answer.buckets, strict=True):
-            each["condition"] = condition(health)
+        for entry, health in zip(data["buckets"], answer.buckets, strict=True):
+            entry["condition"] = condition(health)
         formats.print_data(app, format, data)
         return
     if answer.sealed_repositories:
@@ -62,22 +62,26 @@ def status(app: App, *, format: options.DataOutput = "table") -> None:
         app.print("No node holds data. Holders start with the first bucket: `cloudlessctl bucket create NAME`.")
         return
     now_ms = app.clock.now_ms()
-    app.print_lines((*_repair(answer, now_ms), _collection(answer, now_ms)))
-    if limit is not None and any(each.chunks == 0 or each.survives > limit for each in answer.buckets):
+    app.print_lines((*_repair(answer, now_ms), _collection_line(answer, now_ms)))
+    if limit is not None and any(bucket.chunks == 0 or bucket.survives > limit for bucket in answer.buckets):
         app.print_lines(_metadata(statuses, limit))
     if answer.buckets:
         app.print()
         header = ("NAMESPACE", "BUCKET", "STATUS", "SURVIVES", "CHUNKS", "DEGRADED", "RECODED", "PENDING")
-        table.show(app, header, [_bucket_row(each, limit) for each in answer.buckets])
+        table.show(app, header, [_bucket_row(bucket, limit) for bucket in answer.buckets])
     if answer.holders:
         app.print()
         header = ("NODE", "STATE", "ZONE", "USED", "LENT", "CHUNKS", "SCRUBBED", "NOTES")
-        table.show(app, header, [_holder_row(each, now_ms) for each in answer.holders])
+        table.show(app, header, [_holder_row(holder, now_ms) for holder in answer.holders])
 
 
 def _repair(answer: repair_pb2.GetStorageStatusResponse, now_ms: int) -> Iterator[str]:
-    lines = [f"{_WORK.get(each.name, each.name)} {counted(each.chunks, 'chunk')}" for each in answer.work]
-    lines += [f"waiting {_WAITING.get(w.name, f'({w.name})')}: {counted(w.chunks, 'chunk')}" for w in answer.waiting]
+    """Yields the lines that say what repair is doing, or is waiting for."""
+    lines = [f"{_WORK.get(work.name, work.name)} {counted(work.chunks, 'chunk')}" for work in answer.work]
+    lines += [
+        f"waiting {_WAITING.get(wait.name, f'({wait.name})')}: {counted(wait.chunks, 'chunk')}"
+        for wait in answer.waiting
+    ]
     if answer.paused:
         lines.append("paused unless urgent, because many nodes became unreachable at once")
     lines = lines or ["idle"]
@@ -88,7 +92,7 @@ def _repair(answer: repair_pb2.GetStorageStatusResponse, now_ms: int) -> Iterato
         yield pair("" if number else "Repair", line)
 
 
-def _collection(answer: repair_pb2.GetStorageStatusResponse, now_ms: int) -> str:
+def _collection_line(answer: repair_pb2.GetStorageStatusResponse, now_ms: int) -> str:
     if answer.collection_suspended:
         return pair("Collection", "suspended after a restore; see `cloudlessctl storage resume --help`")
     last = f"last sweep {age(answer.collected_at_ms, now_ms)} ago" if answer.collected_at_ms else "no sweep yet"
@@ -97,6 +101,7 @@ def _collection(answer: repair_pb2.GetStorageStatusResponse, now_ms: int) -> str
 
 
 def _metadata(statuses: list[control_pb2.GetStatusResponse], survives: int) -> Iterator[str]:
+    """Yields the lines that say how many machines hold the metadata, and what their loss would cost."""
     if survives:
         yield pair("Metadata", f"on {survives + 1} machines with a coordinator, which limits SURVIVES")
     elif backup := remote_backup(statuses):
@@ -210,6 +215,7 @@ def _repositories(count: int) -> str:
 
 
 def _sealed(answer: repair_pb2.GetStorageStatusResponse | repair_pb2.ResumeCollectionResponse) -> str:
+    """Returns the notice that nothing is deleted from external repositories since a restore."""
     return (
         f"since a restore, nothing is deleted from {_repositories(answer.sealed_repositories)}; to give up the "
         "snapshots that the backup does not know, run `cloudlessctl storage resume --delete-newer-snapshots`"

@@ -1,4 +1,4 @@
-"""`node token`: creates, lists and revokes join tokens. A token is printed only once, at creation."""
+"""Implements `node token`, which creates, lists and revokes join tokens. A token is printed only once, at creation."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ Labels = Annotated[tuple[str, ...], options.label("joining nodes")]
 def make(
     app: App, pattern: str, *, region: str, zone: str, labels: Sequence[str], ttl: str, uses: int
 ) -> control_pb2.CreateTokenResponse:
-    """Returns a new token and its text."""
+    """Creates a join token, and returns its record and its text."""
     return rpc.CreateToken(
         app.client, request_for(pattern, region=region, zone=zone, labels=labels, ttl=ttl, uses=uses)
     )
@@ -45,7 +45,7 @@ def make(
 def request_for(
     pattern: str, *, region: str, zone: str, labels: Sequence[str], ttl: str, uses: int
 ) -> control_pb2.CreateTokenRequest:
-    """`pattern` limits node names; an empty `ttl` selects the default."""
+    """Builds a CreateTokenRequest. `pattern` limits node names; an empty `ttl` selects the default."""
     return control_pb2.CreateTokenRequest(
         node_pattern=pattern,
         region=region,

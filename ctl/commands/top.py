@@ -1,4 +1,4 @@
-"""`top`: the resource usage of nodes, apps, workloads and replicas, now or over a period."""
+"""Implements `top`, which shows the resource usage of nodes, apps, workloads and replicas, now or over a period."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ if TYPE_CHECKING:
 
 class _Top(Group):
     def parse_args(self, ctx: Any, args: list[str]) -> list[str]:
-        """`top --since` is short for `top workloads --since`."""
+        """Parses the arguments, treating `top --since` as `top workloads --since`."""
         alone = any(arg.partition("=")[0] == "--since" for arg in args) and self.commands.keys().isdisjoint(args)
         return super().parse_args(ctx, ["workloads", *args] if alone and args[0].startswith("-") else args)
 
@@ -81,7 +81,7 @@ def nodes(
             raise NotFound(f"{selector!r} selects no nodes")
         return top_history.show(app, "node", names, since=since, format=format, no_headers=no_headers, sort_by=sort_by)
     views = [NODE.get(app, name) for name in names] if names else NODE.items(app, Query(selector=selector))[0]
-    rows = [_node(view) for view in views if view.HasField("usage")]
+    rows = [_node_usage(view) for view in views if view.HasField("usage")]
     rows.sort(key=_ORDERS[sort_by])
     cells = [
         [row["name"], rough_cpu(row["cpuMillis"]), _share(row["cpuMillis"], row["cpuCapacityMillis"]),
@@ -207,7 +207,7 @@ def workloads(
 
 
 def _past(app: App, what: str) -> tuple[list[str], str]:
-    """The ids of the replicas that `what` names, or else its workload. Either may no longer exist."""
+    """Returns the ids of the replicas that `what` names, or else its workload's name. Either may no longer exist."""
     kind, _, name = what.rpartition("/")
     if not what or (kind and resources.find(kind).kind is kinds.WORKLOAD):
         return [], name
@@ -218,7 +218,7 @@ def _past(app: App, what: str) -> tuple[list[str], str]:
     return ([replica.id for replica in found], "") if single or kind else ([], name)
 
 
-def _node(view: control_pb2.NodeView) -> dict[str, Any]:
+def _node_usage(view: control_pb2.NodeView) -> dict[str, Any]:
     capacity = view.node.device.capacity
     return {
         "name": view.node.id,
@@ -233,25 +233,30 @@ def _node(view: control_pb2.NodeView) -> dict[str, Any]:
 def _rows(
     used: Sequence[session_pb2.ContainerUsage], found: dict[str, types_pb2.Replica], *, by_container: bool
 ) -> list[dict[str, Any]]:
-    """A row for each replica, or for each container. Replicas that appeared after the listing are skipped."""
+    """Returns a usage row for each replica, or for each container. Skips replicas that appeared after the listing."""
     rows: defaultdict[tuple[str, ...], dict[str, Any]] = defaultdict(dict)
-    for each in used:
-        replica = found.get(each.replica_id)
-        if replica is None or each.error:
+    for sample in used:
+        replica = found.get(sample.replica_id)
+        if replica is None or sample.error:
             continue
-        row = rows[(each.replica_id, each.container) if by_container else (each.replica_id,)]
-        row.update(name=each.replica_id, namespace=replica.namespace, workload=replica.workload, node=replica.node_id)
+        row = rows[(sample.replica_id, sample.container) if by_container else (sample.replica_id,)]
+        row.update(name=sample.replica_id, namespace=replica.namespace, workload=replica.workload, node=replica.node_id)
         if by_container:
-            row["container"] = each.container
-        for key, value in (("cpuMillis", each.cpu_millis), ("memoryBytes", each.memory_bytes), ("pids", each.pids)):
+            row["container"] = sample.container
+        for key, value in (
+            ("cpuMillis", sample.cpu_millis),
+            ("memoryBytes", sample.memory_bytes),
+            ("pids", sample.pids),
+        ):
             row[key] = row.get(key, 0) + value
     return list(rows.values())
 
 
 def _missing(app: App, answer: control_pb2.GetUsageResponse) -> int:
-    failed = [each for each in answer.containers if each.error]
-    for each in failed:
-        app.note(f"error: replica/{each.replica_id}, container {each.container}: {each.error}")
+    """Prints the containers and nodes that could not be measured, and returns the exit status."""
+    failed = [sample for sample in answer.containers if sample.error]
+    for failure in failed:
+        app.note(f"error: replica/{failure.replica_id}, container {failure.container}: {failure.error}")
     for node in answer.unreached:
         count = len(node.replica_ids)
         app.note(f"error: node/{node.node_id}: {node.message}: no metrics for {count} of its replicas")

@@ -1,4 +1,4 @@
-"""`top --since`: fetches a usage history and shows it."""
+"""Implements `top --since`, which fetches a usage history and shows it."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ def _bytes(value: float) -> str:
     return rough_bytes(round(value))
 
 
-def _requests(per_s: float) -> str:
+def _format_request_rate(per_s: float) -> str:
     return f"{per_s * 60:.2g}/min" if per_s < 1 else f"{per_s:.1f}/s"
 
 
@@ -37,8 +37,8 @@ _METRICS: Final = (
     Metric("disk", "disk_bytes", "disk_bytes", _bytes),
     Metric("received", "received_bytes_per_s", "received_bytes_per_s", lambda value: f"{_bytes(value)}/s"),
     Metric("sent", "sent_bytes_per_s", "sent_bytes_per_s", lambda value: f"{_bytes(value)}/s"),
-    Metric("requests", "requests_per_s", "requests_per_s", _requests),
-    Metric("errors", "errors_per_s", "errors_per_s", _requests),
+    Metric("requests", "requests_per_s", "requests_per_s", _format_request_rate),
+    Metric("errors", "errors_per_s", "errors_per_s", _format_request_rate),
 )
 
 
@@ -55,7 +55,7 @@ def show(
     all_namespaces: bool = False,
     **filters: str,
 ) -> int:
-    """Returns the exit code. `filters` are fields of the request."""
+    """Fetches and prints the usage history, and returns the exit code. `filters` are fields of the request."""
     since_ms = _period_ms(since)
     drawn, detailed = format in ("table", "wide"), format == "wide" or len(names) == 1
     points = _POINTS_MAX if not drawn else _BARS if detailed else _BARS_SIDE_BY_SIDE
@@ -75,11 +75,11 @@ def show(
             format,
             found,
             single=False,
-            data=lambda each: formats.plain(each) | period,
-            name=lambda each: each.name,
+            data=lambda series: formats.plain(series) | period,
+            name=lambda series: series.name,
         )
     elif found:
-        rows = [(f"{each.namespace}/{each.name}" if all_namespaces else each.name, each) for each in found]
+        rows = [(f"{series.namespace}/{series.name}" if all_namespaces else series.name, series) for series in found]
         if detailed:
             usage_history.show_rows(app, history, rows, _METRICS, show_header=not no_headers)
         else:
@@ -102,6 +102,7 @@ def _period_ms(since: str) -> int:
 def _missing(
     app: App, history: pb.UsageHistory, kind: str, names: Sequence[str], *, since: str, filters: dict[str, str]
 ) -> int:
+    """Reports the names that have no history and the omitted series, and returns the exit status."""
     found = {series.name for series in history.series}
     absent = [f"{kind}/{name}" for name in names if name not in found]
     absent += [f"{key}/{name}" for key, name in filters.items() if name and not found]

@@ -1,4 +1,4 @@
-"""`user`: manages users, their role bindings and their credentials."""
+"""Implements `user`, which manages users, their role bindings and their credentials."""
 
 from __future__ import annotations
 
@@ -141,7 +141,7 @@ def _written_first(path: Path, key: bytes, *, pem: bool) -> Iterator[None]:
 
 
 def _home(namespaces: Sequence[str], preferred: str) -> str:
-    """The default namespace of the new context: one in which the user has a role."""
+    """Returns the default namespace of the new context: one in which the user has a role."""
     return preferred if {"*", preferred} & set(namespaces) else namespaces[0]
 
 

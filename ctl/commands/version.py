@@ -1,4 +1,4 @@
-"""`version`: prints the client and coordinator versions, and warns if their releases differ."""
+"""Implements `version`, which prints the client and coordinator versions, and warns if their releases differ."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ def version(
 
 
 def skew(client: str, server: str) -> tuple[str, str] | None:
-    """The difference between two releases, and its remedy."""
+    """Returns a description of the version skew and its remedy, or None if the releases match or are unknown."""
     ours, theirs = release(client), release(server)
     if not ours or not theirs or ours == theirs:
         return None

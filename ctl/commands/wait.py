@@ -1,4 +1,4 @@
-"""`wait`: blocks until workloads, nodes or runs meet a condition."""
+"""Implements `wait`, which blocks until workloads, nodes or runs meet a condition."""
 
 from __future__ import annotations
 

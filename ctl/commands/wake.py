@@ -1,4 +1,4 @@
-"""`wake`: ends the sleep of apps and workloads."""
+"""Implements `wake`, which wakes sleeping apps and workloads."""
 
 from __future__ import annotations
 
@@ -45,17 +45,17 @@ def wake(
             raise usage(f"{kind}/{name} does not sleep", "name an app or a workload")
         found = resource.get(app, name)
         members = current(found).members if resource is APP else ()
-        workloads = [WORKLOAD.get(app, each.name) for each in members if each.kind == "Workload"]
+        workloads = [WORKLOAD.get(app, member.name) for member in members if member.kind == "Workload"]
         workloads = workloads if resource is APP else [found]
-        asleep = [each.metadata.name for each in workloads if is_sleeping(each)]
+        asleep = [workload.metadata.name for workload in workloads if is_sleeping(workload)]
         if asleep:
             request = control_pb2.StartWorkloadsRequest(namespace=app.namespace, names=asleep, reason=SLEEP)
             rpc.StartWorkloads(app.client, request)
-        elif workloads and all(each.stopped_by for each in workloads):
+        elif workloads and all(workload.stopped_by for workload in workloads):
             remedy = "start it with `cloudlessctl compose start`, or in the console"
             raise FailedPrecondition(f"{resource.singular}/{name} is stopped, not asleep", remedy=remedy)
         lines.append(f"{resource.singular}/{name} {'woken' if asleep else 'is already awake'}")
         woken += asleep
     if wait and woken:
-        waiting.available(app, [(app.namespace, each) for each in woken], timeout_ms=timeout_ms, done=lambda _: None)
+        waiting.available(app, [(app.namespace, name) for name in woken], timeout_ms=timeout_ms, done=lambda _: None)
     formats.print_result(app, format, {"woken": woken}, *lines)

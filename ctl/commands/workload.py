@@ -1,4 +1,4 @@
-"""`workload`: noun-first forms of `get`, `describe`, `delete`, `scale` and `apply`."""
+"""Defines `workload`, which has noun-first forms of `get`, `describe`, `delete`, `scale` and `apply`."""
 
 from __future__ import annotations
 

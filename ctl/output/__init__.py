@@ -1,4 +1,4 @@
-"""Output: tables, JSON, YAML, JSONPath, times and progress.
+"""Formats the output of commands: tables, JSON, YAML, JSONPath, times and progress.
 
 May import: `app` and `arguments`.
 """

@@ -1,4 +1,4 @@
-"""Words an error about one resource of several."""
+"""Formats an error about one of several resources."""
 
 from __future__ import annotations
 

@@ -23,13 +23,13 @@ _HELPERS: Final = ("ConfigMap", "Secret", "NetworkPolicy")  # the file has no su
 
 
 class FileNames:
-    """Knows the names that it has learnt, and leaves all others as they are."""
+    """Maps resource names to their names in the Compose file. Names that it has not learnt stay as they are."""
 
     def __init__(self) -> None:
         self._names: dict[tuple[str, str], str] = {}  # by the resource's kind in lower case, and its name
 
     def learn(self, kind: str, resources: Iterable[Any]) -> None:
-        """`resources` are documents or the API's records."""
+        """Learns the names of workloads, services or ingresses from their documents or API records."""
         for resource in resources:
             name, service = resource.metadata.name, resource.metadata.labels.get(COMPOSE_SERVICE)
             if kind == "Ingress" and (host := next((rule.host for rule in resource.spec.rules if rule.host), "")):
@@ -52,7 +52,7 @@ class FileNames:
                     self._names["volume", name] = f"volume {source}"
 
     def reworded(self, text: str) -> str:
-        """A command in the text keeps the names of resources, which it needs."""
+        """Returns the text with the file's names. A command in the text keeps the resource names, which it needs."""
         parts = _COMMAND.split(text)
         for position in range(0, len(parts), 2):
             parts[position] = _RESOURCE.sub(
@@ -70,6 +70,7 @@ class FileNames:
         return self.reworded(named)
 
     def volume(self, name: str) -> str:
+        """Returns the file's name for a volume, or `name` if it is unknown."""
         return self._names.get(("volume", name), name).removeprefix("volume ")
 
 

@@ -17,7 +17,7 @@ _AS_IS: Final = frozenset({"Protocol"})
 
 
 def word(enum: Any, number: int) -> str:
-    """The domain and manifest spelling of an enum value; empty when unspecified."""
+    """Returns an enum value as the domain and manifests spell it, or "" if it is unspecified."""
     value = enum.values_by_number.get(number)
     if number == 0 or value is None:
         return ""
@@ -30,11 +30,12 @@ def word(enum: Any, number: int) -> str:
 
 
 def field_word(message: Any, field: str) -> str:
+    """Returns the value of a message's enum field as manifests spell it."""
     return word(message.DESCRIPTOR.fields_by_name[field].enum_type, getattr(message, field))
 
 
 def plain(message: Any) -> dict[str, Any]:
-    """A message as JSON values, with lowerCamelCase keys and unquoted numbers. Omits only absent messages."""
+    """Converts a message to JSON values, with lowerCamelCase keys and unquoted numbers. Omits only absent messages."""
     values: dict[str, Any] = {}
     for field in message.DESCRIPTOR.fields:
         value = getattr(message, field.name)
@@ -42,13 +43,13 @@ def plain(message: Any) -> dict[str, Any]:
             if field.message_type is not None and field.message_type.GetOptions().map_entry:
                 values[field.json_name] = dict(value)
             else:
-                values[field.json_name] = [_plain(field, item) for item in value]
+                values[field.json_name] = [_plain_value(field, item) for item in value]
         elif not field.has_presence or message.HasField(field.name):
-            values[field.json_name] = _plain(field, value)
+            values[field.json_name] = _plain_value(field, value)
     return values
 
 
-def _plain(field: Any, value: Any) -> object:
+def _plain_value(field: Any, value: Any) -> object:
     if field.message_type is not None:
         return plain(value)
     if field.enum_type is not None:
@@ -71,16 +72,19 @@ def check(text: str) -> str:
 
 
 def check_choice(text: str, choices: Sequence[str]) -> str:
+    """Returns the value of `-o` if it is among `choices`. Raises InvalidArgument otherwise."""
     if text not in choices:
         raise usage(f"-o: unknown format {text!r}", f"use {either(choices)}")
     return text
 
 
 def either(choices: Sequence[str]) -> str:
+    """Joins the choices as `a, b or c`."""
     return f"{', '.join(choices[:-1])} or {choices[-1]}"
 
 
 def print_data(app: App, format: str, value: Any) -> None:
+    """Prints `value` as JSON if that is the format, and as YAML otherwise."""
     app.print(to_json(value) if format == "json" else to_yaml(value).rstrip("\n"))
 
 

@@ -1,4 +1,4 @@
-"""The commonly used subset of kubectl's JSONPath templates.
+"""Implements the commonly used subset of kubectl's JSONPath templates.
 
 `{.items[*].metadata.name}`, `{.items[0]['status']}`, `{.a[1:3]}`, `{..name}`, `{.items[?(@.ready==true)].id}`,
 `{range .items[*]}{.id}{"\\t"}{.nodeId}{"\\n"}{end}`, with text between the braces printed as it is. A path without a
@@ -29,7 +29,7 @@ Step = Callable[[list[Any]], list[Any]]
 
 @dataclass
 class _Block:
-    """Literal text, a path, or a range over a path with its body."""
+    """Holds literal text, a path, or a range over a path with its body."""
 
     text: str = ""
     path: list[Step] | None = None
@@ -37,7 +37,7 @@ class _Block:
 
 
 def parse(template: str) -> list[_Block]:
-    """Raises InvalidArgument with the position of the syntax error."""
+    """Parses a template into blocks. Raises InvalidArgument with the position of a syntax error."""
     if not template:
         raise usage("the jsonpath template is empty", "write one such as {.items[*].metadata.name}")
     if "{" not in template:
@@ -48,7 +48,7 @@ def parse(template: str) -> list[_Block]:
     while position < len(template):
         found = _PARTS.match(template, position)
         if found is None:
-            raise _bad(template, position)
+            raise _syntax_error(template, position)
         inner, text = found[1], found[2]
         if text is not None:
             blocks.append(_Block(text=text))
@@ -57,15 +57,15 @@ def parse(template: str) -> list[_Block]:
                 raise usage("{end} in the jsonpath template has no {range}")
             blocks = open_ranges.pop()
         elif inner.lstrip().startswith("range "):
-            block = _Block(path=_path(inner.strip()[len("range ") :].strip(), template), inside=[])
+            block = _Block(path=_parse_path(inner.strip()[len("range ") :].strip(), template), inside=[])
             blocks.append(block)
             open_ranges.append(blocks)
             assert block.inside is not None
             blocks = block.inside
         elif inner.strip()[:1] in ('"', "'"):
-            blocks.append(_Block(text=_literal(inner.strip(), template)))
+            blocks.append(_Block(text=_parse_literal(inner.strip(), template)))
         else:
-            blocks.append(_Block(path=_path(inner.strip(), template)))
+            blocks.append(_Block(path=_parse_path(inner.strip(), template)))
         position = found.end()
     if open_ranges:
         raise usage("{range} in the jsonpath template has no {end}")
@@ -85,32 +85,32 @@ def _render(blocks: list[_Block], value: object) -> Iterator[str]:
         for step in block.path:
             results = step(results)
         if block.inside is None:
-            yield " ".join(map(_text, results))
+            yield " ".join(map(_as_text, results))
         else:
             for result in results:
                 yield from _render(block.inside, result)
 
 
-def _text(value: object) -> str:
+def _as_text(value: object) -> str:
     return value if isinstance(value, str) else json.dumps(value, ensure_ascii=False)
 
 
-def _bad(template: str, position: int) -> Exception:
+def _syntax_error(template: str, position: int) -> Exception:
     return usage(
         f"cannot parse the jsonpath template at {template[position : position + 30]!r}",
         "write paths such as {.items[*].metadata.name}",
     )
 
 
-def _literal(text: str, template: str) -> str:
+def _parse_literal(text: str, template: str) -> str:
     quoted = text if text[0] == '"' else '"' + text[1:-1].replace('"', '\\"') + '"'
     try:
         return str(json.loads(quoted))
     except ValueError:
-        raise _bad(template, max(template.find(text), 0)) from None
+        raise _syntax_error(template, max(template.find(text), 0)) from None
 
 
-def _path(text: str, template: str) -> list[Step]:
+def _parse_path(text: str, template: str) -> list[Step]:
     text = text.removeprefix("$").removeprefix("@")
     if text and text[0] not in ".[":
         text = "." + text
@@ -121,20 +121,22 @@ def _path(text: str, template: str) -> list[Step]:
     while position < len(text):
         found = _STEP.match(text, position)
         if found is None:
-            raise _bad(template, max(template.find(text[position:]), 0))
-        steps.append(_step(found))
+            raise _syntax_error(template, max(template.find(text[position:]), 0))
+        steps.append(_compile_step(found))
         position = found.end()
     return steps
 
 
-def _step(found: re.Match[str]) -> Step:
+def _compile_step(found: re.Match[str]) -> Step:
     if found["deep"]:
         return lambda values: [hit for value in values for hit in _deep(value, found["deep"])]
     if found["all"] or found["field"] == "*":
         return lambda values: [item for value in values for item in _children(value)]
     if found["index"] is not None:
         number = int(found["index"])
-        return lambda values: [v[number] for v in values if isinstance(v, list) and -len(v) <= number < len(v)]
+        return lambda values: [
+            items[number] for items in values if isinstance(items, list) and -len(items) <= number < len(items)
+        ]
     if found["low"] is not None:
         low, high = (int(found[name]) if found[name] else None for name in ("low", "high"))
         return lambda values: [item for value in values if isinstance(value, list) for item in value[low:high]]
@@ -151,6 +153,7 @@ def _children(value: object) -> list[object]:
 
 
 def _deep(value: object, key: str) -> Iterator[object]:
+    """Yields the values of `key` at any depth, or every descendant for `*`."""
     if isinstance(value, dict) and key in value:
         yield value[key]
     for child in _children(value):
@@ -160,6 +163,7 @@ def _deep(value: object, key: str) -> Iterator[object]:
 
 
 def _filter(found: re.Match[str]) -> Step:
+    """Returns the step for `[?(...)]`, which keeps the children that satisfy the condition."""
     names = [name for name in found["where"].split(".") if name]
     operator, literal = found["op"], found["value"]
     wanted: Any = None
@@ -173,6 +177,7 @@ def _filter(found: re.Match[str]) -> Step:
                 wanted = literal
 
     def holds(item: object) -> bool:
+        """Returns whether the item has the filter's field, and its value passes the comparison, if any."""
         for name in names:
             if not isinstance(item, dict) or name not in item:
                 return False

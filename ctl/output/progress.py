@@ -1,4 +1,4 @@
-"""Progress output: one updating line on a terminal, nothing otherwise. The caller prints the results."""
+"""Shows progress as one updating line on a terminal, and not at all otherwise. The caller prints the results."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ _CLEAR = "\r\033[K"
 
 
 class Progress:
-    """A status line on stderr. Off a terminal it stays silent."""
+    """Shows a status line on stderr, if that is a terminal."""
 
     def __init__(self, app: App) -> None:
         self.is_live = sys.stderr.isatty() and app.environment.get("TERM") != "dumb"

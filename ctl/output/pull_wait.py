@@ -14,10 +14,11 @@ T = TypeVar("T")
 
 
 def awaiting(app: App, write: Callable[[], T], *, limit_ms: int) -> T:
-    """See `pulls.awaiting`."""
+    """Calls `write` through `pulls.awaiting`, and shows the progress of the image pulls that it waits for."""
     is_announced = False
 
     def show(text: str) -> None:
+        """Updates the progress line. The first call also announces the wait."""
         nonlocal is_announced
         if not is_announced:
             is_announced = True

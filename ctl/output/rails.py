@@ -29,12 +29,12 @@ class Row:
 
 
 def ordered(successors: Mapping[str, Sequence[str]], starts: Sequence[str] = ()) -> dict[str, list[str]]:
-    """The nodes in drawing order, each with its successors except those that close a loop."""
-    targets = {target for each in successors.values() for target in each}
+    """Returns the nodes in drawing order, each with its successors except those that close a loop."""
+    targets = {target for following in successors.values() for target in following}
     forward = _without_loops(successors, [*starts, *(node for node in successors if node not in targets), *successors])
     waiting = dict.fromkeys(successors, 0)
-    for each in forward.values():
-        for target in each:
+    for following in forward.values():
+        for target in following:
             waiting[target] += 1
     ready = [node for node in reversed(forward) if not waiting[node]]
     found: dict[str, list[str]] = {}
@@ -49,10 +49,12 @@ def ordered(successors: Mapping[str, Sequence[str]], starts: Sequence[str] = ())
 
 
 def _without_loops(successors: Mapping[str, Sequence[str]], roots: Sequence[str]) -> dict[str, list[str]]:
+    """Returns the graph without the edges that close a loop in a depth-first search from `roots`."""
     forward: dict[str, list[str]] = {}
     path: dict[str, Iterator[str]] = {}
 
     def enter(node: str) -> None:
+        """Pushes a node onto the search path, unless it was visited before."""
         if node not in forward:
             forward[node], path[node] = [], iter(dict.fromkeys(successors[node]))
 
@@ -69,7 +71,7 @@ def _without_loops(successors: Mapping[str, Sequence[str]], roots: Sequence[str]
 
 
 def draw(forward: Mapping[str, Sequence[str]]) -> list[Row] | None:
-    """The rows for a result of `ordered`, all of one width. None: it would take more than `LANES_MAX` lanes."""
+    """Returns rows of equal width for a result of `ordered`, or None if it needs more than `LANES_MAX` lanes."""
     lanes: Lanes = []
     rows: list[Row] = []
     for node, targets in forward.items():
@@ -93,7 +95,7 @@ def draw(forward: Mapping[str, Sequence[str]]) -> list[Row] | None:
 
 
 def _cells(lanes: Lanes, column: int = -1, mark: str = "", joined: Collection[int] = ()) -> str:
-    """One row, in which the `joined` lanes lead to the `mark` in `column`."""
+    """Draws one row, in which the `joined` lanes lead to the `mark` in `column`."""
     left, right = min((column, *joined)), max((column, *joined))
     cells = []
     for at, lane in enumerate(lanes):

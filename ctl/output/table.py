@@ -1,4 +1,4 @@
-"""Tables with aligned columns, coloured on a terminal."""
+"""Prints tables with aligned columns, coloured on a terminal."""
 
 from __future__ import annotations
 
@@ -22,30 +22,31 @@ _CODES: Final = {"bold": 1, "red": 31, "green": 32, "yellow": 33}  # ECMA-48, SG
 
 
 def style(cell: str) -> str:
-    """The colour for a status word, by a name that rich also accepts; empty for any other cell."""
+    """Returns the colour of a status word, by a name that rich also accepts, or "" for any other cell."""
     return _STYLES.get(cell.split(",")[0].split(" ")[0], "")
 
 
 def width(text: str) -> int:
-    """Columns that a text takes on a terminal."""
+    """Returns the number of columns that a text takes on a terminal."""
     if text.isascii():
         return len(text)
-    return sum(0 if unicodedata.combining(c) else 2 if unicodedata.east_asian_width(c) in "WF" else 1 for c in text)
+    return sum(0 if unicodedata.combining(ch) else 2 if unicodedata.east_asian_width(ch) in "WF" else 1 for ch in text)
 
 
 def safe(text: object) -> str:
-    """The text as one line without control characters, so that untrusted text cannot manipulate the terminal."""
+    """Returns the text as one line without control characters, so that it cannot manipulate the terminal."""
     line = str(text)
-    return line if line.isprintable() else "".join(c if c.isprintable() else " " for c in line)
+    return line if line.isprintable() else "".join(char if char.isprintable() else " " for char in line)
 
 
 def columns(header: Sequence[str], rows: Sequence[Sequence[str]]) -> list[int]:
+    """Returns the width of each column."""
     return [max(width(line[at]) for line in (header, *rows)) for at in range(len(header))]
 
 
 def row(cells: Sequence[str], widths: list[int], paint: Callable[[str], str] = str) -> str:
-    """One line of a table; the last column is not padded, to avoid needless wrapping. `widths` grows where a cell needs
-    it."""
+    """Formats one line of a table, and widens `widths` in place where a cell needs it. The last column is not padded,
+    to avoid needless wrapping."""
     clean = [safe(cell) for cell in cells]
     for at, cell in enumerate(clean):
         widths[at] = max(widths[at], width(cell))
@@ -53,6 +54,7 @@ def row(cells: Sequence[str], widths: list[int], paint: Callable[[str], str] = s
 
 
 def layout(header: Sequence[str], rows: Sequence[Sequence[str]], *, show_header: bool = True) -> list[str]:
+    """Returns the lines of a table, without colour."""
     lines = [header, *rows] if show_header else list(rows)
     widths = columns(lines[0], lines[1:]) if lines else []
     return [row(line, widths) for line in lines]
@@ -64,7 +66,7 @@ def show(app: App, header: Sequence[str], rows: Sequence[Sequence[object]], *, s
         app.print_lines(layout(header, cells, show_header=show_header))
         return
     widths = columns(header if show_header else [""] * len(header), cells)
-    lines = [row(each, widths, lambda cell: _painted(cell, style(cell))) for each in cells]
+    lines = [row(line, widths, lambda cell: _painted(cell, style(cell))) for line in cells]
     if show_header:
         lines.insert(0, row(header, widths, lambda name: _painted(name, "bold")))
     sys.stdout.write("".join(f"{line}\n" for line in lines))  # `print` would escape the colour codes

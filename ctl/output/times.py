@@ -6,12 +6,12 @@ from cloudless.wording import span as span
 
 
 def age(since_ms: int, now_ms: int) -> str:
-    """How long ago, in at most two units: `5s`, `3m20s`, `4h`, `12d`; `-` where it is not known."""
+    """Returns an age in at most two units, such as `5s`, `3m20s` or `12d`, or `-` if it is unknown."""
     return span(now_ms - since_ms) if since_ms else "-"
 
 
 def instant(ms: int) -> str:
-    """`2026-01-31T12:00:00Z`, or `-` where it is not known."""
+    """Returns a UTC timestamp such as `2026-01-31T12:00:00Z`, or `-` if it is unknown."""
     if not ms:
         return "-"
     from datetime import UTC, datetime

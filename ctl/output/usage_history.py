@@ -24,8 +24,8 @@ class Metric(NamedTuple):
 
 
 def mean(series: usage_pb2.UsageSeries, field: str) -> float | None:
-    """Over the minutes in which it was measured."""
-    points = [point for point in series.points if _value(point, field) is not None]
+    """Returns the mean of a field over the minutes in which it was measured, or None if there are none."""
+    points = [point for point in series.points if _field_or_none(point, field) is not None]
     minutes = sum(point.minutes for point in points)
     return sum(getattr(point, field) * point.minutes for point in points) / minutes if minutes else None
 
@@ -38,9 +38,9 @@ def show_columns(
     *,
     show_header: bool,
 ) -> None:
-    """A row for each named series, with the metrics side by side."""
+    """Prints a row for each named series, with the metrics side by side."""
     header = ["NAME", *(cell for metric in metrics for cell in (metric.title.upper(), "MEAN", "PEAK"))]
-    cells = [[name, *(cell for each in metrics for cell in _cells(history, series, each))] for name, series in rows]
+    cells = [[name, *(cell for metric in metrics for cell in _cells(history, series, metric))] for name, series in rows]
     table.show(app, header, cells, show_header=show_header)
 
 
@@ -52,7 +52,7 @@ def show_rows(
     *,
     show_header: bool,
 ) -> None:
-    """A row for each metric that a named series has."""
+    """Prints a row for each metric that a named series has."""
     cells = [
         [name, metric.title, *_cells(history, series, metric)]
         for name, series in rows
@@ -68,8 +68,12 @@ def legend(history: usage_pb2.UsageHistory) -> str:
 
 
 def _cells(history: usage_pb2.UsageHistory, series: usage_pb2.UsageSeries, metric: Metric) -> list[str]:
-    """The sparkline, from zero to the series' own peak; the mean; the peak."""
-    peaks = {point.time_ms: value for point in series.points if (value := _value(point, metric.peak_field)) is not None}
+    """Returns three cells: a sparkline scaled from zero to the series' own peak, the mean, and the peak."""
+    peaks = {
+        point.time_ms: value
+        for point in series.points
+        if (value := _field_or_none(point, metric.peak_field)) is not None
+    }
     average = mean(series, metric.mean_field)
     if average is None:
         return ["", "-", "-"]
@@ -82,6 +86,6 @@ def _cells(history: usage_pb2.UsageHistory, series: usage_pb2.UsageSeries, metri
     return [line, metric.write(average), metric.write(highest)]
 
 
-def _value(point: usage_pb2.UsagePoint, field: str) -> float | None:
+def _field_or_none(point: usage_pb2.UsagePoint, field: str) -> float | None:
     absent = point.DESCRIPTOR.fields_by_name[field].has_presence and not point.HasField(field)
     return None if absent else getattr(point, field)

@@ -1,4 +1,4 @@
-"""Resource types in `cloudlessctl`: how each is named, listed, printed, written and deleted.
+"""Defines the resource types in `cloudlessctl`: how each is named, listed, printed, written and deleted.
 
 The modules of this package are the framework, and import no type's package. Each type has a package whose `resource`
 module defines a `Resource` named after it in upper case, such as `node.resource.NODE`. `find` imports it on first use.
@@ -35,7 +35,7 @@ def load(kind: Kind) -> Resource:
 
 
 def find(word: str) -> Resource:
-    """The type with this singular, plural or alias. Raises InvalidArgument with a suggestion."""
+    """Returns the type with this singular, plural or alias. Raises InvalidArgument with a suggestion."""
     lower = word.lower()
     for kind in kinds.TYPES:
         if lower in kind.names:
@@ -52,5 +52,6 @@ def find(word: str) -> Resource:
 
 
 def find_many(word: str) -> Resource:
-    """Like `find`, for commands that act on a whole type. Also accepts `jobs` and `crons`, which filter workloads."""
+    """Works like `find`, for commands that act on a whole type. Also accepts `jobs` and `crons`, which filter
+    workloads."""
     return load(kinds.WORKLOAD).subsets[word.lower()] if word.lower() in kinds.WORKLOAD_SUBSETS else find(word)

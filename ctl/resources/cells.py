@@ -8,17 +8,17 @@ from cloudless.core.syntax import quantity
 
 
 def labels(pairs: Any) -> str:
-    """`tier=web,spot`: a label without a value is its key alone."""
+    """Formats labels as in `tier=web,spot`: a label without a value is its key alone."""
     return ",".join(f"{key}={value}" if value else key for key, value in sorted(pairs.items()))
 
 
 def rough_cpu(millis: int) -> str:
-    """CPUs to about three digits, for display: `250m`, `1.24`, `16`."""
+    """Formats CPUs to about three digits: `250m`, `1.24`, `16`."""
     return quantity.format_cpu(millis) if millis < 1000 else f"{millis / 1000:.2f}".rstrip("0").rstrip(".")
 
 
 def rough_bytes(count: int) -> str:
-    """A size to about three digits, for display: `1.5Gi`, `64Mi`."""
+    """Formats a size to about three digits: `1.5Gi`, `64Mi`."""
     value, unit = float(count), ""
     for unit in ("", "Ki", "Mi", "Gi", "Ti"):
         if value < 1024 or unit == "Ti":

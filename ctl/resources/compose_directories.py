@@ -18,10 +18,10 @@ _NAMED_MAX: Final = 5
 
 
 def nearest_project(environment: Mapping[str, str], directory: Path) -> list[str]:
-    """The files of the project in an absolute directory, or else in the nearest parent that has one."""
+    """Returns the files of the project in an absolute directory, or else in the nearest parent that has one."""
     directory = Path(os.path.normpath(directory))
     found = (_project_files(environment, home) for home in (directory, *directory.parents))
-    return listed_files(environment) or [os.path.relpath(each) for each in next(filter(None, found), [])]
+    return listed_files(environment) or [os.path.relpath(file) for file in next(filter(None, found), [])]
 
 
 def listed_files(environment: Mapping[str, str]) -> list[str]:
@@ -31,9 +31,11 @@ def listed_files(environment: Mapping[str, str]) -> list[str]:
 
 
 def divide(app: App, directory: Path, entries: list[Path]) -> tuple[dict[Path, list[Path]], list[Path]]:
-    """The files of each project among a directory's sorted `entries`, and the entries that are to be read besides.
+    """Returns the files of each project among a directory's sorted `entries`, and the other entries that are to be
+    read.
 
-    A project's other YAML files configure its programs, so only native manifests among them are read."""
+    A project's other YAML files configure its programs, so only native manifests among them are read.
+    """
     from cloudless.manifest.compose_files import DEFAULT_NAMES
 
     projects: dict[Path, list[Path]] = {}
@@ -60,7 +62,7 @@ def divide(app: App, directory: Path, entries: list[Path]) -> tuple[dict[Path, l
 
 
 def note_overrides(app: App, files: Sequence[str]) -> None:
-    """Like Compose, -f FILE reads no override file. The user may expect that it does."""
+    """Prints a note if a single -f FILE has an override file beside it, which, as in Compose, is not read."""
     from cloudless.manifest.compose_discovery import first_file
     from cloudless.manifest.compose_files import DEFAULT_NAMES, OVERRIDE_NAMES
 
@@ -76,7 +78,7 @@ def _project_files(environment: Mapping[str, str], home: Path) -> list[Path]:
 
 
 def _start(path: Path) -> bytes:
-    """Empty if it cannot be read."""
+    """Returns the first MiB of a file; empty if it cannot be read."""
     with suppress(OSError):
         if path.is_file():
             with path.open("rb") as file:

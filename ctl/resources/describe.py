@@ -1,4 +1,4 @@
-"""Formatting shared by the `describe` output of all types. These functions return lines and print nothing."""
+"""Formats the parts that the `describe` output of all types shares. These functions return lines and print nothing."""
 
 from __future__ import annotations
 
@@ -17,13 +17,13 @@ _COMMAND_WIDTH: Final = 100
 
 
 def pair(label: str, value: object, indent: int = 0) -> str:
-    """`Label: value`. An empty label continues the previous value."""
+    """Formats `Label: value`. An empty label continues the previous value."""
     text = table.safe(value)
     return f"{' ' * indent}{label and label + ':':<{_LABEL_WIDTH - indent}} {text or '-'}".rstrip()
 
 
 def block(title: str, lines: Iterable[str]) -> Iterator[str]:
-    """A titled, indented block; `Title: none` when it is empty."""
+    """Yields a titled, indented block; `Title: none` when it is empty."""
     body = list(lines)
     if not body:
         yield pair(title, "none")
@@ -37,7 +37,7 @@ def rows(header: Sequence[str], cells: Sequence[Sequence[object]]) -> list[str]:
 
 
 def amounts(message: spec_pb2.ResourceAmounts) -> str:
-    """`cpu 250m, memory 128Mi`, omitting zeros."""
+    """Formats resource amounts as in `cpu 250m, memory 128Mi`, omitting zeros."""
     parts = []
     for key, write in (
         ("cpu_millis", rough_cpu),
@@ -53,7 +53,7 @@ def amounts(message: spec_pb2.ResourceAmounts) -> str:
 
 
 def command(words: Iterable[str]) -> str:
-    """A command on one line, shortened if it is a whole script."""
+    """Formats a command on one line, shortened if it is a whole script."""
     text = " ".join(" ".join(words).split())
     return text if len(text) <= _COMMAND_WIDTH else text[: _COMMAND_WIDTH - 3] + "..."
 
@@ -63,14 +63,14 @@ def labels(values: Any) -> str:
 
 
 def metadata_lines(item: Any) -> Iterator[str]:
-    """The first lines of a namespaced resource's description."""
+    """Yields the first lines of a namespaced resource's description: name, namespace and labels."""
     yield pair("Name", item.metadata.name)
     yield pair("Namespace", item.metadata.namespace)
     yield pair("Labels", labels(item.metadata.labels))
 
 
 def selector(message: Any) -> str:
-    """A LabelSelector, as `-l` takes it. Empty if it selects everything."""
+    """Formats a LabelSelector as `-l` takes it; empty if it selects everything."""
     from cloudless.core.syntax.label_matching import describe_requirements
 
     terms = [f"{key}={value}" for key, value in sorted(message.match_labels.items())]
@@ -78,6 +78,6 @@ def selector(message: Any) -> str:
 
 
 def fields(values: Mapping[str, Any]) -> Iterator[str]:
-    """The default description: one line for each field."""
+    """Yields the default description: one line for each field."""
     for key, value in values.items():
         yield pair(key, ", ".join(f"{k}={v}" for k, v in value.items()) if isinstance(value, dict) else value)

@@ -1,4 +1,4 @@
-"""The GPUs of a node and of a replica, for `describe`."""
+"""Formats the GPUs of a node and of a replica, for `describe`."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ if TYPE_CHECKING:
 
 
 def gpu_rows(view: control_pb2.NodeView) -> list[str]:
-    uses, cells = {each.name: each for each in view.gpu_uses}, []
+    uses, cells = {entry.name: entry for entry in view.gpu_uses}, []
     for device in view.node.device.cdi_devices:
         use = uses.get(device.name)
         state = "free" if use is None else "reserved" if use.exclusive else f"shared by {use.replicas}"
@@ -23,4 +23,6 @@ def gpu_rows(view: control_pb2.NodeView) -> list[str]:
 
 
 def with_gpus(reserved: str, allocations: Iterable[types_pb2.GpuAllocation]) -> str:
-    return ", ".join([reserved, *dict.fromkeys(each.device.name + " (shared)" * each.shared for each in allocations)])
+    """Appends the names of the allocated GPUs to the text of a replica's reserved resources."""
+    names = (f"{gpu.device.name} (shared)" if gpu.shared else gpu.device.name for gpu in allocations)
+    return ", ".join([reserved, *dict.fromkeys(names)])

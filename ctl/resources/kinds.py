@@ -1,4 +1,4 @@
-"""The names of all resource types that `cloudlessctl` can list. Importing this module loads none of them."""
+"""Names all resource types that `cloudlessctl` can list. Importing this module loads none of them."""
 
 from __future__ import annotations
 

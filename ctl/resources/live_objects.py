@@ -26,7 +26,8 @@ class LiveObject:
 
 
 def find(app: App, word: str, name: str) -> LiveObject:
-    """Raises NotFound, or InvalidArgument for a type that cannot be read back as a manifest."""
+    """Fetches a resource with its manifest. Raises NotFound, or InvalidArgument for a type that cannot be read back as
+    one."""
     resource = resources.find(word)
     if resource.stub is None or resource.to_manifest is None:
         editable = ", ".join(kind.plural for kind in kinds.APPLIED if resources.load(kind).to_manifest)

@@ -68,7 +68,7 @@ def _dag_bundles(
 
     def is_deployed(service: str) -> bool:
         running = () if offline else app.fabric.listed("Workload", [(app.namespace, "")], COMPOSE_SERVICE)
-        return any(each.metadata.labels[COMPOSE_SERVICE] == service for each in running)
+        return any(workload.metadata.labels[COMPOSE_SERVICE] == service for workload in running)
 
     try:
         return divide(files, recursive=recursive, is_deployed=is_deployed)
@@ -83,7 +83,8 @@ def workstation(app: App, compose: ComposeSettings) -> Workstation:
 
 
 def connected(app: App, local: Workstation, *, adopting: bool = False) -> Workstation:
-    """Asks the fabric only for a Compose project, so a mistake in a file is reported even without a context."""
+    """Returns the workstation with lazy lookups in the fabric and in git. Only a Compose project asks the fabric, so a
+    mistake in a file is reported even without a context."""
     from cloudless.manifest.git_history import deleted_in_git, outside_checkout
 
     recorded, deployed = cache(lambda: app.fabric.volume_content()), cache(lambda: app.fabric.deployed())
@@ -108,7 +109,7 @@ def read_sources(
     build: Build | None = None,
     is_shown: Callable[[Problem], bool] | None = None,
 ) -> Parsed:
-    """Like `read_all`, for files that have been read. `is_shown` selects the warnings to print."""
+    """Works like `read_all`, for files that have been read. `is_shown` selects the warnings to print."""
     from cloudless.manifest import parse
 
     # If every manifest specifies its namespace, no context is needed to read them.
@@ -138,7 +139,7 @@ def read_sources(
             app.note_once(line)
     if not parsed.every and not parsed.warnings:
         raise InvalidArgument(
-            f"there is no manifest in {', '.join('-' if each.name == 'stdin' else each.name for each in sources)}",
+            f"there is no manifest in {', '.join('-' if file.name == 'stdin' else file.name for file in sources)}",
             reason="BadManifest",
             remedy="`cloudlessctl explain` lists the fields of a manifest",
         )
@@ -169,7 +170,7 @@ def _namespace(app: App) -> str:
         return "default"
 
 
-def _kustomized(command: str, folder: Path) -> InvalidArgument:
+def _kustomize_error(command: str, folder: Path) -> InvalidArgument:
     return InvalidArgument(
         f"{folder} is a Kustomize directory and must be built first",
         reason="Kustomized",
@@ -190,16 +191,16 @@ def sources_of(app: App, files: Sequence[str], *, recursive: bool = False) -> It
             raise InvalidArgument("manifests are read from files, directories and stdin, not from URLs", remedy=remedy)
         path = Path(name)
         if path.name in KUSTOMIZATIONS and path.is_file():
-            raise _kustomized(command, path.parent)
+            raise _kustomize_error(command, path.parent)
         if path.is_dir():
             entries = sorted(path.rglob("*") if recursive else path.glob("*"))
             projects, every = compose_directories.divide(app, path, entries)
             for project, members in projects.items():
-                yield from (Source(str(p), _bytes(p), str(project)) for p in members)
+                yield from (Source(str(file), _bytes(file), str(project)) for file in members)
             for made in every:
                 if made.name in KUSTOMIZATIONS:
-                    raise _kustomized(command, made.parent)
-            found = [p for p in every if p.suffix in SUFFIXES]
+                    raise _kustomize_error(command, made.parent)
+            found = [file for file in every if file.suffix in SUFFIXES]
             _note_unread(app, entries, has_manifests=bool(found or projects))
             if not projects:
                 found = found or _models(app, every)
@@ -208,7 +209,7 @@ def sources_of(app: App, files: Sequence[str], *, recursive: bool = False) -> It
                 raise InvalidArgument(
                     f"{name} holds no manifests", remedy=f"put files that end in {', '.join(SUFFIXES)} there{deeper}"
                 )
-            yield from (Source(str(p), _bytes(p), str(p)) for p in found if p.is_file())
+            yield from (Source(str(file), _bytes(file), str(file)) for file in found if file.is_file())
         elif path.suffix == ".py" and path.is_file():
             builder = f"python {shlex.quote(name)} | {command} -f -"
             remedy = f"`cloudlessctl apply` reads Airflow's DAG files; for a WorkflowBuilder, run: {builder}"
@@ -218,15 +219,15 @@ def sources_of(app: App, files: Sequence[str], *, recursive: bool = False) -> It
 
 
 def _models(app: App, entries: Sequence[Path]) -> list[Path]:
-    """The executable processes, with the decisions and forms that they link to."""
-    found = [each for each in entries if each.suffix in _MODELS and each.is_file() and not each.name.startswith(".")]
+    """Returns the files of executable BPMN processes, with the decisions and forms that they link to."""
+    found = [path for path in entries if path.suffix in _MODELS and path.is_file() and not path.name.startswith(".")]
     if not found:
         return []
     from cloudless.manifest.bpmn_files import idle_files
 
-    idle = idle_files({str(each): _bytes(each) for each in found})
+    idle = idle_files({str(path): _bytes(path) for path in found})
     _note_skipped(app, "these files are skipped, because they belong to no executable process", sorted(idle))
-    return [each for each in found if str(each) not in idle]
+    return [path for path in found if str(path) not in idle]
 
 
 def _note_skipped(app: App, why: str, names: Sequence[str]) -> None:
@@ -235,11 +236,12 @@ def _note_skipped(app: App, why: str, names: Sequence[str]) -> None:
 
 
 def _note_unread(app: App, entries: Sequence[Path], *, has_manifests: bool) -> None:
-    """Processes beside manifests or a Compose project may be for an engine that those run."""
+    """Prints notes on the BPMN files and DAG directories that are not read. Processes beside manifests or a Compose
+    project may be for an engine that those run."""
     if has_manifests:
-        processes = [str(each) for each in entries if each.suffix == ".bpmn"]
+        processes = [str(path) for path in entries if path.suffix == ".bpmn"]
         _note_skipped(app, "beside YAML or JSON files, BPMN files are read only if -f names them", processes)
-    for directory in (each for each in entries if each.name == "dags" and any(each.glob("*.py"))):
+    for directory in (path for path in entries if path.name == "dags" and any(path.glob("*.py"))):
         app.note(f"note: DAG files are read only if -f names them or their directory: {directory}")
 
 

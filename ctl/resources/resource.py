@@ -1,4 +1,4 @@
-"""`Resource`: everything that the generic commands need to know about a resource type."""
+"""Defines `Resource`: everything that the generic commands need to know about a resource type."""
 
 from __future__ import annotations
 
@@ -84,23 +84,26 @@ class Resource:
         columns = [column for column in self.columns if wide or not column.wide]
         if with_namespace and self.namespaced:
             columns.insert(0, Column("NAMESPACE", lambda item, _: self.namespace(item)))
-        return [c.header for c in columns], [[c.cell(item, at) or "-" for c in columns] for item in items]
+        return [column.header for column in columns], [
+            [column.cell(item, at) or "-" for column in columns] for item in items
+        ]
 
 
 def described_in(module: str) -> Callable[[App, object], Iterator[str]]:
-    """That module's `describe`, imported on first use: it draws on other types, which a listing does not need."""
+    """Returns that module's `describe`, imported on first use: it draws on other types, which a listing does not
+    need."""
     return lambda app, item: importlib.import_module(module).describe(app, item)
 
 
 def default_namespace(app: App, kind: Kind) -> str:
-    """The namespace of a resource that is named on the command line. Empty: it is fabric-wide."""
+    """Returns the namespace of a resource that is named on the command line; empty if it is fabric-wide."""
     if not kind.namespaced:
         return ""
     return app.explicit_namespace if kind.namespace_optional else app.namespace
 
 
 def by_prefix(items: Sequence[Message], key: Callable[[Any], str], text: str, kind: str) -> Any:
-    """The item with this name, or the only one with this prefix. Raises NotFound, InvalidArgument."""
+    """Returns the item with this name, or the only one with this prefix. Raises NotFound, InvalidArgument."""
     exact = [item for item in items if key(item) == text]
     found = exact or [item for item in items if text and key(item).startswith(text)]
     if len(found) == 1:

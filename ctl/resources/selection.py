@@ -16,8 +16,8 @@ _SELECTABLE: Final = (*kinds.APPLIED, kinds.NODE)
 
 
 def selected(app: App, what: Sequence[str], selector: str, *, confirmed: bool) -> list[tuple[Resource, str, str]]:
-    """(type, namespace, name) of each match. `what` is one word: a type, or several joined by commas. An empty selector
-    matches everything. Raises InvalidArgument if a fabric-wide resource matches, unless `confirmed`."""
+    """Returns the (type, namespace, name) of each match. `what` is one word: a type, or several joined by commas. An
+    empty selector matches everything. Raises InvalidArgument if a fabric-wide resource matches, unless `confirmed`."""
     if len(what) != 1 or "/" in what[0]:
         raise usage("-l and --all take a type, as in `delete workloads --all`", "give the type without names")
     found = []

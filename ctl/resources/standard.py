@@ -28,7 +28,8 @@ def standard(
     describe: Callable[[App, Any], Iterator[str]] | None = None,
     status: Callable[[Any], dict[str, Any]] | None = None,
 ) -> Resource:
-    """`describe` defaults to the manifest's fields. `status` returns the `status` of `-o json` and `-o yaml`."""
+    """Builds a kind's Resource. `describe` defaults to the manifest's fields. `status` returns the `status` of `-o
+    json` and `-o yaml`."""
     kind = stub.kind
 
     def data(item: Any) -> dict[str, Any]:
@@ -51,6 +52,6 @@ def standard(
 
 
 def with_revision(manifest: dict[str, Any], item: Any) -> dict[str, Any]:
-    """The manifest with the record's revision and timestamps in its metadata."""
+    """Returns the manifest with the record's revision and timestamps in its metadata."""
     times = {"createdAt": instant(item.created_at_ms), "updatedAt": instant(item.updated_at_ms)}
     return manifest | {"metadata": manifest["metadata"] | {"revision": item.revision, **times}}

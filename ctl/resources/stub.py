@@ -1,4 +1,4 @@
-"""The standard RPCs of a kind, found by their names.
+"""Calls the standard RPCs of a kind, found by their names.
 
 For a kind `Thing`, the gRPC service has `GetThing` and `DeleteThing` (`namespace`, `name`), `PutThing` (`metadata`,
 `spec`, `dry_run`, `expected_revision`), `ListThings`, and optionally `WatchThings`. Each takes a `<method>Request`.
@@ -56,13 +56,13 @@ def fill_spec(document: Any, message: Any) -> None:
 
 @dataclass(frozen=True)
 class Stub:
-    """Every method raises CloudlessError if the coordinator refuses the call."""
+    """Calls one kind's RPCs. Every method raises CloudlessError if the coordinator refuses the call."""
 
     kind: Kind
     put_verb: str = "Put"
 
     def items(self, app: App, query: Query) -> tuple[list[Any], int]:
-        """All matching records, and the revision to watch from."""
+        """Returns all matching records, and the revision to watch from."""
         method: Paged[Any, Any, Any] = getattr(rpc, f"List{self.kind.plural_name}")
         return method.pages(app.client, self._query(method, query))
 
@@ -79,7 +79,8 @@ class Stub:
         expected_revision: int | None = None,
         allow_wider: bool = False,
     ) -> Any:
-        """Returns the response. Raises Conflict if the record's revision is not `expected_revision`."""
+        """Writes a document, and returns the response. Raises Conflict if the record's revision is not
+        `expected_revision`."""
         from cloudless.deploy.requests import put_request
 
         method, request = self._method(self.put_verb), put_request(document, verb=self.put_verb)
@@ -117,10 +118,11 @@ class Stub:
         return method
 
     def _named(self, method: Rpc[Any, Any], namespace: str, name: str) -> Any:
+        """Builds a request that names one resource."""
         return method.request(name=name, **({"namespace": namespace} if self.kind.namespaced else {}))
 
     def _query(self, method: Rpc[Any, Any], query: Query, **fields: Any) -> object:
-        """A request takes its filter either as `options` or as fields of its own."""
+        """Builds a list or watch request, which takes its filter either as `options` or as fields of its own."""
         request = method.request(**fields)
         target = request.options if "options" in request.DESCRIPTOR.fields_by_name else request
         for field, value in query.options().ListFields():

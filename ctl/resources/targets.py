@@ -19,7 +19,8 @@ def _bare(kind: str, name: str) -> str:
 
 
 def targets(words: Sequence[str], *, default_type: str = "") -> list[tuple[str, str]]:
-    """(type, name) of each resource: `TYPE NAME...`, `TYPE/NAME...`, or `NAME...` where a type is implied."""
+    """Returns the (type, name) of each resource: `TYPE NAME...`, `TYPE/NAME...`, or `NAME...` where a type is
+    implied."""
     if not words:
         raise usage("no resource was given", "name it as TYPE NAME or TYPE/NAME")
     if "/" not in words[0] and any("/" in word for word in words[1:]) and not default_type:

@@ -1,4 +1,4 @@
-"""The local terminal: raw mode, standard streams and signals.
+"""Handles the local terminal: raw mode, standard streams and signals.
 
 May import: no other package of `ctl`.
 """

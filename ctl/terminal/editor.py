@@ -29,13 +29,13 @@ def edit(text: str, environment: Mapping[str, str], *, suffix: str) -> str:
             # Not `subprocess.run`: on an interrupt it kills the editor, which then cannot restore the terminal.
             status = subprocess.Popen([*shlex.split(editor.replace(os.sep, "/")), path]).wait()
         except (OSError, ValueError) as error:
-            raise _failed(f"cannot start editor {editor}: {error}") from None
+            raise _editor_error(f"cannot start editor {editor}: {error}") from None
         if status:
-            raise _failed(f"editor {editor} exited with status {status}")
+            raise _editor_error(f"editor {editor} exited with status {status}")
         return path.read_bytes().decode("utf-8-sig").replace("\r\n", "\n")
     finally:
         path.unlink(missing_ok=True)
 
 
-def _failed(message: str) -> InvalidArgument:
+def _editor_error(message: str) -> InvalidArgument:
     return InvalidArgument(message, reason="NoEditor", remedy="set EDITOR to an installed editor")

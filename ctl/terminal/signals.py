@@ -1,4 +1,4 @@
-"""Signal handling: the first signal shuts down gracefully within a deadline, and the second exits immediately.
+"""Handles signals: the first shuts down gracefully within a deadline, and the second exits immediately.
 
 SIGINT, SIGTERM and SIGHUP all raise KeyboardInterrupt, so files, the terminal and calls are cleaned up the same way. If
 cleanup hangs, for example in a library that waits for a thread or a coordinator, the process is terminated.
@@ -38,8 +38,8 @@ def prepare() -> None:
 
 
 def has_arrived() -> bool:
-    """Whether a signal has arrived. Any later error may be caused by it: an interrupt inside a library can surface as a
-    different exception."""
+    """Returns whether a signal has arrived. Any later error may be caused by it: an interrupt inside a library can
+    surface as a different exception."""
     return _first is not None
 
 
@@ -52,18 +52,18 @@ def keep(held: object) -> None:
 
 
 def is_termination() -> bool:
-    """Whether the first signal was SIGTERM or SIGHUP rather than SIGINT."""
+    """Returns whether the first signal was SIGTERM or SIGHUP rather than SIGINT."""
     return _first is not None and _first[0] != signal.SIGINT
 
 
 def code(own: int) -> int:
-    """The exit status: 128 plus the signal number after SIGTERM or SIGHUP, as in a shell, else the command's `own`.
-    After SIGINT the command decides, because Ctrl-C may be its normal way to end."""
+    """Returns the exit status: 128 plus the signal number after SIGTERM or SIGHUP, as in a shell, else the command's
+    `own`. After SIGINT the command decides, because Ctrl-C may be its normal way to end."""
     return 128 + _first[0] if _first is not None and is_termination() else own
 
 
 def is_same(first_s: float) -> bool:
-    """Whether a signal that arrives now duplicates the one at monotonic time `first_s`."""
+    """Returns whether a signal that arrives now duplicates the one at monotonic time `first_s`."""
     return time.monotonic() - first_s < _SAME_WITHIN_S
 
 
@@ -79,6 +79,7 @@ def restoring(restore: Callable[[], object]) -> Iterator[None]:
 
 
 def _handle(number: int, _frame: object) -> None:
+    """Raises KeyboardInterrupt for the first signal and starts the grace period; ends the process at a later one."""
     global _first
     if interrupts.was_dropped():
         if _kept or _is_cleaning_up():
@@ -95,7 +96,7 @@ def _handle(number: int, _frame: object) -> None:
 
 
 def _is_cleaning_up() -> bool:
-    """Whether the main thread is already cleaning up after the interrupt. Call it from that thread."""
+    """Returns whether the main thread is already cleaning up after the interrupt. Call it from that thread."""
     error = sys.exc_info()[1]
     while error is not None and not isinstance(error, KeyboardInterrupt):
         error = error.__context__
@@ -114,6 +115,7 @@ def _enforce_grace_period(main_thread: int) -> None:
 
 
 def _end() -> None:
+    """Runs the registered restore functions, and exits the process at once with 128 plus the signal number."""
     for restore in reversed(_restores):
         with suppress(Exception):
             restore()

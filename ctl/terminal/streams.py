@@ -68,6 +68,7 @@ def prepare() -> None:
 
 
 def _text(before: TextIO, raw: io.FileIO) -> TextIO:
+    """Returns the text stream to use for `raw`, with its encoding and buffering; on a Windows console, `before`."""
     if (console := windows.mode(raw.fileno())) is not None:
         windows.mode(raw.fileno(), console | windows.SEQUENCES)
         return before  # Python's own stream writes Unicode, whatever the code page

@@ -1,4 +1,5 @@
-"""The local terminal: escaping of control characters, and raw mode, window size and input for interactive programs."""
+"""Handles the local terminal: escapes control characters, and provides raw mode, size and input for interactive
+programs."""
 
 from __future__ import annotations
 
@@ -28,7 +29,9 @@ _COLOURED: Final = re.compile(r"(\x1b[^\n]*)\n")
 
 def sanitize(text: str) -> str:
     """Replaces control characters in untrusted text with spaces, keeping newlines and tabs."""
-    return text if text.isprintable() else "".join(c if c.isprintable() or c in "\n\t" else " " for c in text)
+    return (
+        text if text.isprintable() else "".join(char if char.isprintable() or char in "\n\t" else " " for char in text)
+    )
 
 
 def sanitize_lines(lines: bytes) -> bytes:
@@ -39,12 +42,12 @@ def sanitize_lines(lines: bytes) -> bytes:
 
 
 def plain(text: str) -> str:
-    """A program's output without control sequences and colours."""
+    """Returns a program's output without control sequences and colours."""
     return sanitize(_CONTROL_SEQUENCE.sub("", re.sub(r"\x1b\[[0-9;:]*m", "", text)))
 
 
 def size() -> tuple[int, int]:
-    """(columns, rows) of the terminal on stdout, or 80 x 24."""
+    """Returns the (columns, rows) of the terminal on stdout, or 80 x 24."""
     try:
         found = os.get_terminal_size(sys.stdout.fileno())
     except (OSError, ValueError):
@@ -126,8 +129,8 @@ def on_signals(report: Callable[[int], bool]) -> Iterator[None]:
         if heard_s is None and report(number):
             heard_s = time.monotonic()
             return
-        for each, handler in before.items():
-            signal.signal(each, handler)
+        for caught, handler in before.items():
+            signal.signal(caught, handler)
         signal.raise_signal(number)
 
     for number in before:

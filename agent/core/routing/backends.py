@@ -24,8 +24,9 @@ NODE: Final = "node:"  # key prefix of a node port with its own backends; any bo
 
 @dataclass(frozen=True, slots=True)
 class Backends:
-    """The (address, port) targets of one service port, in round-robin order; a target with more weight is repeated.
-    `sticky`: each client always gets the same target. `node_port`: a host port with the same targets; 0: none."""
+    """Holds the (address, port) targets of one service port, in round-robin order; a target with more weight is
+    repeated. `sticky`: each client always gets the same target. `node_port`: a host port with the same targets; 0:
+    none."""
 
     targets: tuple[tuple[str, int], ...]
     sticky: bool = False
@@ -37,8 +38,8 @@ def backends_of(
     distance: Distance = lambda _: 0,
     entrances: Container[Entrance] = (),
 ) -> dict[Key, Backends]:
-    """The backends of every virtual IP and port that has any, ranked by `distance`. `entrances`: the node ports that
-    are open on this host."""
+    """Returns the backends of every virtual IP and port that has any, ranked by `distance`. `entrances`: the node ports
+    that are open on this host."""
     found: dict[Key, Backends] = {}
     for service in services:
         if not service.virtual_ip:
@@ -59,33 +60,33 @@ def backends_of(
 
 
 def without(service: CatalogueService, silent: Container[str]) -> CatalogueService:
-    """The service without the endpoints at these addresses, unless none would be left."""
-    left = tuple(each for each in service.endpoints if each.address not in silent)
+    """Returns the service without the endpoints at these addresses, unless none would be left."""
+    left = tuple(endpoint for endpoint in service.endpoints if endpoint.address not in silent)
     return dataclasses.replace(service, endpoints=left) if left else service
 
 
 def within(services: Iterable[CatalogueService], inside: Callable[[str], bool]) -> list[CatalogueService]:
-    """The services with only the endpoints whose address satisfies `inside`."""
+    """Returns the services with only the endpoints whose address satisfies `inside`."""
     found = []
     for service in services:
-        left = tuple(each for each in service.endpoints if inside(each.address))
+        left = tuple(endpoint for endpoint in service.endpoints if inside(endpoint.address))
         found.append(service if left == service.endpoints else dataclasses.replace(service, endpoints=left))
     return found
 
 
 def targets_of(service: CatalogueService, at: int | None, distance: Distance) -> tuple[tuple[str, int], ...]:
-    """The `Backends.targets` of the service's port at index `at`. None selects the unlisted ports, whose targets have
-    port 0."""
-    serving = [each for each in service.endpoints if at is None or each.ports[at]]
+    """Returns the `Backends.targets` of the service's port at index `at`. None selects the unlisted ports, whose
+    targets have port 0."""
+    serving = [endpoint for endpoint in service.endpoints if at is None or endpoint.ports[at]]
     if service.publish_not_ready:
         # Prefer ready replicas, so that a rolling update sends nothing to a replica that is still starting.
-        ready = {each.backend for each in serving if not each.not_ready}
-        serving = [each for each in serving if not each.not_ready or each.backend not in ready]
+        ready = {endpoint.backend for endpoint in serving if not endpoint.not_ready}
+        serving = [endpoint for endpoint in serving if not endpoint.not_ready or endpoint.backend not in ready]
     if service.prefer_close:
         serving = closest(serving, distance)
     if service.weights:
         return turns(_shares(serving, service.weights, at))
-    return tuple(_target(each, at) for each in serving)
+    return tuple(_target(endpoint, at) for endpoint in serving)
 
 
 def _target(endpoint: ServiceEndpoint, at: int | None) -> tuple[str, int]:
@@ -95,15 +96,17 @@ def _target(endpoint: ServiceEndpoint, at: int | None) -> tuple[str, int]:
 def _shares(
     serving: Iterable[ServiceEndpoint], weights: Sequence[int], at: int | None
 ) -> Mapping[tuple[str, int], int]:
-    """Each replica's share of a port's traffic: an equal part of its backend's weight."""
-    serving = [each for each in serving if each.backend < len(weights)]
-    beside = Counter(each.backend for each in serving)
+    """Returns each replica's share of a port's traffic: an equal part of its backend's weight."""
+    serving = [endpoint for endpoint in serving if endpoint.backend < len(weights)]
+    beside = Counter(endpoint.backend for endpoint in serving)
     whole = math.lcm(*beside.values())
-    return {_target(each, at): weights[each.backend] * whole // beside[each.backend] for each in serving}
+    return {
+        _target(endpoint, at): weights[endpoint.backend] * whole // beside[endpoint.backend] for endpoint in serving
+    }
 
 
 def entrances_on(node_id: str, services: Iterable[CatalogueService]) -> frozenset[Entrance]:
-    """The node ports that services request on this node."""
+    """Returns the node ports that services request on this node."""
     return frozenset(
         _entrance(port, node_port)
         for service in services

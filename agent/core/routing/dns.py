@@ -30,8 +30,8 @@ _OWNER: Final = b"\xc0\x0c"  # a pointer to the question's name
 
 @dataclass(frozen=True, slots=True)
 class Query:
-    """`labels` are in lower case; `question` is the section as received. `udp_bytes`: the size limit of a UDP
-    response."""
+    """Holds a parsed query. `labels` are in lower case; `question` is the section as received. `udp_bytes`: the size
+    limit of a UDP response."""
 
     id: int
     labels: tuple[str, ...]
@@ -44,7 +44,7 @@ class Query:
 
 @dataclass(frozen=True, slots=True)
 class Record:
-    """`owner`: the labels of the record's name; None: the question's name."""
+    """Holds a resource record. `owner`: the labels of its name; None: the question's name."""
 
     type: int
     data: bytes
@@ -78,6 +78,7 @@ def read_query(message: bytes) -> Query:
 
 
 def _exactly(message: bytes, position: int, length: int) -> bytes:
+    """Returns `length` bytes from `position`. Raises ValueError if the message is shorter."""
     part = message[position : position + length]
     if len(part) != length:
         raise ValueError("the message is truncated")
@@ -132,13 +133,13 @@ def cname(target: Iterable[str], *, ttl_s: int, owner: tuple[str, ...] | None = 
 
 
 def question(labels: Iterable[str], kind: int) -> bytes:
-    """A recursive query with EDNS, and the id 0."""
+    """Builds a recursive query with EDNS and the id 0."""
     header = _HEADER.pack(0, _RECURSION_WANTED, 1, 0, 0, 1)
     return header + name(labels) + struct.pack("!HH", kind, IN) + b"\0" + _FIXED.pack(OPT, _UDP_MAX, 0, 0)
 
 
 def soa(zone: tuple[str, ...], *, ttl_s: int) -> Record:
-    """The SOA record of a negative response, which limits negative caching to `ttl_s` (RFC 2308)."""
+    """Builds the SOA record of a negative response, which limits negative caching to `ttl_s` (RFC 2308)."""
     data = name(("ns", *zone)) + name(("hostmaster", *zone)) + struct.pack("!IIIII", 1, 3600, 600, 86400, ttl_s)
     return Record(SOA, data, ttl_s, zone)
 
@@ -180,20 +181,21 @@ def answer(
 
 
 def truncated(query: Query) -> bytes:
-    """An empty response with the TC flag, which tells the client to retry over TCP."""
+    """Builds an empty response with the TC flag, which tells the client to retry over TCP."""
     response = bytearray(answer(query, authoritative=False))
     response[2] |= _TRUNCATED >> 8
     return bytes(response)
 
 
 def _written(record: Record) -> bytes:
+    """Encodes a record in wire format."""
     owner = _OWNER if record.owner is None else name(record.owner)
     return owner + _FIXED.pack(record.type, IN, record.ttl_s, len(record.data)) + record.data
 
 
 @dataclass(frozen=True, slots=True)
 class UpstreamResponse:
-    """The parts of an upstream server's response that matter for caching."""
+    """Holds the parts of an upstream server's response that matter for caching."""
 
     code: int
     truncated: bool
@@ -226,8 +228,8 @@ def read_upstream(message: bytes) -> UpstreamResponse:
 
 
 def read_addresses(message: bytes) -> tuple[str, frozenset[str]]:
-    """The queried name in lower case, and all IP addresses in an upstream response's answer section, including those
-    behind CNAMEs. Raises ValueError if the response is malformed."""
+    """Returns the queried name in lower case, and all IP addresses in an upstream response's answer section, including
+    those behind CNAMEs. Raises ValueError if the response is malformed."""
     upstream = read_upstream(message)  # validates all lengths
     (questions, answers) = struct.unpack_from("!HH", message, 4)
     if not questions or upstream.code != NO_ERROR:

@@ -11,12 +11,12 @@ ADDRESSES_MAX: Final = 1024  # per name, so that its DNS server cannot exhaust k
 
 
 def host_matches(host: str, name: str) -> bool:
-    """Whether a rule for `host` matches `name`: exactly, or as a subdomain for `*.`. Both are in lower case."""
+    """Returns whether a rule for `host` matches `name`: exactly, or as a subdomain for `*.`. Both are in lower case."""
     return name.endswith(host[1:]) and len(name) >= len(host) if host.startswith("*.") else name == host
 
 
 class NamedAddresses:
-    """The resolved addresses by `host`. Hosts that no rule allows any more are dropped."""
+    """Holds the resolved addresses by `host`. Hosts that no rule allows any more are dropped."""
 
     def __init__(self, now_s: Callable[[], float]) -> None:
         self._now_s = now_s
@@ -34,7 +34,7 @@ class NamedAddresses:
         return not known.keys() <= before
 
     def current(self, hosts: Iterable[str]) -> Mapping[str, frozenset[str]]:
-        """The unexpired addresses of these hosts. Drops all other hosts."""
+        """Returns the unexpired addresses of these hosts, and drops all other hosts."""
         now_s = self._now_s()
         self._until_s = {
             host: {address: until_s for address, until_s in self._until_s.get(host, {}).items() if until_s > now_s}

@@ -13,7 +13,8 @@ _SAME_ZONE, _SAME_REGION, _ELSEWHERE = 1, 2, 3
 
 
 def distance_from(node_id: str, nodes: Mapping[str, CatalogueNode]) -> Distance:
-    """The distance from node `node_id`. Zones match only within a region; an empty zone or region matches nothing."""
+    """Returns a function that gives the distance from node `node_id`. Zones match only within a region; an empty zone
+    or region matches nothing."""
     here = nodes.get(node_id, CatalogueNode())
 
     def distance(other_id: str) -> int:
@@ -30,9 +31,9 @@ def distance_from(node_id: str, nodes: Mapping[str, CatalogueNode]) -> Distance:
 
 
 def closest(endpoints: Iterable[ServiceEndpoint], distance: Distance) -> list[ServiceEndpoint]:
-    """The nearest endpoints of each backend."""
-    far = [(distance(each.node_id), each) for each in endpoints]
+    """Returns the nearest endpoints of each backend."""
+    far = [(distance(endpoint.node_id), endpoint) for endpoint in endpoints]
     best: dict[int, int] = {}
-    for away, each in far:
-        best[each.backend] = min(away, best.get(each.backend, away))
-    return [each for away, each in far if away == best[each.backend]]
+    for away, endpoint in far:
+        best[endpoint.backend] = min(away, best.get(endpoint.backend, away))
+    return [endpoint for away, endpoint in far if away == best[endpoint.backend]]

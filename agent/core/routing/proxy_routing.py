@@ -21,7 +21,7 @@ from cloudless.resources.networkpolicy.matching import denied_by_policy
 
 @dataclass(frozen=True, slots=True)
 class Target:
-    """An endpoint: a serving replica, or an address outside the fabric, which has no ids."""
+    """Describes an endpoint: a serving replica, or an address outside the fabric, which has no ids."""
 
     address: str
     port: int
@@ -32,15 +32,15 @@ class Target:
 
 @dataclass(frozen=True, slots=True)
 class Targets:
-    """A service's endpoints in round-robin order, as in `Backends.targets`; never empty. `sticky`: each client always
-    starts with the same endpoint."""
+    """Holds a service's endpoints in round-robin order, as in `Backends.targets`; never empty. `sticky`: each client
+    always starts with the same endpoint."""
 
     service: tuple[str, str]
     turns: tuple[Target, ...]
     sticky: bool = False
 
     def beginning_with(self, turn: int) -> tuple[Target, ...]:
-        """Every endpoint once: this turn's endpoint, then the fallbacks."""
+        """Returns every endpoint once: this turn's endpoint, then the fallbacks."""
         start = turn % len(self.turns)
         return tuple(dict.fromkeys(self.turns[start:] + self.turns[:start]))
 
@@ -59,14 +59,14 @@ class ServiceRouter:
     relayed: Mapping[tuple[str, str], Sequence[ServiceEndpoint]] = field(default_factory=dict)  # by service
 
     def find(self, namespace: str, host: str, port: int) -> Targets | None:
-        """The endpoints of `host` for a replica of `namespace`; None if the name is outside the fabric. Raises NotFound
-        (`ServiceMissing`, `PortMissing`), PermissionDenied (`NamespaceKeptOut`, `NetworkPolicyDenied`) and
+        """Returns the endpoints of `host` for a replica of `namespace`; None if the name is outside the fabric. Raises
+        NotFound (`ServiceMissing`, `PortMissing`), PermissionDenied (`NamespaceKeptOut`, `NetworkPolicyDenied`) and
         FailedPrecondition (`NobodyReady`)."""
         found, _ = self._named(namespace, host.lower().rstrip("."))
         if found is None:
             return None
-        services = [self._with_relayed(each) for each in found.services]
-        service = next((each for each in services if each.endpoints), services[0])
+        services = [self._with_relayed(match) for match in found.services]
+        service = next((candidate for candidate in services if candidate.endpoints), services[0])
         own = service.namespace == namespace
         if not own and EVERYBODY not in service.allow_from and namespace not in service.allow_from:
             raise PermissionDenied(
@@ -79,7 +79,9 @@ class ServiceRouter:
         else:
             # Direct access to replicas: any port within the client's namespace, else only the service's ports.
             targets = tuple(
-                (each.address, port) for each in found.replicas or service.endpoints if own or service.shows(each, port)
+                (endpoint.address, port)
+                for endpoint in found.replicas or service.endpoints
+                if own or service.shows(endpoint, port)
             )
         if not targets:
             raise FailedPrecondition(
@@ -87,43 +89,48 @@ class ServiceRouter:
                 reason="NobodyReady",
                 remedy=f"cloudlessctl -n {service.namespace} describe service {service.name}",
             )
-        by_address = {each.address: each for each in service.endpoints}
+        by_address = {endpoint.address: endpoint for endpoint in service.endpoints}
         ends = ((by_address[address], target) for address, target in targets)
         turns = tuple(
-            Target(e.address, target, e.replica_id, e.node_id, e.relayed)
-            for e, target in ends
-            if self.admits(e, target)
+            Target(end.address, target, end.replica_id, end.node_id, end.relayed)
+            for end, target in ends
+            if self.admits(end, target)
         )
         if not turns:
             raise denied_by_policy(service.namespace, f"service {service.namespace}/{service.name}", port)
         return Targets(service.key, turns, service.session_affinity is SessionAffinity.CLIENT_IP)
 
     def _with_relayed(self, service: CatalogueService) -> CatalogueService:
-        """Targets are told apart by their addresses, so a relayed endpoint's id stands for one."""
-        more = tuple(replace(each, address=each.replica_id) for each in self.relayed.get(service.key, ()))
+        """Returns the service with its relayed endpoints added. Targets are told apart by address, so their ids stand
+        for one."""
+        more = tuple(replace(endpoint, address=endpoint.replica_id) for endpoint in self.relayed.get(service.key, ()))
         return replace(service, endpoints=(*service.endpoints, *more)) if more else service
 
     def sleeping(self, namespace: str, host: str) -> tuple[str, str] | None:
-        """The key of the service at `host`, if its connections must wait and `namespace` may use it."""
+        """Returns the key of the service at `host` if its connections must wait and `namespace` may use it, else
+        None."""
         found, _ = self._named(namespace, host.lower().rstrip("."))
-        for each in found.services if found else ():
-            if each.holds_connections and {EVERYBODY, namespace} & {each.namespace, *each.allow_from}:
-                return each.key
+        for service in found.services if found else ():
+            if service.holds_connections and {EVERYBODY, namespace} & {service.namespace, *service.allow_from}:
+                return service.key
         return None
 
     def outside(self, namespace: str, host: str) -> str:
-        """The name to look up for a host that `find` does not know: the host itself, or its external name."""
+        """Returns the name to look up for a host that `find` does not know: the host itself, or its external name."""
         plain = host.lower().rstrip(".")
         name = self._named(namespace, plain)[1]
         return host if name == plain else name
 
     def _balanced(self, service: CatalogueService, port: int, *, own: bool) -> tuple[tuple[str, int], ...]:
-        for at, each in enumerate(service.ports):
-            if each.port == port and not each.node_only and (each.protocol or Protocol.TCP) is Protocol.TCP:
+        """Returns the round-robin targets of a TCP port of the service. Raises NotFound (PortMissing)."""
+        for at, listed in enumerate(service.ports):
+            if listed.port == port and not listed.node_only and (listed.protocol or Protocol.TCP) is Protocol.TCP:
                 return targets_of(service, at, self.distance)
         if service.all_ports and own:
             return tuple((address, port) for address, _ in targets_of(service, None, self.distance))
-        known = ", ".join(str(p.port) for p in service.ports if (p.protocol or Protocol.TCP) is Protocol.TCP)
+        known = ", ".join(
+            str(listed.port) for listed in service.ports if (listed.protocol or Protocol.TCP) is Protocol.TCP
+        )
         raise NotFound(
             f"service {service.namespace}/{service.name} has no TCP port {port}",
             reason="PortMissing",
@@ -137,7 +144,9 @@ class ServiceRouter:
         found = directory.find(labels, namespace)
         if found is None and len(labels) == 2:
             found = directory.qualified(labels, namespace)
-        if found is None and (owner := next((s for s in self.services.values() if s.virtual_ip == host), None)):
+        if found is None and (
+            owner := next((service for service in self.services.values() if service.virtual_ip == host), None)
+        ):
             found = NameMatch((owner,))
         if found is not None:
             try:

@@ -31,7 +31,8 @@ _NEGATIVE: Final = (dns.soa(ZONE, ttl_s=TTL_S),)
 
 @dataclass(frozen=True, slots=True)
 class Client:
-    """`namespace` is empty for the node itself. `server` is the address that the query came to."""
+    """Describes a querying client. `namespace` is empty for the node itself. `server` is the address that it
+    queried."""
 
     namespace: str = ""
     server: str = ""
@@ -43,21 +44,21 @@ _NODE_ITSELF: Final = Client()
 
 @dataclass(frozen=True, slots=True)
 class Referral:
-    """An answer whose CNAME `records` end at `target`, a name that only the upstream servers know."""
+    """Holds an answer whose CNAME `records` end at `target`, a name that only the upstream servers know."""
 
     query: dns.Query
     records: tuple[dns.Record, ...]
     target: Labels
 
     def completed(self, upstream: bytes, *, bytes_max: int) -> bytes:
-        """The response, completed with the addresses in the `upstream` response for `target`."""
+        """Returns the response, completed with the addresses in the `upstream` response for `target`."""
         make = dns.a if self.query.type == dns.A else dns.aaaa
         try:
-            found = sorted(each for each in dns.read_addresses(upstream)[1] if (":" in each) == (make is dns.aaaa))
+            found = sorted(ip for ip in dns.read_addresses(upstream)[1] if (":" in ip) == (make is dns.aaaa))
             code = dns.read_upstream(upstream).code
         except ValueError:
             found, code = [], dns.SERVER_FAILURE
-        records = [*self.records, *(make(each, ttl_s=TTL_S, owner=self.target) for each in found)]
+        records = [*self.records, *(make(ip, ttl_s=TTL_S, owner=self.target) for ip in found)]
         return dns.answer(self.query, records, code=code, authoritative=False, bytes_max=bytes_max)
 
 
@@ -75,15 +76,16 @@ class ServiceResolver:
         self._is_inside: Callable[[str], bool] = lambda _: True
 
     def renew(self, network: IPv4Network | None, is_inside: Callable[[str], bool] = lambda _: True) -> None:
-        """Call when the services change. `network` is the virtual IP range, None until a coordinator has sent it.
-        `is_inside`: whether an address belongs to the fabric."""
+        """Rebuilds the indexes; call it when the services change. `network` is the virtual IP range, None until a
+        coordinator has sent it. `is_inside`: whether an address belongs to the fabric."""
         self._directory = Directory(self._services)
         self._network = network
         self._is_inside = is_inside
-        self._by_address = {each.virtual_ip: key for key, each in self._services.items() if each.virtual_ip}
+        self._by_address = {service.virtual_ip: key for key, service in self._services.items() if service.virtual_ip}
 
     def answer(self, query: dns.Query, *, bytes_max: int, client: Client = _NODE_ITSELF) -> bytes | Referral | None:
-        """The response, or None if the name is outside the fabric."""
+        """Returns the response, a Referral if upstream servers must complete it, or None if the name is outside the
+        fabric."""
         labels = query.labels
         if labels[-2:] == _REVERSE and len(labels) == 6:
             return self._reverse(query, labels[:4], bytes_max)
@@ -102,13 +104,14 @@ class ServiceResolver:
         return self._nothing(query, bytes_max, exists=labels == zone)
 
     def unqualified(self, query: dns.Query, *, bytes_max: int, client: Client) -> bytes | None:
-        """The answer for NAME.NAMESPACE of another namespace, used if the upstream servers have none. It serves clients
-        that skip the search list: nginx always, and musl for a name with two dots."""
+        """Returns the answer for NAME.NAMESPACE of another namespace, used if the upstream servers have none. It serves
+        clients that skip the search list: nginx always, and musl for a name with two dots."""
         found = self._directory.qualified(query.labels, client.namespace, client.in_app)
         answer = None if found is None else self._of(query, found, bytes_max)
         return answer if isinstance(answer, bytes) else None
 
     def _of(self, query: dns.Query, found: NameMatch, bytes_max: int) -> bytes | Referral:
+        """Returns the response for a matched name, or a Referral if its CNAMEs lead outside the fabric."""
         if found.port is not None or (query.type == dns.SRV and not found.external_name and not found.replicas):
             return self._ports(query, found.services[0], found.port, bytes_max)
         try:
@@ -131,23 +134,25 @@ class ServiceResolver:
     def _records(
         self, service: CatalogueService, addresses: Iterable[str], kind: int, owner: tuple[str, ...] | None = None
     ) -> list[dns.Record]:
-        """The address records of query type `kind` for these addresses of the service."""
+        """Returns the address records of query type `kind` for these addresses of the service."""
         addresses, families, found = tuple(addresses), service.ip_families or (IPV4,), []
         if IPV4 in families and kind in (dns.A, dns.ANY):
-            found += [dns.a(each, ttl_s=TTL_S, owner=owner) for each in addresses]
+            found += [dns.a(address, ttl_s=TTL_S, owner=owner) for address in addresses]
         if IPV6 in families and kind in (dns.AAAA, dns.ANY) and self._ipv6 is not None:
-            inside = (self._ipv6.of(each) for each in addresses if self._is_inside(each))
-            found += [dns.aaaa(each, ttl_s=TTL_S, owner=owner) for each in inside]
+            inside = (self._ipv6.of(address) for address in addresses if self._is_inside(address))
+            found += [dns.aaaa(address, ttl_s=TTL_S, owner=owner) for address in inside]
         return found
 
     def _addresses(self, query: dns.Query, records: Sequence[dns.Record], bytes_max: int) -> bytes:
+        """Builds a response with these records, or a negative one if there are none."""
         return dns.answer(query, records, authority=() if records else _NEGATIVE, bytes_max=bytes_max)
 
     def _ports(
         self, query: dns.Query, service: CatalogueService, port: tuple[str, Protocol] | None, bytes_max: int
     ) -> bytes:
-        """SRV records of one port, or of all without `port`. As in CoreDNS, peers use the latter to find each other."""
-        listed = [at for at, each in enumerate(service.ports) if not each.node_only]
+        """Builds a response with the SRV records of one port, or of all without `port`. As in CoreDNS, peers use the
+        latter to find each other."""
+        listed = [at for at, entry in enumerate(service.ports) if not entry.node_only]
         places = [at for at in listed if port in (None, (service.ports[at].name, service.ports[at].protocol))]
         if port is not None and not places:
             return self._nothing(query, bytes_max)
@@ -156,17 +161,21 @@ class ServiceResolver:
         if service.virtual_ip:
             numbers = [service.ports[at].port for at in places]
             targets.append(((service.name, service.namespace, *zone), service.virtual_ip, numbers))
-        for each in () if service.virtual_ip else service.endpoints:
-            if host := each.hostname or each.replica_id:
+        for endpoint in () if service.virtual_ip else service.endpoints:
+            if host := endpoint.hostname or endpoint.replica_id:
                 # Use the name that `hostname -f` prints in the replica.
                 name = (
                     *host.split("."),
                     service.name,
                     service.namespace,
-                    *(KUBERNETES_ZONE if each.hostname else zone),
+                    *(KUBERNETES_ZONE if endpoint.hostname else zone),
                 )
                 targets.append(
-                    (name, each.address, [each.ports[at] for at in places if each.ports[at]] if places else [0])
+                    (
+                        name,
+                        endpoint.address,
+                        [endpoint.ports[at] for at in places if endpoint.ports[at]] if places else [0],
+                    )
                 )
         records: list[dns.Record] = []
         beside: list[dns.Record] = []
@@ -177,7 +186,8 @@ class ServiceResolver:
         return dns.answer(query, records, authority=authority, additional=beside, bytes_max=bytes_max)
 
     def _carried(self, digits: Sequence[str]) -> list[str]:
-        """The reversed octets of the IPv4 address embedded in an ip6.arpa name (RFC 3596, 2.5), for `_reverse`."""
+        """Returns the reversed octets of the IPv4 address embedded in an ip6.arpa name (RFC 3596, 2.5), for
+        `_reverse`."""
         try:
             address = bytes.fromhex("".join(reversed(digits)))
         except ValueError:
@@ -186,6 +196,7 @@ class ServiceResolver:
         return [str(part) for part in reversed(found)]
 
     def _reverse(self, query: dns.Query, digits: Sequence[str], bytes_max: int) -> bytes | None:
+        """Answers a reverse lookup of a virtual IP; None if the address is outside their range."""
         address = ".".join(reversed(digits))
         key = self._by_address.get(address)
         if key is not None:
@@ -199,11 +210,12 @@ class ServiceResolver:
         return self._nothing(query, bytes_max) if inside else None  # upstream cannot resolve virtual IPs
 
     def _nothing(self, query: dns.Query, bytes_max: int, *, exists: bool = False) -> bytes:
+        """Builds a response without answers: NXDOMAIN, or no error if the name `exists`."""
         code = dns.NO_ERROR if exists else dns.NO_SUCH_NAME
         return dns.answer(query, code=code, authority=_NEGATIVE, bytes_max=bytes_max)
 
 
 def _rotated(endpoints: Sequence[ServiceEndpoint], turn: int) -> list[str]:
-    """Rotates the addresses for each query, because many clients use only the first."""
+    """Returns the addresses rotated by `turn`, because many clients use only the first."""
     start = turn % len(endpoints) if endpoints else 0
-    return [each.address for each in (*endpoints[start:], *endpoints[:start])]
+    return [endpoint.address for endpoint in (*endpoints[start:], *endpoints[:start])]

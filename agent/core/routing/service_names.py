@@ -38,8 +38,8 @@ _CHAIN_MAX: Final = 8  # the longest chain of external names
 
 @dataclass(frozen=True, slots=True)
 class NameMatch:
-    """`services` has several entries only for a shared alias. `replicas`: the replicas that the name selects; empty for
-    the whole service. `port`: the name and protocol in an SRV name."""
+    """Holds what a name stands for. `services` has several entries only for a shared alias. `replicas`: the replicas
+    that the name selects; empty for the whole service. `port`: the name and protocol in an SRV name."""
 
     services: tuple[CatalogueService, ...]
     replicas: tuple[ServiceEndpoint, ...] = ()
@@ -47,21 +47,21 @@ class NameMatch:
 
     @property
     def external_name(self) -> Labels:
-        """The CNAME target; empty if the name is not a CNAME."""
+        """Returns the CNAME target; empty if the name is not a CNAME."""
         name = self.services[0].external_name
         return tuple(name.split(".")) if name and self.port is None else ()
 
 
 def zone_of(labels: Labels) -> Labels:
-    """The fabric's zone that a name is in; empty: none."""
+    """Returns the fabric's zone that a name is in; empty if there is none."""
     return next((zone for zone in ZONES if labels[-len(zone) :] == zone), ())
 
 
 class _AppNames:
-    """The names that the replicas of Compose apps resolve."""
+    """Indexes the names that the replicas of Compose apps resolve."""
 
     def __init__(self, services: Iterable[CatalogueService]) -> None:
-        services = sorted((each for each in services if each.compose_service), key=lambda each: each.key)
+        services = sorted((service for service in services if service.compose_service), key=lambda service: service.key)
         self._replicas = AppReplicas(services)
         self._own: dict[tuple[str, str], dict[str, tuple[CatalogueService, ...]]] = {}  # by namespace and app
         self._on: defaultdict[tuple[str, str], list[tuple[CatalogueService, AppNetwork]]] = defaultdict(list)
@@ -83,8 +83,9 @@ class _AppNames:
     def find(
         self, client: CatalogueReplica, name: str, in_namespace: tuple[CatalogueService, ...]
     ) -> tuple[CatalogueService, ...]:
-        """The first that has the name: the client's app, the apps of its namespace on its networks, the services of
-        `in_namespace` outside of apps, and the apps of other namespaces on its networks."""
+        """Returns the services of this name from the first scope that has it: the client's app, the apps of its
+        namespace on its networks, the services of `in_namespace` outside of apps, and the apps of other namespaces on
+        its networks."""
         own = self._own.get((client.namespace, client.app))
         if own is None or name in own:  # None: the app's names are unknown, so any name may be one of them
             return (own or {}).get(name, ())
@@ -98,14 +99,16 @@ class _AppNames:
         # The networks of a project that is no app are not recorded, so it counts as a member of each shared one.
         is_open = any(network.external or network.named for network in networks)
         return (
-            tuple(each for each in peers.values() if each.namespace == client.namespace)
-            or tuple(each for each in in_namespace if not each.app and (is_open or not each.compose_service))
+            tuple(service for service in peers.values() if service.namespace == client.namespace)
+            or tuple(
+                service for service in in_namespace if not service.app and (is_open or not service.compose_service)
+            )
             or tuple(peers.values())
         )
 
 
 class Directory:
-    """`services` is read at each lookup, but its aliases only once."""
+    """Looks up services by DNS name. `services` is read at each lookup, but its aliases only once."""
 
     def __init__(self, services: Mapping[tuple[str, str], CatalogueService]) -> None:
         self._services = services
@@ -131,15 +134,15 @@ class Directory:
         return found or (self.qualified(labels, client, in_app) if labels[-1:] == (client,) else None)
 
     def qualified(self, labels: Labels, client: str, in_app: CatalogueReplica | None = None) -> NameMatch | None:
-        """A name that ends with its namespace."""
+        """Looks up a name that ends with its namespace."""
         if len(labels) < 2:
             return None
         in_app = in_app if labels[-1] == client else None
         return self._within(labels[-1], labels[:-1], in_app, dotted=client in ("", labels[-1]))
 
     def follow(self, found: NameMatch) -> tuple[list[Labels], NameMatch | None]:
-        """The chain of CNAME targets, and the final match (None if it is not a service). Raises ValueError for a
-        loop."""
+        """Returns the chain of CNAME targets, and the final match (None if it is not a service). Raises ValueError for
+        a loop."""
         chain: list[Labels] = []
         last: NameMatch | None = found
         while last is not None and (target := last.external_name):
@@ -154,6 +157,8 @@ class Directory:
     def _within(
         self, namespace: str, labels: Labels, in_app: CatalogueReplica | None, *, dotted: bool
     ) -> NameMatch | None:
+        """Looks up a service, port or replica name in one namespace. `dotted`: a service's name may have several
+        labels."""
         if (len(labels) == 1 or dotted) and (services := self._named(namespace, ".".join(labels), in_app)):
             return NameMatch(services)
         if len(labels) == 3 and labels[0].startswith("_") and labels[1] in ("_tcp", "_udp"):
@@ -161,12 +166,15 @@ class Directory:
             return NameMatch(services, port=(labels[0][1:], Protocol(labels[1][1:].upper()))) if services else None
         host = ".".join(labels[:-1])
         for service in self._named(namespace, labels[-1], in_app) if host else ():
-            replicas = tuple(each for each in service.endpoints if host in (each.replica_id, each.hostname))
+            replicas = tuple(
+                endpoint for endpoint in service.endpoints if host in (endpoint.replica_id, endpoint.hostname)
+            )
             if replicas and (in_app is not None or service.name == labels[-1]):
                 return NameMatch((service,), replicas)
         return None
 
     def _named(self, namespace: str, name: str, in_app: CatalogueReplica | None) -> tuple[CatalogueService, ...]:
+        """Returns the services with this name or alias in the namespace, or those that the replica `in_app` sees."""
         keys = dict.fromkeys([(namespace, name), *self._aliases.get((namespace, name), ())])
         found = tuple(self._services[key] for key in keys if key in self._services)
         return found if in_app is None else self._apps.find(in_app, name, found)

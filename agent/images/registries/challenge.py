@@ -24,7 +24,7 @@ class Challenge:
 
 
 def parse(header: str) -> Sequence[Challenge]:
-    """The challenges of a header, in order; parsing stops at the first malformed one. Never raises."""
+    """Returns the challenges of a header, in order; parsing stops at the first malformed one. Never raises."""
     found: list[Challenge] = []
     text = header[:_HEADER_MAX]
     position = 0

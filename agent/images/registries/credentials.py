@@ -28,9 +28,9 @@ CredentialsUnavailable, ...)."""
 
 class Credentials(Protocol):
     async def find(self, registry: str, repository: str, secrets: PullSecrets | None = None) -> Credential | None:
-        """The credential for `registry`, as named in a reference or mirror setting, for a caller with these secrets;
-        None: anonymous. Raises FailedPrecondition (CredentialsExposed, BadCredentials), which never contains the
-        secret, and the errors of `AskSecrets`."""
+        """Returns the credential for `registry`, as named in a reference or mirror setting, for a caller with these
+        secrets; None means anonymous. Raises FailedPrecondition (CredentialsExposed, BadCredentials), which never
+        contains the secret, and the errors of `AskSecrets`."""
         ...
 
 
@@ -40,8 +40,9 @@ class Anonymous:
 
 
 class FileCredentials:
-    """A file as `docker login` writes it: `{"auths": {"ghcr.io": {"auth": "<base64 of name:password>"}}}`. A key may
-    include a path (`ghcr.io/team`), and the longest match is used. Reloaded when it changes."""
+    """Reads credentials from a file as `docker login` writes it: `{"auths": {"ghcr.io": {"auth": "<base64 of
+    name:password>"}}}`. A key may include a path (`ghcr.io/team`), and the longest match is used. The file is reloaded
+    when it changes."""
 
     def __init__(self, path: Path) -> None:
         self._path = path
@@ -81,7 +82,7 @@ class FileCredentials:
 
 
 class WorkloadCredentials:
-    """The workload's credentials, or the node's if the workload has none for the registry."""
+    """Finds the workload's credentials, or the node's if the workload has none for the registry."""
 
     def __init__(self, ask: AskSecrets, node: Credentials) -> None:
         self._ask = ask

@@ -49,7 +49,7 @@ class _Authorization:
 
 
 class RegistryAuth:
-    """Event loop only. `now_s` is monotonic."""
+    """Answers registries' challenges and caches the resulting headers. Event loop only. `now_s` is monotonic."""
 
     def __init__(
         self, transport: Transport, credentials: Credentials, *, now_s: Callable[[], float] = time.monotonic
@@ -63,12 +63,12 @@ class RegistryAuth:
         self._locks: WeakValueDictionary[_Key, asyncio.Lock] = WeakValueDictionary()
 
     def header(self, host: Host, reference: Reference) -> str:
-        """The Authorization header for the next request; empty: none."""
+        """Returns the Authorization header for the next request, or "" for none."""
         authorization = self._cached.get(_key(host, reference))
         return authorization.header if authorization is not None and self._now_s() < authorization.until_s else ""
 
     def secrets(self, host: Host, reference: Reference) -> tuple[str, ...]:
-        """The credentials behind `header`, which no message may repeat."""
+        """Returns the credentials behind `header`, which no message may repeat."""
         authorization = self._cached.get(_key(host, reference))
         return authorization.secrets if authorization is not None else ()
 
@@ -83,7 +83,8 @@ class RegistryAuth:
         self._offered.clear()
 
     async def changed(self, host: Host, reference: Reference) -> bool:
-        """Whether the credentials differ from those for the host's last challenge. If so, their token is dropped."""
+        """Returns whether the credentials differ from those for the host's last challenge. If so, their token is
+        dropped."""
         key = _key(host, reference)
         if key not in self._offered:
             return False
@@ -131,7 +132,7 @@ class RegistryAuth:
             self._redact(key, credential, refused, authorization.header)
 
     def _redact(self, key: _Key, credential: Credential | None, *headers: str) -> None:
-        """A registry may echo what it was sent, and its messages end up in statuses and the log."""
+        """Registers the credentials for redaction, because a registry may echo them into statuses and the log."""
         values = [header.partition(" ")[2] for header in headers]
         if credential is not None:
             values += _secrets(credential)
@@ -144,6 +145,7 @@ class RegistryAuth:
     async def _token(
         self, host: Host, repository: str, challenge: Challenge, credential: Credential | None
     ) -> _Authorization:
+        """Fetches a bearer token from the challenge's realm."""
         realm, service = challenge.parameters["realm"], challenge.parameters.get("service", "")
         if _scheme(realm) not in ("https", host.scheme):
             raise FailedPrecondition(
@@ -177,12 +179,13 @@ class RegistryAuth:
 
 
 def _key(host: Host, reference: Reference) -> _Key:
-    """A redirect must not use a token that credentials for its target have obtained."""
+    """Returns the cache key. It includes the origin of a redirect, which must not use a token that credentials for its
+    target have obtained."""
     return f"{host.redirected_from} {host.url}", reference.repository, reference.secrets
 
 
 def _read_token(data: bytes) -> tuple[str, float]:
-    """The token and its lifetime in seconds; an empty token if there is none."""
+    """Parses a token response into the token and its lifetime in seconds. The token is empty if there is none."""
     try:
         document = json.loads(data)
     except (ValueError, RecursionError):
@@ -198,7 +201,7 @@ def _read_token(data: bytes) -> tuple[str, float]:
 
 
 def _scheme(realm: str) -> str:
-    """The realm's URL scheme; empty if it is not a valid URL."""
+    """Returns the realm's URL scheme, or "" if it is not a valid URL."""
     try:
         return origin(realm).scheme
     except ValueError:
@@ -224,7 +227,7 @@ def denied_after_redirect(host: Host, repository: str, text: str) -> FailedPreco
 
 
 def _unauthorized(host: Host, repository: str, credential: Credential | None, text: str = "") -> FailedPrecondition:
-    """`text`: from `registry_errors.explanation`."""
+    """Returns the error for a denied request. `text` comes from `registry_errors.explanation`."""
     if host.redirected_from:
         return denied_after_redirect(host, repository, text)
     if credential is None:

@@ -27,12 +27,13 @@ BYTES_MAX: Final = 16 * 2**20
 
 @dataclass(frozen=True, slots=True)
 class ManifestCache:
-    """A repository sees only its own documents. Every method blocks, and treats a disk error as a miss."""
+    """Caches documents per repository, so that each sees only its own. Every method blocks, and treats a disk error as
+    a miss."""
 
     directory: Path
 
     def knows(self, reference: Reference) -> bool:
-        """Whether it has any document of the repository."""
+        """Returns whether the cache has any document of the repository."""
         with contextlib.suppress(OSError):
             return any(name.startswith(_prefix(reference)) for name in os.listdir(self.directory))
         return False

@@ -74,7 +74,7 @@ _RANGE_REFUSED: Final = 416
 
 @dataclass(frozen=True, slots=True)
 class Document:
-    """A manifest or an index, checked against its digest."""
+    """Holds a manifest or an index that was checked against its digest."""
 
     digest: str
     media_type: str
@@ -82,9 +82,9 @@ class Document:
 
 
 class Registry:
-    """Event loop only. `credentials`: the node's credentials, by default from the configured file. `ask_secrets`
-    fetches workloads' credentials. Without a `cache`, each manifest is downloaded. `jitter` gives numbers in
-    [0, 1), `now_s` is monotonic."""
+    """Requests manifests and blobs from registries and their mirrors. Event loop only. `credentials`: the node's
+    credentials, by default from the configured file. `ask_secrets` fetches workloads' credentials. Without a `cache`,
+    each manifest is downloaded. `jitter` gives numbers in [0, 1), `now_s` is monotonic."""
 
     def __init__(
         self,
@@ -119,12 +119,13 @@ class Registry:
         await self._transport.close()
 
     def hosts(self, reference: Reference) -> tuple[Host, ...]:
-        """The hosts to try, in order, with the registry itself last. Recently unreachable mirrors are omitted."""
+        """Returns the hosts to try, in order, with the registry itself last. Recently unreachable mirrors are
+        omitted."""
         *mirrors, own = hosts_of(reference, self._config)
         return (*(host for host in mirrors if self.unreachable_error(host) is None), own)
 
     def unreachable_error(self, host: Host) -> CloudlessError | None:
-        """The error of a recently unreachable host; None for any other host."""
+        """Returns the error of a recently unreachable host, and None for any other host."""
         until_s, why = self._avoided.get(host.url, (0.0, None))
         return why if self._now_s() < until_s else None
 
@@ -135,7 +136,7 @@ class Registry:
         self._avoided[host.url] = self._now_s() + _AVOIDED_S, error.copy()
 
     def skip_mirror(self, host: Host, reference: Reference, error: CloudlessError) -> bool:
-        """Whether to try another host after this error. An unreachable mirror is avoided for a minute."""
+        """Returns whether to try another host after this error. An unreachable mirror is avoided for a minute."""
         if not host.mirrors or error.reason not in ELSEWHERE:
             return False
         if error.reason == UNAVAILABLE:
@@ -144,7 +145,7 @@ class Registry:
         return True
 
     async def credentials_changed(self, reference: Reference) -> bool:
-        """Whether a host would get other credentials than at its last challenge."""
+        """Returns whether a host would get other credentials than at its last challenge."""
         return any([await self._login.changed(host, reference) for host in hosts_of(reference, self._config)])
 
     async def digest(self, reference: Reference) -> str:
@@ -160,15 +161,15 @@ class Registry:
         return await self.first(reference, ask, attempts=1)
 
     async def manifest(self, reference: Reference, wanted: str = "", *, fail_fast: bool = False) -> Document:
-        """The manifest or index with the digest `wanted`; if that is empty, with the reference's own tag or digest.
-        `fail_fast`: each host is tried once, and a recently unreachable registry not at all. Raises FailedPrecondition
-        (ImageNotFound, RegistryUnauthorized, DigestMismatch, BadManifest), Unavailable."""
+        """Fetches the manifest or index with the digest `wanted`, or else with the reference's own tag or digest. With
+        `fail_fast`, each host is tried once, and a recently unreachable registry not at all. Raises FailedPrecondition
+        (ImageNotFound, RegistryUnauthorized, DigestMismatch, BadManifest) or Unavailable."""
         wanted = wanted or reference.wanted
         return await self.first(reference, lambda host: self._manifest_at(host, reference, wanted), fail_fast=fail_fast)
 
     async def _manifest_at(self, host: Host, reference: Reference, name: str, *, accept: str = ACCEPT) -> Document:
-        """The document with this tag or digest at `host`. It is downloaded only if its digest is not cached, but the
-        host is always asked, because it decides who may have it. Raises as `manifest`."""
+        """Returns the document with this tag or digest at `host`. It is downloaded only if its digest is not cached,
+        but the host is always asked, because it decides who may have it. Raises as `manifest` does."""
         if self._cache is None:
             return await self._download(host, reference, name, accept)
         key = (host.url, reference, name)
@@ -207,7 +208,7 @@ class Registry:
         return Document(digest, media_type, data)
 
     async def small_blob(self, reference: Reference, *, digest: str, size: int, fail_fast: bool = False) -> bytes:
-        """A document that a manifest names, checked. Raises as `manifest`."""
+        """Fetches and verifies a document that a manifest names. Raises as `manifest` does."""
         if size > DOCUMENT_BYTES_MAX:
             raise FailedPrecondition(f"the document {digest} of {reference} is too large", reason="BadManifest")
 
@@ -216,7 +217,7 @@ class Registry:
     async def read_blob(
         self, host: Host, reference: Reference, digest: str, *, limit: int = DOCUMENT_BYTES_MAX
     ) -> bytes:
-        """A small blob of `host`, checked against its digest. Raises as `manifest`."""
+        """Fetches a small blob from `host`, and checks it against its digest. Raises as `manifest` does."""
         data = await self.read(host, reference, f"blobs/{digest}", limit=limit)
         if digest_of(data) != digest:
             raise mismatch(f"the data from {host.address} for {digest} of {reference} does not match its digest")
@@ -225,9 +226,9 @@ class Registry:
     async def blob(
         self, reference: Reference, host: Host, *, digest: str, size: int, offset: int = 0, fail_fast: bool = False
     ) -> AsyncGenerator[bytes, None]:
-        """The bytes from `offset`, in frames of at most 1 MiB, not verified against the digest. A broken connection
-        resumes at its position, until `_ATTEMPTS` consecutive attempts bring no data. `fail_fast`: give up after fewer
-        attempts, or if the host is very slow. Raises as `manifest` does."""
+        """Yields a blob's bytes from `offset`, in frames of at most 1 MiB, without verifying the digest. A broken
+        connection resumes at its position, until `_ATTEMPTS` consecutive attempts bring no data. With `fail_fast`, it
+        gives up after fewer attempts, or if the host is very slow. Raises as `manifest` does."""
         position, failures, slow = offset, 0, False
         attempts = _MIRROR_ATTEMPTS if fail_fast or host.mirrors else _ATTEMPTS
         pace = ThroughputMonitor(self._now_s()) if fail_fast else None
@@ -272,8 +273,8 @@ class Registry:
                 await self._wait(failures, cut)
 
     async def read(self, host: Host, reference: Reference, what: str, *, limit: int, accept: str = "") -> bytes:
-        """A document of `host`, of at most `limit` bytes, not checked: `manifests/TAG`, `blobs/DIGEST`. Raises as
-        `manifest`."""
+        """Fetches `manifests/TAG` or `blobs/DIGEST` from `host`, unchecked and of at most `limit` bytes. Raises as
+        `manifest` does."""
         if what.startswith("manifests/"):
             return (await self._manifest_at(host, reference, what.removeprefix("manifests/"), accept=accept)).data
         async with self._get(host, reference, what, accept=accept) as response:
@@ -287,8 +288,8 @@ class Registry:
         attempts: int = _ATTEMPTS,
         fail_fast: bool = False,
     ) -> T:
-        """The first successful answer. A mirror is tried once; the registry itself is retried unless `fail_fast`. If
-        all fail, the registry's error is raised."""
+        """Calls `ask` on each host, and returns the first successful answer. A mirror is tried once; the registry
+        itself is retried unless `fail_fast`. If all fail, the registry's error is raised."""
         hosts = self.hosts(reference)
         for host in hosts[:-1]:
             try:
@@ -318,7 +319,7 @@ class Registry:
         await asyncio.sleep(max(delay_s, min(asked_s, registry_errors.WAIT_S_MAX)))
 
     def _pause(self, host: Host, reference: Reference) -> CloudlessError | None:
-        """The error whose Retry-After has not passed yet; None: the host may be asked."""
+        """Returns the error whose Retry-After has not passed yet, or None if the host may be asked."""
         until_s, why = self._paused.get((host.url, reference.secrets), (0.0, None))
         return why if self._now_s() < until_s else None
 
@@ -340,7 +341,8 @@ class Registry:
     async def _get(
         self, host: Host, reference: Reference, what: str, *, method: str = "GET", accept: str = "", start: int = 0
     ) -> AsyncIterator[Response]:
-        """A response with status 200 (or 206 for a range), authenticated if required. Any other status is raised."""
+        """Yields a response with status 200 (or 206 for a range), after authenticating if required. Raises for any
+        other status."""
         if reference.registry == BUILT_REGISTRY:
             remedy = "start a node that has it, or run `cloudlessctl apply` again to send it"
             what = "the image was built by `cloudlessctl apply` and is in no registry"
@@ -383,7 +385,7 @@ def _media_type(response: Any) -> str:
 
 
 def _header_digest(response: Any) -> str:
-    """The digest in a response's header; empty if it is missing or invalid."""
+    """Returns the digest in a response's header, or "" if it is missing or invalid."""
     try:
         return check_digest(response.headers.get("docker-content-digest"))
     except BadDocument:
@@ -391,7 +393,7 @@ def _header_digest(response: Any) -> str:
 
 
 def _refusal(host: Host, reference: Reference, what: str, response: Any, text: str) -> CloudlessError:
-    """`text`: from `registry_errors.explanation`."""
+    """Returns the error for a response's status. `text` comes from `registry_errors.explanation`."""
     status = response.status_code
     if status == 404:
         kind = "image" if what.startswith("manifests/") else "layer"

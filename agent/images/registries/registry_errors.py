@@ -25,7 +25,7 @@ _URL_SECRETS: Final = re.compile(r"(https?://)(?:[^\s/]*@)?([^\s?#]*)\S*")  # us
 
 
 class Busy(Unavailable):
-    """A transient failure. `retry_after_s`: the pause that the server asks for; 0: none."""
+    """Reports a transient failure. `retry_after_s` is the pause that the server asks for, or 0."""
 
     retry_after_s = 0.0
 
@@ -47,7 +47,8 @@ def busy(message: str, response: Any) -> Busy:
 
 
 def _retry_after_s(headers: Any) -> float:
-    """Seconds or a date (RFC 9110, 10.2.3). A date is relative to the Date header, as the local clock may be wrong."""
+    """Parses Retry-After, which holds seconds or a date (RFC 9110, 10.2.3). A date is relative to the Date header, as
+    the local clock may be wrong."""
     text = headers.get("retry-after", "")
     if text.isascii() and text.isdigit():
         return min(float(text), PAUSE_S_MAX)
@@ -66,8 +67,8 @@ def _date(text: str) -> datetime | None:
 
 
 async def explanation(host: Host, response: Any, secrets: Collection[str]) -> str:
-    """The response's text, to append to a message; empty if it has none, or if its body is too long or too slow.
-    `secrets`: the credentials behind the request."""
+    """Returns the response's sanitized text, to append to a message; "" if it has none, or its body is too long or too
+    slow. A text that repeats the request's `secrets` is withheld."""
     try:
         async with asyncio.timeout(_BODY_TIMEOUT_S):
             body = await read_all(host, response, limit=_BODY_BYTES_MAX)
@@ -83,22 +84,23 @@ async def explanation(host: Host, response: Any, secrets: Collection[str]) -> st
 
 
 def _text(body: bytes, *, plain: bool) -> str:
-    """From `errors` (OCI distribution specification, "Error Codes"), the `details` of Docker Hub's token server, or
-    plain text."""
+    """Extracts the message from `errors` (OCI distribution specification, "Error Codes"), from the `details` of Docker
+    Hub's token server, or from plain text."""
     try:
         document = json.loads(body)
     except (ValueError, RecursionError):
         return body.decode(errors="replace") if plain else ""
     match document:
         case {"errors": [*errors]}:
-            found = (each.get("message") or each.get("code") for each in errors if isinstance(each, dict))
-            return "; ".join(each for each in found if isinstance(each, str))
+            found = (error.get("message") or error.get("code") for error in errors if isinstance(error, dict))
+            return "; ".join(message for message in found if isinstance(message, str))
         case {"details": str(text)} | {"message": str(text)}:
             return text
     return ""
 
 
 def _repeats(secrets: Collection[str], text: str) -> bool:
+    """Returns whether the text contains one of the secrets, or a long piece of one."""
     pieces = {text[at : at + _PIECE_CHARS] for at in range(len(text))}
     return any(
         secret in text or any(secret[at : at + _PIECE_CHARS] in pieces for at in range(len(secret) - _PIECE_CHARS + 1))

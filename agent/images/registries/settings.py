@@ -11,7 +11,8 @@ from cloudless.core.rules.image import BUILT_REGISTRY
 
 @dataclass(frozen=True, slots=True)
 class Host:
-    """`verify`: TLS certificates are checked. `account`: the name under which its credentials are looked up."""
+    """Describes a registry or mirror host. With `verify`, TLS certificates are checked. `account` is the name under
+    which its credentials are looked up."""
 
     address: str  # host or host:port
     account: str
@@ -26,7 +27,8 @@ class Host:
 
 
 def hosts_of(reference: Reference, config: RegistriesConfig) -> tuple[Host, ...]:
-    """The hosts to try, in order: the mirrors of the registry (or of `*`, all registries), then the registry itself."""
+    """Returns the hosts to try, in order: the mirrors of the registry (or of `*`, all registries), then the registry
+    itself."""
     insecure = dict(_insecure(entry) for entry in config.insecure)
     for_all = "" if reference.registry == BUILT_REGISTRY else config.mirrors.get("*", "")
     named = config.mirrors.get(reference.registry, for_all)
@@ -40,7 +42,8 @@ def _host(address: str, account: str, insecure: dict[str, str], *, mirrors: str 
 
 
 def _insecure(entry: str) -> tuple[str, str]:
-    """`http://host` is plain HTTP; `host` and `https://host` are TLS without certificate verification."""
+    """Returns the address and scheme of an insecure entry. `http://host` is plain HTTP; `host` and `https://host` are
+    TLS without certificate verification."""
     if entry.startswith("http://"):
         return entry.removeprefix("http://"), "http"
     return entry.removeprefix("https://"), "https"

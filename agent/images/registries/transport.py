@@ -28,7 +28,7 @@ _PORTS: Final = {"http": 80, "https": 443}
 
 
 class Origin(NamedTuple):
-    """The normalized origin of a URL."""
+    """Holds the normalized origin of a URL."""
 
     scheme: str
     host: str
@@ -36,14 +36,14 @@ class Origin(NamedTuple):
 
 
 def origin(url: str) -> Origin:
-    """Raises ValueError for an invalid URL."""
+    """Returns the origin of a URL. Raises ValueError for an invalid one."""
     parts = urlsplit(url)
     port = _PORTS.get(parts.scheme, 0) if parts.port is None else parts.port
     return Origin(parts.scheme, parts.hostname or "", port)
 
 
 def redirect_target(host: Host, url: str) -> Host:
-    """The host that serves `url`, where a request to `host` ended."""
+    """Returns the host that serves `url`, where a request to `host` ended."""
     found = origin(url)
     if found == origin(host.url):
         return host
@@ -53,7 +53,7 @@ def redirect_target(host: Host, url: str) -> Host:
 
 
 class Transport:
-    """Event loop only. `ca_file`: CAs in addition to the device's own."""
+    """Sends HTTP requests to registries. `ca_file` has CAs in addition to the machine's own. Event loop only."""
 
     def __init__(self, ca_file: Path | None = None) -> None:
         self._ca_file = ca_file
@@ -75,9 +75,9 @@ class Transport:
         data: Mapping[str, str] | None = None,
         authorize: Callable[[str], str] = lambda _: "",
     ) -> AsyncIterator[httpx.Response]:
-        """The response, with any status and an unread body. Follows redirects, but never from TLS to plain HTTP. The
-        Authorization header is sent only to its original host; `authorize` gives the one for the URL of another
-        host, if any. Raises Unavailable(RegistryUnavailable)."""
+        """Sends a request, and yields the response with any status and an unread body. It follows redirects, but never
+        from TLS to plain HTTP. The Authorization header is sent only to its original host; `authorize` gives the one
+        for the URL of another host, if any. Raises Unavailable (RegistryUnavailable)."""
         import httpx
 
         sent = {"User-Agent": f"cloudless-agent/{__version__}", "Accept-Encoding": "identity", **headers}
@@ -162,7 +162,7 @@ class Transport:
 
 
 def _proxy_for(url: str) -> str:
-    """The proxy that the environment names for an address; empty: none."""
+    """Returns the proxy that the environment names for a URL, or ""."""
     from urllib.request import getproxies_environment, proxy_bypass
 
     parts, named = urlsplit(url), getproxies_environment()
@@ -173,7 +173,8 @@ def _proxy_for(url: str) -> str:
 
 
 def _is_within(host: str | None, networks: str) -> bool:
-    """Whether the host is an address in one of the networks (`10.0.0.0/8,fd00::/8`). Other entries are ignored."""
+    """Returns whether the host is an address in one of the networks (`10.0.0.0/8,fd00::/8`). Other entries are
+    ignored."""
     for entry in networks.split(","):
         with contextlib.suppress(ValueError):
             if ip_address(host or "") in ip_network(entry.strip(), strict=False):
@@ -182,7 +183,8 @@ def _is_within(host: str | None, networks: str) -> bool:
 
 
 def quoted(address: str) -> str:
-    """An address from a registry, for a message. Never truncated: credentials in it are redacted only when whole."""
+    """Quotes an address from a registry for a message. A long one is omitted, never truncated: credentials in it are
+    redacted only when whole."""
     return repr(address) if len(address) <= 200 else f"an address of {len(address)} characters"
 
 
@@ -204,7 +206,8 @@ def unreachable(host: Host, error: BaseException) -> Unavailable:
 
 
 async def read_all(host: Host, response: Any, *, limit: int) -> bytes:
-    """The body, of at most `limit` bytes. Raises Unavailable, or FailedPrecondition(BadManifest) if it is longer."""
+    """Reads a body of at most `limit` bytes. Raises Unavailable, or FailedPrecondition (BadManifest) if it is
+    longer."""
     import httpx
 
     data = bytearray()

@@ -1,4 +1,4 @@
-"""Logins in front of routes, and the published console.
+"""Puts logins in front of routes, and publishes the console.
 
 The proxy asks a checker about the headers of each protected request (`script`, `rules`). For forward authentication the
 checker is a service or a public server (`checks`, `addresses`). For the fabric's login it is this agent

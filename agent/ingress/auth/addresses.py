@@ -20,23 +20,32 @@ _LOOKUPS_MAX: Final = 4
 
 
 def permitted(addresses: Iterable[str], local: Collection[IPv4Network]) -> tuple[str, ...]:
-    public = (each for each in sorted(set(map(IPv4Address, addresses))) if each.is_global and not each.is_multicast)
-    return tuple(str(each) for each in public if not any(each in network for network in local))[:_ADDRESSES_MAX]
+    """Returns a limited number of the addresses that are public and not on a local network."""
+    public = (
+        address
+        for address in sorted(set(map(IPv4Address, addresses)))
+        if address.is_global and not address.is_multicast
+    )
+    return tuple(str(address) for address in public if not any(address in network for network in local))[
+        :_ADDRESSES_MAX
+    ]
 
 
 def local_networks() -> list[IPv4Network]:
-    found = (each for link in psutil.net_if_addrs().values() for each in link if each.family == socket.AF_INET)
-    return [IPv4Network((each.address, each.netmask or 32), strict=False) for each in found]
+    found = (entry for link in psutil.net_if_addrs().values() for entry in link if entry.family == socket.AF_INET)
+    return [IPv4Network((entry.address, entry.netmask or 32), strict=False) for entry in found]
 
 
 def resolve(name: str) -> tuple[str, ...]:
-    """Only IPv4: the hosts of a LAN have public IPv6 addresses. Blocks. Raises OSError."""
+    """Returns the permitted IPv4 addresses of a name. It skips IPv6, because the hosts of a LAN have public addresses
+    there. Blocks. Raises OSError."""
     found = socket.getaddrinfo(name, None, socket.AF_INET, socket.SOCK_STREAM)
-    return permitted((str(each[4][0]) for each in found), local_networks())
+    return permitted((str(info[4][0]) for info in found), local_networks())
 
 
 class PublicAddresses:
-    """Event loop only. `known` lacks a name until its first lookup has ended."""
+    """Resolves the wanted names periodically. `known` lacks a name until its first lookup has ended. Event loop
+    only."""
 
     def __init__(self, on_change: Callable[[], None]) -> None:
         self.known: dict[str, tuple[str, ...]] = {}
@@ -55,7 +64,7 @@ class PublicAddresses:
             while True:
                 await wait_for_event(self._wanted, _REFRESH_S if self._names else None)
                 self._wanted.clear()
-                self.known = {name: found for name, found in self.known.items() if name in self._names}
+                self.known = {name: addresses for name, addresses in self.known.items() if name in self._names}
                 await asyncio.gather(*(self._refresh(name, pool) for name in self._names))
         finally:
             pool.shutdown(wait=False, cancel_futures=True)

@@ -22,7 +22,8 @@ NAME_A_SERVICE: Final = "name its service, as in http://SERVICE.NAMESPACE.svc:PO
 
 @dataclass(frozen=True, slots=True)
 class Checker:
-    """A port of a service, or without a service, of the public server `server_name`. That name also selects TLS."""
+    """Names a port of a service, or without a service, of the public server `server_name`. That name also selects
+    TLS."""
 
     namespace: str
     service: str
@@ -38,7 +39,8 @@ class Checker:
 
 @dataclass(frozen=True, slots=True)
 class Check:
-    """The question about a route's requests. Without a `checker`, this agent answers it for the fabric's login."""
+    """Describes the authentication request for a route. Without a `checker`, this agent answers it for the fabric's
+    login."""
 
     options: IngressForwardAuth
     authority: str
@@ -55,7 +57,7 @@ def _digest(value: object) -> str:
 
 
 class Checks:
-    """`routes` are in order of precedence."""
+    """Finds the checks of a table's routes, which are given in order of precedence."""
 
     def __init__(self, routes: Sequence[IngressRoute]) -> None:
         self._by_host: dict[str, list[IngressRoute]] = {}
@@ -66,7 +68,8 @@ class Checks:
         self._login_services = {(route.namespace, route.service) for route in logins}
 
     def login_routes(self) -> Iterator[IngressRoute]:
-        """The login's own paths. They precede all routes, because a login may protect only a part of its host."""
+        """Yields the routes of the login's own paths. They precede all others, because a login may protect only a part
+        of its host."""
         for host, route in self._login_hosts.items():
             for path in (authentication.CALLBACK_PATH, authentication.LOGOUT_PATH):
                 yield IngressRoute(
@@ -76,18 +79,18 @@ class Checks:
                     host=host,
                     path=path,
                     path_type=model.EXACT,
-                    priority=max(each.priority for each in self._by_host[host]),
+                    priority=max(other.priority for other in self._by_host[host]),
                     redirect_to_https=route.redirect_to_https,
                     trusted_proxies=route.trusted_proxies,
                     login=True,
                 )
 
     def is_near_login(self, route: IngressRoute) -> bool:
-        """Whether browsers send a session to this route, or its service trusts the identity headers."""
+        """Returns whether browsers send a session to this route, or its service trusts the identity headers."""
         return route.host in self._login_hosts or (route.namespace, route.service) in self._login_services
 
     def of(self, route: IngressRoute) -> Check | None:
-        """Raises ValueError."""
+        """Returns a route's check, or None if it has none. Raises ValueError."""
         if not route.HasField("forward_auth"):
             return _login(route) if route.login else None
         options = from_proto(route.forward_auth, IngressForwardAuth)
@@ -99,6 +102,7 @@ class Checks:
         return Check(options, authority, target, checker)
 
     def _locate(self, route: IngressRoute, url: CheckerUrl, *, verify: bool) -> tuple[Checker, str]:
+        """Returns the checker and the request target for a checker's URL. Raises ValueError."""
         if (serving := self._route_to(route, url)) is not None:
             target = url.target.removeprefix(serving.strip_prefix.rstrip("/")).removeprefix("/")
             guest = "" if serving.namespace == route.namespace else route.namespace
@@ -114,13 +118,14 @@ class Checks:
         return Checker("", "", str(url.port), url.host), url.target
 
     def _route_to(self, route: IngressRoute, url: CheckerUrl) -> IngressRoute | None:
-        """Any namespace can claim an unused host, so another one's route counts only on a host that the two share."""
+        """Returns the route that serves a checker's URL, or None. Any namespace can claim an unused host, so another
+        one's route counts only on a host that the two share. Raises ValueError."""
         own_host = url.host == authentication.OWN_HOST
         if not own_host and "." not in url.host:
             return None
         host = route.host if own_host else url.host
         routes = self._by_host.get(host) or self._by_host.get(wildcard_of(host), [])
-        usable = (each for each in routes if each.service and all(test.type == "scheme" for test in each.when))
+        usable = (other for other in routes if other.service and all(test.type == "scheme" for test in other.when))
         found = match(usable, host, url.target)
         if found is None or (found.namespace != route.namespace and found.host != route.host):
             return None

@@ -1,4 +1,5 @@
-"""The checker of the fabric's login. The proxy asks `GET /NAMESPACE/INGRESS`, and describes the request in headers.
+"""Answers the checks of the fabric's login. The proxy asks `GET /NAMESPACE/INGRESS`, and describes the request in
+headers.
 
 A 2xx answer admits the request. The browser gets any other answer.
 """
@@ -52,7 +53,8 @@ class _Question:
 async def answer(
     sessions: Sessions, request: web.BaseRequest, *, on_stream: Callable[[str, Visit], None] = lambda *_: None
 ) -> web.Response:
-    """`on_stream` gets the client's ADDRESS:PORT for each admitted request that will stay open."""
+    """Answers the proxy's question about one request. `on_stream` gets the client's ADDRESS:PORT for each admitted
+    request that will stay open."""
     question = _Question(request)
     handler = {CALLBACK_PATH: _finish, LOGOUT_PATH: _log_out}.get(question.target.partition("?")[0], _check)
     try:
@@ -79,6 +81,7 @@ async def _check(sessions: Sessions, question: _Question) -> web.Response:
 
 
 async def _start(sessions: Sessions, question: _Question) -> web.Response:
+    """Starts a login by redirecting the browser, or answers 401 to a request that is no navigation."""
     navigates = question.headers.get("Sec-Fetch-Mode", "navigate") == "navigate"
     if not navigates or question.headers["X-Forwarded-Method"] not in ("GET", "HEAD"):
         return _page(401, "You are not logged in. Open the site again.")
@@ -99,6 +102,7 @@ async def _start(sessions: Sessions, question: _Question) -> web.Response:
 
 
 async def _finish(sessions: Sessions, question: _Question) -> web.Response:
+    """Finishes a login at its callback, sets the session cookie, and redirects to the original target."""
     query = dict(parse_qsl(question.target.partition("?")[2]))
     name = question.pending_name(query.get("state", ""))
     if name not in question.cookies:
@@ -129,7 +133,8 @@ async def _log_out(sessions: Sessions, question: _Question) -> web.Response:
 
 
 def _escaped(name: str) -> str:
-    """Different names stay different, also after a server trims the header or splits it at commas."""
+    """Escapes a name for a header, so that different names stay different after a server trims it or splits it at
+    commas."""
     return quote(name, safe=_UNESCAPED + (" " if name == name.strip() else ""))
 
 

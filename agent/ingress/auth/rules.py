@@ -1,4 +1,4 @@
-"""The proxy's configuration for checks and for the console. Pure."""
+"""Writes the proxy's configuration for checks and for the console. Pure."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ _CONSOLE_CONNECTIONS_MAX: Final = 256  # each is a stream on the agent's connect
 
 
 def on_entry(check: Check | None, *, near_login: bool) -> Iterator[str]:
-    """The lines of a route's backend that precede every rewrite."""
+    """Yields the lines of a route's backend that precede every rewrite."""
     if near_login:
         yield "http-request lua.hide_login"
         yield "http-request deny deny_status 503 unless { var(txn.login_hidden) -m found }"
@@ -30,13 +30,14 @@ def on_entry(check: Check | None, *, near_login: bool) -> Iterator[str]:
 
 
 def checking(check: Check) -> Iterator[str]:
+    """Yields the lines that ask the checker, and deny a request that it has not admitted."""
     yield f"http-request lua.check_request {check.id}"
     yield "http-request deny deny_status 503 unless { var(txn.admitted) -m found }"
     yield "http-response lua.add_checker_cookies if { var(txn.checker_cookies) -m found }"
 
 
 def console(sockets: Path) -> Iterator[str]:
-    """The last lines of its backend. `sockets`: their directory, as the running proxy sees it."""
+    """Yields the last lines of the console's backend. `sockets` is their directory, as the running proxy sees it."""
     yield "http-request deny unless { var(txn.scheme) -m str https }"
     yield "http-request set-header x-real-ip %[var(txn.client)]"
     # Neither idle clients nor slow senders hold one of the few connections.
@@ -48,7 +49,7 @@ def console(sockets: Path) -> Iterator[str]:
 def sections(
     servers: Mapping[Checker, Iterable[str]], *, jail: Path, sockets: Path, user: int | None
 ) -> Iterator[tuple[str, list[str]]]:
-    """The titles and lines of the inner frontend and of the checkers' backends."""
+    """Yields the titles and lines of the inner frontend and of the checkers' backends."""
     bind = f"bind unix@{jail / _CHECKS_SOCKET} mode 600{'' if user is None else f' uid {user}'}"
     yield "frontend checks", [bind, "use_backend %[req.hdr(x-cloudless-checker)]"]
     common = [f"timeout server {TIMEOUT_S + 5}s", "retries 2", "http-reuse always"]  # the script gives up first
@@ -59,7 +60,8 @@ def sections(
 
 
 def script(checks: Collection[Check], sockets: Path, *, answer_bytes_max: int) -> str:
-    """A refusal must fit into one of the proxy's buffers."""
+    """Returns the Lua script with its constants and checks. `answer_bytes_max` limits a refusal, which must fit into
+    one of the proxy's buffers."""
     constants = (
         f"{_lua(f'unix@{sockets / _CHECKS_SOCKET}')}, {TIMEOUT_S}, {answer_bytes_max}, {_lua(IDENTITY_HEADERS)}, {{}}"
     )
@@ -91,7 +93,7 @@ def _canonical(headers: Iterable[str]) -> tuple[str, ...]:
 
 
 def _lua(value: str | tuple[str, ...]) -> str:
-    """A literal in which every byte is escaped."""
+    """Returns a Lua literal in which every byte is escaped."""
     if isinstance(value, tuple):
         return f"{{{', '.join(map(_lua, value))}}}"
     return '"' + "".join(f"\\x{byte:02x}" for byte in value.encode()) + '"'

@@ -1,4 +1,4 @@
-"""The Lua script that asks a checker. `rules.script` defines its constants and the table CHECKS.
+"""Holds the Lua script that asks a checker. `rules.script` defines its constants and the table CHECKS.
 
 The question goes through an inner frontend, so HAProxy balances it, reuses connections, and validates the answer.
 HAProxy continues after an action that fails. The script therefore sets `txn.admitted` last, and the route denies a

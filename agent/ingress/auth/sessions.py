@@ -26,7 +26,7 @@ class Visit(NamedTuple):
 
 
 class Sessions:
-    """Event loop only. `call` calls a method of SiteService."""
+    """Checks and caches site sessions. `call` calls a method of SiteService. Event loop only."""
 
     def __init__(self, call: Call, monotonic_ms: Callable[[], int]) -> None:
         self._call, self._monotonic_ms = call, monotonic_ms
@@ -37,8 +37,8 @@ class Sessions:
     async def call_anonymously(
         self, method: str, request: pb.CheckSiteSessionRequest | pb.FinishSiteLoginRequest | pb.StartSiteLoginRequest
     ) -> Any:
-        """For a client without a known session. A flood of these leaves known sessions and the node's own calls
-        alone. Raises the coordinator's error, or ResourceExhausted."""
+        """Calls the coordinator for a client without a known session. Such calls are limited, so that a flood leaves
+        known sessions and the node's own calls alone. Raises the coordinator's error, or ResourceExhausted."""
         if self._anonymous >= ANONYMOUS_CALLS_MAX:
             raise ResourceExhausted("too many logins are in progress", reason="TooManyLogins", remedy="try again")
         self._anonymous += 1
@@ -48,7 +48,8 @@ class Sessions:
             self._anonymous -= 1
 
     async def check(self, visit: Visit) -> pb.CheckSiteSessionResponse:
-        """Concurrent requests share one call. Raises as `call_anonymously` does."""
+        """Returns the verdict on a session, from the cache or a coordinator. Concurrent requests share one call. Raises
+        as `call_anonymously` does."""
         if (known := self._younger(visit, FRESH_MS)) is not None:
             return known
         if visit not in self._asking:
@@ -67,10 +68,11 @@ class Sessions:
     async def end(self, visit: Visit) -> None:
         if (await self.check(visit)).user:
             await self._call("EndSiteSession", pb.EndSiteSessionRequest(origin=visit.origin, session=visit.session))
-            for each in [each for each in self._known if each.session == visit.session]:
-                del self._known[each]
+            for ended in [cached for cached in self._known if cached.session == visit.session]:
+                del self._known[ended]
 
     def _younger(self, visit: Visit, age_ms: int) -> pb.CheckSiteSessionResponse | None:
+        """Returns the cached answer if it is younger than `age_ms`, or else None."""
         asked_ms, answer = self._known.get(visit, (0, None))
         return answer if self._monotonic_ms() - asked_ms < age_ms else None
 

@@ -1,4 +1,4 @@
-"""The agent's sockets in the proxy's jail: the checker of the fabric's login, and the tunnel to the console."""
+"""Serves the agent's sockets in the proxy's jail: the checker of the fabric's login, and the tunnel to the console."""
 
 from __future__ import annotations
 
@@ -33,7 +33,8 @@ def no_coordinator() -> Coordinator:
 
 
 class Sockets:
-    """Event loop only. `coordinator` returns the connected one, or raises Unavailable."""
+    """Owns the login and console sockets. `coordinator` returns the connected one, or raises Unavailable. Event loop
+    only."""
 
     def __init__(self, coordinator: Callable[[], Coordinator]) -> None:
         self._coordinator = coordinator
@@ -42,7 +43,8 @@ class Sockets:
         self._is_open = False
 
     async def open(self, jail: Path, user: int | None, processes: Callable[[], Sequence[Ask]]) -> None:
-        """Idempotent. `user`: the proxy's own. `processes`: as for `OpenStreams`. Raises OSError."""
+        """Opens both sockets in the jail, owned by the proxy's `user`. `processes` is as for `OpenStreams`. Idempotent.
+        Raises OSError."""
         if self._is_open and (jail / LOGIN_SOCKET).exists():
             return
         from aiohttp import web  # most ingress nodes never need these modules
@@ -74,7 +76,7 @@ class Sockets:
         task.add_done_callback(self._tunnels.discard)
 
     async def _tunnel(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        """After a failure the connection closes, and the proxy answers 502."""
+        """Relays one connection to the coordinator's console. After a failure it closes, and the proxy answers 502."""
         with contextlib.closing(writer), contextlib.suppress(CloudlessError, OSError):
             stream = self._coordinator().reach_console()
             upload = asyncio.create_task(_upload(reader, stream))

@@ -19,7 +19,8 @@ Ask = Callable[[str], Awaitable[str]]  # sends a command to one HAProxy process;
 
 
 class OpenStreams:
-    """Event loop only. `processes`: the present process, and the replaced ones that still have clients."""
+    """Tracks the open streams of sessions. `processes` returns the present HAProxy process, and the replaced ones that
+    still have clients. Event loop only."""
 
     def __init__(self, sessions: Sessions, processes: Callable[[], Sequence[Ask]]) -> None:
         self._sessions, self._processes = sessions, processes
@@ -40,7 +41,7 @@ class OpenStreams:
                 self._added.clear()
 
     async def step(self, *, sweep: bool) -> None:
-        """`sweep`: also forgets the clients that have gone."""
+        """Closes the streams of ended sessions. With `sweep`, it also forgets the clients that have gone."""
         known = dict(self._visits)
         visits = list(set(known.values()))
         verdicts = await asyncio.gather(*map(self._has_ended, visits))
@@ -61,7 +62,8 @@ class OpenStreams:
                 del self._visits[peer]
 
     async def _has_ended(self, visit: Visit) -> bool:
-        """Not while no coordinator answers, nor after the ingress has lost its login."""
+        """Returns whether a session is no longer admitted; False while no coordinator answers, or after the ingress has
+        lost its login."""
         with contextlib.suppress(CloudlessError):
             return not (await self._sessions.check(visit)).admitted
         return False

@@ -1,4 +1,4 @@
-"""The backend of one route: its protections, limits and servers. Pure."""
+"""Writes the backend of one route: its protections, limits and servers. Pure."""
 
 from __future__ import annotations
 
@@ -34,15 +34,15 @@ _WAKING: Final = (
 
 
 def slots_for(endpoints: Endpoints) -> int:
-    """The number of servers of a backend, including spares, so that a rollout needs no reload."""
+    """Returns the number of servers of a backend, including spares, so that a rollout needs no reload."""
     return 2 * len(endpoints.weights) + 2
 
 
 def lines(
     route: Route, endpoints: Endpoints, *, ports: Mapping[str, int], proxies: Sequence[str], filters: bool
 ) -> Iterator[str]:
-    """`ports`: the public ports, by scheme. `proxies`: the networks that the node trusts.
-    `filters`: this HAProxy has Lua filters."""
+    """Yields the lines of a route's backend. `ports` has the public ports by scheme, and `proxies` the networks that
+    the node trusts. `filters` means that this HAProxy has Lua filters."""
     if route.closed:
         yield "http-request deny deny_status 503"
         return
@@ -91,13 +91,15 @@ def _timeouts(timeout_ms: int) -> Iterator[str]:
 
 
 def _to_https(port: int) -> str:
-    """Port 0: the node has no HTTPS."""
+    """Returns the rule that redirects plain HTTP to HTTPS, or denies it if `port` is 0 because the node has no
+    HTTPS."""
     redirect = f"redirect location https://%[var(txn.host)]{'' if port == 443 else f':{port}'}%[pathq] code 308"
     return f"http-request {redirect if port else 'deny deny_status 503'} unless {{ var(txn.scheme) -m str https }}"
 
 
 def _sticky_cookie(cookie: IngressStickyCookie, service: str) -> Iterator[str]:
-    """Its value is a hash of the replica's address, so it holds for all routes, nodes and reloads."""
+    """Yields the lines of a sticky cookie. Its value is a hash of the replica's address, so it holds for all routes,
+    nodes and reloads."""
     key = hashlib.sha256(service.encode()).hexdigest()
     attributes = {
         "secure": cookie.secure,
@@ -162,7 +164,8 @@ def checker_servers(checker: Checker, endpoints: Endpoints) -> Iterator[str]:
 
 
 def _authentication(users: Users, realm: str) -> Iterator[str]:
-    """A password is hashed once: accepted credentials are remembered, and failures are limited by address."""
+    """Yields the rules of basic authentication. A password is hashed once: accepted credentials are remembered, and
+    failures are limited by address."""
     name, ask = users.digest(), f"http-request auth realm {word(realm)}"
     yield "acl known var(txn.known) -m found"
     yield f"{ask} unless {{ req.fhdr_cnt(authorization) eq 1 }} {{ req.fhdr(authorization) -m len le {_CREDENTIALS_BYTES_MAX} }}"  # noqa: E501

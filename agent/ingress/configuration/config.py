@@ -33,8 +33,8 @@ _HEADERS_MAX: Final = 500
 
 @dataclass(frozen=True, slots=True)
 class Setup:
-    """Node settings for a configuration. `listeners`: by scheme. `jail`: a directory for sockets, which is the proxy's
-    chroot if it has a `user` of its own."""
+    """Holds the node's settings for a configuration. `listeners` is by scheme. `jail` is a directory for sockets, and
+    the proxy's chroot if it has a `user` of its own."""
 
     listeners: Mapping[str, Listener]
     jail: Path
@@ -47,7 +47,7 @@ class Setup:
 
     @property
     def sockets(self) -> Path:
-        """`jail`, as the running proxy sees it."""
+        """Returns `jail` as the running proxy sees it."""
         return self.jail if self.user is None else Path("/")
 
     @property
@@ -56,13 +56,13 @@ class Setup:
 
     @property
     def resets_cut_streams(self) -> bool:
-        """Whether HAProxy itself resets an HTTP/2 stream whose response was cut off. Its commit b70921f2c does that
-        from 3.2 on. Backports count only for tested releases."""
+        """Returns whether HAProxy itself resets an HTTP/2 stream whose response was cut off. Its commit b70921f2c does
+        that from 3.2 on. Backports count only for tested releases."""
         return self.version >= (3, 2) or (3, 0, 11) <= self.version < (3, 1)
 
 
 def files(routing: Routing, endpoints: Mapping[str, Endpoints], setup: Setup) -> dict[str, str]:
-    """File contents by name, for HAProxy's working directory. `endpoints`: by route id."""
+    """Returns the contents of HAProxy's working directory, by file name. `endpoints` is by route id."""
     routes = routing.routes
     lists = {users.digest(): users for users in {route.users for route in routes} if users is not None}
     filters = setup.has_filters
@@ -92,7 +92,7 @@ def files(routing: Routing, endpoints: Mapping[str, Endpoints], setup: Setup) ->
     for name, users in sorted(lists.items()):
         entries = (f"user {word(user)} password {word(hashed)}" for user, hashed in users.crypt)
         sections.append(_section(f"userlist {name}", entries))
-    ports = {scheme: each.public_port for scheme, each in setup.listeners.items()}
+    ports = {scheme: listener.public_port for scheme, listener in setup.listeners.items()}
     for route in routes:
         lines = backends.lines(
             route, endpoints.get(route.id, Endpoints()), ports=ports, proxies=setup.trusted_proxies, filters=filters
@@ -122,7 +122,8 @@ def _section(title: str, lines: Iterable[str]) -> str:
 
 def _checkers(routing: Routing, endpoints: Mapping[str, Endpoints], setup: Setup) -> Iterator[str]:
     servers = {
-        each: backends.checker_servers(each, endpoints.get(each.backend, Endpoints())) for each in routing.checkers
+        checker: backends.checker_servers(checker, endpoints.get(checker.backend, Endpoints()))
+        for checker in routing.checkers
     }
     for title, lines in auth.sections(servers, jail=setup.jail, sockets=setup.sockets, user=setup.user):
         yield _section(title, lines)
@@ -172,7 +173,7 @@ def _frontends(routing: Routing, setup: Setup, *, body_limits: bool, resets: boo
     for scheme, listener in setup.listeners.items():
         tls = ""
         if scheme == "https":
-            default = any("" in each.hosts for each in routing.certificates)
+            default = any("" in cert.hosts for cert in routing.certificates)
             tls = f" ssl crt-list certificates.list{'' if default else ' strict-sni'} alpn h2,http/1.1"
         binds = list(_public_binds(listener, setup, tls))
         if scheme == "https" and any(route.passthrough for route in routing.routes):
@@ -231,8 +232,9 @@ def _inner_server(socket: str, setup: Setup) -> str:
 
 
 def _certificates(certificates: Iterable[Certificate], http2_hosts: Collection[str] | None) -> dict[str, str]:
-    """Each certificate is presented only for its `hosts`, regardless of its own names. The first line is the default.
-    `http2_hosts`: the hosts whose routes need HTTP/2; None: all hosts offer HTTP/2."""
+    """Returns the PEM files and their list. Each certificate is presented only for its `hosts`, regardless of its own
+    names, and the first line is the default. `http2_hosts` are the hosts whose routes need HTTP/2; with None, all hosts
+    offer it."""
     found, lines = {}, []
     for number, certificate in enumerate(certificates):
         found[f"{number}.pem"] = certificate.pem

@@ -1,4 +1,4 @@
-"""The client's address and scheme, and the headers that pass them on. Pure.
+"""Writes the rules that find the client's address and scheme, and the headers that pass them on. Pure.
 
 After these rules, `src` and `txn.client` are the client, and `txn.scheme` is its scheme, also behind a trusted proxy.
 """
@@ -17,6 +17,7 @@ _CLAIMED: Final = "{ var(txn.peer) -m found }"
 
 
 def peer(version: tuple[int, int, int]) -> Iterator[str]:
+    """Yields the rules that store the address of the connection's peer."""
     yield "tcp-request session set-var(sess.peer) src,lower"  # converted to text once, because that is costly
     if version < (2, 6):  # set-src changes the connection, whose next request would seem to come from the last client
         yield "http-request set-src var(sess.peer)"
@@ -34,7 +35,8 @@ def keep_claims() -> Iterator[str]:
 
 
 def as_edge(scheme: str, port: int) -> Iterator[str]:
-    """A client's own forwarding headers are removed, also in their CGI spelling."""
+    """Yields the rules that set the forwarding headers from the connection. A client's own are removed, also in their
+    CGI spelling."""
     yield "http-request set-var(txn.client) var(sess.peer)"
     yield f"http-request set-var(txn.scheme) str({scheme})"
     yield "http-request del-header x-forwarded -m beg"
@@ -69,7 +71,8 @@ def believe(proxies: Sequence[str]) -> Iterator[str]:
 
 
 def _client_address(proxies: Sequence[str]) -> Iterator[str]:
-    """The client is the last entry of X-Forwarded-For that is no trusted proxy. It may have made up those before."""
+    """Yields the rules that take the client from X-Forwarded-For: the last entry that is no trusted proxy. It may have
+    made up those before."""
     yield from network_acl("trusted_hop", "var(txn.hop)", proxies)
     yield "http-request set-var(txn.hop) var(txn.peer) if proxied"
     for hop in range(1, _HOPS_MAX + 1):

@@ -1,4 +1,4 @@
-"""The frontends of the proxy: the checks of a request's syntax, and the order of the other modules' rules. Pure."""
+"""Writes the proxy's frontends: the checks of a request's syntax, and the order of the other modules' rules. Pure."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ _CHALLENGES: Final = "/.well-known/acme-challenge/"
 
 
 def maps(routes: Sequence[Route], challenges: Mapping[str, str]) -> dict[str, str]:
-    """Files by name. `routes` are in order of precedence."""
+    """Returns the map files by name. `routes` are in order of precedence."""
     selection = Selection(routes)
     return {
         **selection.maps(),
@@ -36,8 +36,8 @@ def raw_targets(version: tuple[int, int, int]) -> Iterator[str]:
 def rules(
     scheme: str, routes: Sequence[Route], *, port: int, challenges: bool, detour: bool, proxies: Sequence[str]
 ) -> Iterator[str]:
-    """The lines of a frontend. `port`: its public port. `detour`: HTTP/2 requests other than gRPC enter a second
-    time, through the backend for the handover. `proxies`: the networks that the node trusts."""
+    """Yields the lines of a frontend whose public port is `port`. With `detour`, HTTP/2 requests other than gRPC enter
+    a second time, through the backend for the handover. `proxies` are the networks that the node trusts."""
     grpc = "{ req.hdr(content-type) -m beg application/grpc }"
     # After a reload, the old process forwards later requests on its connections to the new process.
     yield "http-request allow if { stopping }" + (f" || {{ fc_http_major 2 }} !{grpc}" if detour else "")

@@ -1,4 +1,4 @@
-"""Limits on the rate of requests, and on the requests in progress. Pure."""
+"""Writes the rules that limit the rate of requests, and the requests in progress. Pure."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ end)
 
 
 def rate(limit: IngressRateLimit, *, namespace: str, scope: str) -> Iterator[str]:
-    """Routes with one `scope` share their buckets."""
+    """Yields the rules of a rate limit. Routes with one `scope` share their buckets."""
     interval_us = (limit.period_ms or 1000) * 1000 // limit.requests
     yield from _key(limit.by, scope)
     yield f"http-request set-var(txn.wait) lua.take_token({namespace},{interval_us},{limit.burst or limit.requests})"
@@ -51,6 +51,7 @@ def in_flight(limit: IngressInFlightLimit, scope: str) -> Iterator[str]:
 
 
 def _key(by: str, scope: str) -> Iterator[str]:
+    """Yields the rules that set `txn.counted` to the key under which a request is counted."""
     kind, _, header = by.partition(":")
     sample = {"host": "var(txn.host),rtrim(.)", "header": f"req.fhdr({word(header)},1)"}.get(kind, "src,ipmask(32,64)")
     yield "http-request unset-var(txn.counted)"  # requests without the header share a key

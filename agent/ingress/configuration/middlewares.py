@@ -1,4 +1,4 @@
-"""The rules of a route's middlewares, in their order. Pure.
+"""Writes the rules of a route's middlewares, in their order. Pure.
 
 `txn.step` is the last step with rules for the response that the request has reached. An early answer, such as a
 redirect, therefore passes only the steps before it.
@@ -36,7 +36,8 @@ _ORIGIN: Final = "req.fhdr(origin,1)"
 
 
 def lines(route: Route, checks: Mapping[str, Iterable[str]], ports: Mapping[str, int]) -> Iterator[str]:
-    """`checks`: the rules for each value of `check`. `ports`: the node's public ports, by scheme."""
+    """Yields the rules of a route's middlewares. `checks` has the rules for each value of `check`, and `ports` the
+    node's public ports by scheme."""
     steps = list(enumerate(route.middlewares))
     for number, step in steps:
         yield from checks[step.check] if step.check else _request(route, number, step, ports)
@@ -48,9 +49,9 @@ def lines(route: Route, checks: Mapping[str, Iterable[str]], ports: Mapping[str,
             yield from _headers("http-after-response", step.response_headers, reached)
         if step.cors is not None:
             yield from _cors_response(step.cors, number, reached)
-    if types := [each for _, step in steps if step.compress for each in step.compress.types or _COMPRESSED]:
+    if types := [media_type for _, step in steps if step.compress for media_type in step.compress.types or _COMPRESSED]:
         yield from ("filter compression", "compression algo gzip", "http-request set-var(txn.compress) bool(true)")
-        yield from (f"compression type {word(each)}" for each in dict.fromkeys(types))
+        yield from (f"compression type {word(media_type)}" for media_type in dict.fromkeys(types))
 
 
 def _request(route: Route, number: int, step: options.IngressMiddleware, ports: Mapping[str, int]) -> Iterator[str]:
@@ -100,7 +101,7 @@ def _redirect(redirect: options.IngressRedirect, ports: Mapping[str, int]) -> It
 
 
 def _substitute(sample: str, pattern: patterns.Pattern, to: str) -> Iterator[str]:
-    """Sets `txn.target` if the pattern matches."""
+    """Yields the rules that set `txn.target` to the replacement if the pattern matches."""
     yield refuse_undecidable(sample, pattern)
     yield f"http-request unset-{_TARGET}"
     result = substituted(sample, pattern.search, pattern.replacement(to))
@@ -147,7 +148,7 @@ def _cors_request(cors: options.IngressCors, number: int) -> Iterator[str]:
         yield f"http-request set-{allowed} str(*)"
     else:
         yield from text_acl(f"origin{number}", _ORIGIN, cors.allow_origins)
-        tests = [matches(_ORIGIN, patterns.parse(each)) for each in cors.allow_origin_regexes]
+        tests = [matches(_ORIGIN, patterns.parse(regex)) for regex in cors.allow_origin_regexes]
         for test in [f"origin{number}", *tests] if cors.allow_origins else tests:
             yield f"http-request set-{allowed} {_ORIGIN} if {test}"
     headers = {

@@ -1,4 +1,4 @@
-"""TLS passthrough by name. Pure.
+"""Writes the rules for TLS passthrough by name. Pure.
 
 While a node has such a route, a TCP frontend holds its HTTPS port, and hands all other names to the HTTPS frontend.
 """

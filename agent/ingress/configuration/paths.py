@@ -1,4 +1,4 @@
-"""Paths that are not in normal form. Pure.
+"""Writes the rules for paths that are not in normal form. Pure.
 
 The normal form always selects the route. The replica gets the path as it was sent, unless a server could read that as
 a path outside the route; then it gets the normal form. If even that is ambiguous, the answer is 400.
@@ -31,11 +31,14 @@ _INSIDE: Final = "inside"
 
 
 def as_sent_map(selection: Selection) -> str:
-    return "".join(f"{route.backend} {when}\n" for own in selection.by_host.values() for route, when in _as_sent(own))
+    return "".join(
+        f"{route.backend} {when}\n" for routes in selection.by_host.values() for route, when in _as_sent(routes)
+    )
 
 
 def _as_sent(routes: Sequence[Route]) -> Iterator[tuple[Route, str]]:
-    """When each route of a host gets the path as it was sent; never, if it is left out."""
+    """Yields each route of a host with the case in which it gets the path as it was sent. A route that is left out
+    never does."""
     guarded = [route for route in routes if route.is_guarded]
     if any(route.tests_path for route in guarded):  # a regex may tell apart what the normal form does not
         return
@@ -55,7 +58,7 @@ def _takes_every_path(route: Route) -> bool:
 
 
 def rules(selection: Selection) -> Iterator[str]:
-    """Sets `txn.route`. These are the last rules of a frontend, and a plain path leaves them early."""
+    """Yields the rules that set `txn.route`. They are the last of a frontend, and a plain path leaves them early."""
     yield from selection.acls()
     yield from selection.by_map("path")
     if selection.ordered:
@@ -86,7 +89,8 @@ def _normalise() -> Iterator[str]:
 
 
 def _refuse_ambiguity(selection: Selection) -> Iterator[str]:
-    """No other reading may escape its directory, or match another route that is protected."""
+    """Yields the rules that refuse a path of which another reading escapes its directory, or matches another route that
+    is protected."""
     yield f"http-request deny deny_status 400 if {{ path -m sub %00 }} || {{ path {DOT_SEGMENT} }}"
     yield "http-request set-var(txn.normal_route) var(txn.route)"
     other = f"{{ var(txn.route) -m end {GUARDED} }} !{{ var(txn.route),strcmp(txn.normal_route) eq 0 }}"

@@ -1,4 +1,5 @@
-"""Lua scripts for features that HAProxy lacks. A script is loaded only if it is needed, and contains no user input."""
+"""Holds Lua scripts for features that HAProxy lacks. A script is loaded only if it is needed, and contains no user
+input."""
 
 from __future__ import annotations
 

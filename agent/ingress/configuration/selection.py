@@ -32,14 +32,14 @@ _SAMPLES: Final = {
 
 
 class Selection:
-    """`routes` are in order of precedence."""
+    """Writes the maps and rules that select among routes, which are given in order of precedence."""
 
     def __init__(self, routes: Sequence[Route]) -> None:
         self.by_host: dict[str, list[Route]] = {"": []}
         for route in routes:
             self.by_host.setdefault(route.host, []).extend(() if route.passthrough else (route,))
         self.sites = {host: f"{number}:" for number, host in enumerate(self.by_host)}
-        self.ordered = {host: own for host, own in self.by_host.items() if any(each.is_ordered for each in own)}
+        self.ordered = {host: own for host, own in self.by_host.items() if any(route.is_ordered for route in own)}
 
     def maps(self) -> dict[str, str]:
         paths = {self.sites[host]: UNDECIDED for host in self.ordered}
@@ -65,12 +65,12 @@ class Selection:
                     yield from _acl(name, test)
 
     def by_map(self, path: str) -> Iterator[str]:
-        """Sets `txn.route` for the expression `path`."""
+        """Yields the rules that set `txn.route` from the maps, for the expression `path`."""
         yield f'http-request set-var(txn.path) "{path},bytes(0,{_KEY_BYTES_MAX}),hex"'
         yield f"http-request set-var(txn.route) var(txn.site),concat(,txn.path,.),map_beg(paths.map,{UNROUTED})"
 
     def in_order(self, path: str) -> Iterator[str]:
-        """Follows `by_map`, and replaces `UNDECIDED`."""
+        """Yields the rules that follow `by_map`, and replace `UNDECIDED` by trying the host's routes in order."""
         if not self.ordered:
             return
         undecided = f"{{ var(txn.route) -m str {UNDECIDED} }}"
@@ -83,14 +83,14 @@ class Selection:
 
 
 def site_rules(rule: str) -> Iterator[str]:
-    """Sets `txn.site` from `txn.host`. `rule`: the keywords that start each line."""
+    """Yields the rules that set `txn.site` from `txn.host`. `rule` has the keywords that start each line."""
     yield f"{rule} set-var(txn.site) var(txn.host),map_str(hosts.map)"
     wildcard = "var(txn.host),field(2,.,0),map_str(wildcards.map,0:)"
     yield f"{rule} set-var(txn.site) {wildcard} unless {{ var(txn.site) -m found }}"
 
 
 def _entries(routes: Sequence[Route]) -> Iterator[tuple[Route, tuple[str, ...], str]]:
-    """The keys and backends of the routes of one host."""
+    """Yields the routes of one host with their map keys and backends."""
     guarded = [route for route in routes if route.is_guarded]
     for route in routes:
         path = unquote_to_bytes(route.path).hex().upper()
@@ -100,7 +100,7 @@ def _entries(routes: Sequence[Route]) -> Iterator[tuple[Route, tuple[str, ...], 
         elif route.path_type == PREFIX and route.path != "/":
             yield route, segments, route.backend
         elif _may_strip_its_path(route) and any(
-            _may_be_below(each, route.path) for each in guarded if each is not route
+            _may_be_below(other, route.path) for other in guarded if other is not route
         ):
             yield route, segments, route.backend
             yield route, (path,), UNROUTED  # without /app, the replica could not tell /appadmin from /app/admin
@@ -141,6 +141,7 @@ def _spelling(kind: str, value: str) -> str:
 
 
 def _attempt(route: Route, backend: str, candidate: str) -> Iterator[str]:
+    """Yields the rules that select a route for a candidate request if its conditions hold."""
     terms = []
     for number, (name, test) in enumerate(_named(route)):
         if test.regex:  # through a variable, so that a repeated header is searched only once

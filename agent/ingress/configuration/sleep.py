@@ -1,4 +1,5 @@
-"""The rules of a route whose service may sleep: they exempt uptime monitors, and note the last other client. Pure.
+"""Writes the rules of a route whose service may sleep: they exempt uptime monitors, and note the last other client.
+Pure.
 
 A monitor's request passes the route's protections like any other. While the service runs, it goes to one extra server,
 whose connections are not counted as traffic. While the service sleeps, the proxy answers it. That server is then
@@ -28,19 +29,20 @@ _CLIENT: Final = "%[date]|%[var(txn.client)]|%[var(txn.asked),hex]|%[req.fhdr(us
 
 
 def recognition(route: Route) -> Iterator[str]:
-    """Comes before the rules that change the request."""
+    """Yields the rules that recognise a monitor's request. They come before the rules that change the request."""
     yield "http-request set-var(txn.asked) path,bytes(0,120)"
     if (monitors := route.monitors) is None:
         return
     yield from text_acl("monitor", "path", monitors.paths)
-    for each in (*monitors.user_agents, *(KNOWN_USER_AGENTS if monitors.known else ())):
-        yield f"acl monitor req.fhdr(user-agent) -i -m sub -- {word(each)}"
+    for agent in (*monitors.user_agents, *(KNOWN_USER_AGENTS if monitors.known else ())):
+        yield f"acl monitor req.fhdr(user-agent) -i -m sub -- {word(agent)}"
     yield from network_acl("monitor", "var(txn.client)", monitors.addresses)
     yield "http-request set-var(txn.monitor) bool(true) if monitor { method GET HEAD } !{ req.hdr(upgrade) -m found }"
 
 
 def exemption(route: Route) -> Iterator[str]:
-    """Comes after the rules that refuse a request."""
+    """Yields the rules that note other clients, and answer or divert a monitor. They come after the rules that refuse a
+    request."""
     yield f"acl loads_map str(),map_str({CLIENTS_MAP}) -m found"  # set-map only knows the maps that a rule reads
     yield f"http-request set-map({CLIENTS_MAP}) {word(f'{route.namespace}/{route.service}')} {_CLIENT} unless {_EXEMPT}"
     if route.monitors is not None:
@@ -56,7 +58,8 @@ def server(endpoints: Endpoints, *, unused: str) -> str:
 
 
 def commands(backend: str, row: Mapping[str, str], endpoints: Endpoints) -> list[str]:
-    """`row`: that of `SERVER` in `show stat`. It never has a weight while it is enabled."""
+    """Returns the commands that update the monitors' server, whose `show stat` row is `row`. It never has a weight
+    while it is enabled."""
     name = f"{backend}/{SERVER}"
     if not endpoints.quiet:
         return [f"disable server {name}", f"set weight {name} {int(endpoints.asleep)}"]
@@ -66,11 +69,11 @@ def commands(backend: str, row: Mapping[str, str], endpoints: Endpoints) -> list
 
 
 def last_clients(shown: str, *, now_s: float) -> Iterator[tuple[str, RecentClient]]:
-    """By NAMESPACE/SERVICE, from the output of `show map`."""
+    """Yields the last client of each NAMESPACE/SERVICE, from the output of `show map`."""
     for line in shown.splitlines():
         with contextlib.suppress(ValueError):
             _, service, value = line.split()
             at_s, address, *texts = value.split("|")
-            path, user_agent = (bytes.fromhex(each).decode(errors="replace") for each in texts)
+            path, user_agent = (bytes.fromhex(text).decode(errors="replace") for text in texts)
             age_ms = max(0, round((now_s - int(at_s)) * 1000))
             yield service, RecentClient(address=address, path=path, user_agent=user_agent, age_ms=age_ms)

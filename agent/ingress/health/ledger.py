@@ -27,7 +27,7 @@ _RETRY_S_MAX: Final = 5.0
 
 @dataclass(frozen=True, slots=True)
 class Outcome:
-    """Of one probe. Without a `cause`, the endpoint answered."""
+    """Holds the result of one probe. Without a `cause`, the endpoint answered."""
 
     cause: str = ""
     detail: str = ""
@@ -35,7 +35,8 @@ class Outcome:
 
 @dataclass(frozen=True, slots=True)
 class Counters:
-    """The totals of an HAProxy backend. `broken`: the connections to servers that failed or were retried."""
+    """Holds the totals of an HAProxy backend. `broken` counts the connections to servers that failed or were
+    retried."""
 
     begun: int = 0
     ended: int = 0
@@ -44,6 +45,7 @@ class Counters:
     stalled: int = 0  # the readings in which requests began, since one last ended
 
     def after(self, before: Counters) -> Counters:
+        """Returns these counters with `stalled` carried on from the previous reading."""
         began = self.begun > before.begun
         return replace(self, stalled=before.stalled + began if self.ended == before.ended else 0)
 
@@ -81,7 +83,7 @@ class _Backend:
 
 
 class Ledger:
-    """All times are of one monotonic clock."""
+    """Tracks each endpoint's last outcome and next probe. All times are of one monotonic clock."""
 
     def __init__(self) -> None:
         self._backends: dict[str, _Backend] = {}
@@ -91,20 +93,22 @@ class Ledger:
         for key, wanted in backends.items():
             known = self._backends[key]
             known.proxies = wanted.proxies
-            known.endpoints = {each: known.endpoints.get(each) or _Endpoint(each) for each in wanted.targets}
+            known.endpoints = {spec: known.endpoints.get(spec) or _Endpoint(spec) for spec in wanted.targets}
             for target, endpoint in known.endpoints.items():
                 endpoint.target = target
 
     def next_due_s(self) -> float:
-        return min((each.due_s for _, each in self._endpoints()), default=math.inf)
+        return min((endpoint.due_s for _, endpoint in self._endpoints()), default=math.inf)
 
     def take_due(self, now_s: float, *, limit: int) -> list[tuple[str, Target, bool]]:
-        """The probes to start, each with its backend, and whether there is cause for a thorough one. Each must be
-        followed by `record`."""
-        due = sorted((each for each in self._endpoints() if each[1].due_s <= now_s), key=lambda each: each[1].due_s)
+        """Returns the probes to start, each with its backend, and whether there is cause for a thorough one. Each must
+        be followed by `record`."""
+        due = sorted(
+            (entry for entry in self._endpoints() if entry[1].due_s <= now_s), key=lambda entry: entry[1].due_s
+        )
         for _, endpoint in due[:limit]:
             endpoint.due_s, endpoint.probed_s, endpoint.probing = math.inf, now_s, True
-        return [(key, each.target, each.suspected) for key, each in due[:limit]]
+        return [(key, entry.target, entry.suspected) for key, entry in due[:limit]]
 
     def record(self, key: str, target: Target, outcome: Outcome, now_s: float) -> None:
         backend = self._backends.get(key)
@@ -124,7 +128,8 @@ class Ledger:
         self._note_failure(key, backend, now_s)
 
     def suspect(self, proxies: set[str], *, since_s: float) -> None:
-        """Requests have failed in these HAProxy backends since then. An endpoint that started meanwhile is spared."""
+        """Schedules thorough probes for these HAProxy backends, in which requests have failed since `since_s`. An
+        endpoint that started meanwhile is spared."""
         for backend in self._backends.values():
             for endpoint in () if proxies.isdisjoint(backend.proxies) else backend.endpoints.values():
                 if _answers(endpoint) and endpoint.answered_s < since_s and not endpoint.probing:
@@ -132,12 +137,16 @@ class Ledger:
                     endpoint.due_s = min(endpoint.due_s, endpoint.probed_s + RECHECK_S)
 
     def failing_proxies(self) -> list[str]:
-        failing = (each for each in self._backends.values() if any(e.fails for e in each.endpoints.values()))
-        return [name for each in failing for name in each.proxies]
+        failing = (
+            backend
+            for backend in self._backends.values()
+            if any(endpoint.fails for endpoint in backend.endpoints.values())
+        )
+        return [name for backend in failing for name in backend.proxies]
 
     def served(self, servers: set[tuple[str, str]], now_s: float) -> None:
-        """These servers, by HAProxy backend and address:port, have answered clients. That outweighs a probe, which an
-        application may treat differently."""
+        """Marks as answering the servers, by HAProxy backend and address:port, that have answered clients. That
+        outweighs a probe, which an application may treat differently."""
         for backend in self._backends.values():
             for target, endpoint in backend.endpoints.items():
                 if endpoint.fails and any((n, f"{target.address}:{target.port}") in servers for n in backend.proxies):
@@ -146,18 +155,18 @@ class Ledger:
     def checks(self) -> IngressBackendChecks:
         answered, failures = [], []
         for backend in self._backends.values():
-            if ids := [target.id for target, each in backend.endpoints.items() if _answers(each)]:
+            if ids := [target.id for target, endpoint in backend.endpoints.items() if _answers(endpoint)]:
                 backend.witness = backend.witness if backend.witness in ids else ids[0]
                 answered.append(backend.witness)
             failure = backend.failure
             # Beside an endpoint that answers, one that starts or has left is not worth a report.
-            is_present = failure is not None and any(each.id == failure.endpoint for each in backend.endpoints)
+            is_present = failure is not None and any(present.id == failure.endpoint for present in backend.endpoints)
             if failure is not None and (not ids or (is_present and failure.endpoint_failing_s >= GRACE_S)):
                 failures.append(failure)
         return IngressBackendChecks(tuple(answered), tuple(failures))
 
     def _endpoints(self) -> Iterator[tuple[str, _Endpoint]]:
-        return ((key, each) for key, backend in self._backends.items() for each in backend.endpoints.values())
+        return ((key, endpoint) for key, backend in self._backends.items() for endpoint in backend.endpoints.values())
 
     def _answered(self, backend: _Backend, endpoint: _Endpoint, now_s: float) -> None:
         endpoint.answered_s = now_s
@@ -165,7 +174,9 @@ class Ledger:
         backend.failing_s, backend.failure = 0.0, None if _is_about(backend.failure, endpoint) else backend.failure
 
     def _note_failure(self, key: str, backend: _Backend, now_s: float) -> None:
-        oldest = min((each for each in backend.endpoints.values() if each.fails), key=lambda e: e.failing_since_s)
+        oldest = min(
+            (endpoint for endpoint in backend.endpoints.values() if endpoint.fails), key=lambda e: e.failing_since_s
+        )
         target, outcome, age_s = oldest.target, oldest.outcome or Outcome(), now_s - oldest.failing_since_s
         if not any(map(_answers, backend.endpoints.values())):
             backend.failing_s = max(backend.failing_s, age_s)
@@ -190,5 +201,6 @@ def _is_about(failure: IngressBackendFailure | None, endpoint: _Endpoint) -> boo
 
 
 def _step(age_s: float) -> int:
-    """Each step makes the coordinator look at the replica's sockets again. In the end there is one a minute."""
+    """Rounds a failure's age down to a step. Each step makes the coordinator look at the replica's sockets again; in
+    the end there is one a minute."""
     return max(step for step in (0, _FIRST_STEP_S, GRACE_S, int(age_s // START_S) * START_S) if step <= age_s)

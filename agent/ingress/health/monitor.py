@@ -33,7 +33,8 @@ Stats = Callable[[Sequence[str]], Awaitable[tuple[int, str]]]
 
 
 class BackendMonitor:
-    """Event loop only. `on_change` is called when `ledger.checks()` may have changed."""
+    """Probes backends and polls the proxy's counters. `on_change` is called when `ledger.checks()` may have changed.
+    Event loop only."""
 
     def __init__(self, probe: Probe, stats: Stats, on_change: Callable[[], None]) -> None:
         self.ledger = Ledger()
@@ -49,7 +50,7 @@ class BackendMonitor:
         self._wake.set()
 
     async def run(self) -> None:
-        """Runs until cancelled."""
+        """Starts the probes that are due, and polls the counters, until cancelled."""
         now_s = asyncio.get_running_loop().time
         async with asyncio.TaskGroup() as group:
             group.create_task(self._poll_counters())
@@ -75,7 +76,7 @@ class BackendMonitor:
             await asyncio.sleep(pause_s)
             failing, began_s = self.ledger.failing_proxies()[:_ASKED_MAX], time.thread_time()
             with contextlib.suppress(OSError):
-                self._read(*await self._stats(["show stat -1 2 -1", *(f"show stat {each} 4 -1" for each in failing)]))
+                self._read(*await self._stats(["show stat -1 2 -1", *(f"show stat {name} 4 -1" for name in failing)]))
             pause_s = min(max(POLL_S, _PAUSE_FACTOR * (time.thread_time() - began_s)), _POLL_S_MAX)
 
     def _read(self, pid: int, answer: str) -> None:

@@ -28,7 +28,8 @@ _BAD_REQUEST: Final = "400"
 
 
 async def probe(target: Target, *, thorough: bool) -> Outcome:
-    """The first request is OPTIONS, for which an application runs none of its handlers. A `thorough` one is GET."""
+    """Probes an endpoint, and guesses its protocol after a doubtful answer. The first request is OPTIONS, for which an
+    application runs none of its handlers; a `thorough` one is GET."""
     timeout_s = min(target.timeout_ms / 1000, _ANSWER_S_MAX)
     outcome = await _attempt(target, target.protocol, "GET" if thorough else "OPTIONS", timeout_s)
     # nginx, Apache and Go answer plain HTTP on a TLS port with 400.
@@ -50,7 +51,7 @@ async def _speaks(target: Target, protocol: str) -> bool:
 
 
 async def _attempt(target: Target, protocol: str, method: str, timeout_s: float) -> Outcome:
-    """The `detail` of an answer is its status, if it has one."""
+    """Sends one request in the given protocol. The `detail` of an answer is its status, if it has one."""
     try:
         reader, writer = await _connect(target)
     except ConnectionRefusedError:
@@ -105,7 +106,7 @@ async def _exchange(
 
 
 def _context(target: Target, name: str) -> ssl.SSLContext:
-    """Blocks."""
+    """Builds the TLS context for an endpoint. Blocks."""
     context, tls = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT), target.tls
     context.set_alpn_protocols(["http/1.1", "h2"])
     context.check_hostname = bool(name and tls and not tls.insecure_skip_verify)

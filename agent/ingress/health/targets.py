@@ -1,4 +1,4 @@
-"""The endpoints to probe, for each backend of the served routes. Pure."""
+"""Lists the endpoints to probe, for each backend of the served routes. Pure."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ _PROBED_MAX: Final = 16  # endpoints of one backend
 
 @dataclass(frozen=True, slots=True)
 class Target:
-    """One endpoint, and how the proxy forwards to it. `host` is empty if the route has no single name."""
+    """Describes one endpoint, and how the proxy forwards to it. `host` is empty if the route has no single name."""
 
     id: str
     address: str
@@ -45,17 +45,18 @@ def backends_of(
     services: Mapping[tuple[str, str], CatalogueService],
     obstacle: Callable[[ServiceEndpoint, int], str],
 ) -> dict[str, Backend]:
-    """By id. Targets are replicas and never a virtual IP, where a probe would wake a sleeping service."""
+    """Returns the backends by id. Targets are replicas and never a virtual IP, where a probe would wake a sleeping
+    service."""
     grouped: defaultdict[str, list[Route]] = defaultdict(list)
-    for each in routes:
-        if each.service and not each.closed:
-            grouped[backend_of(each)].append(each)
+    for served in routes:
+        if served.service and not served.closed:
+            grouped[backend_of(served)].append(served)
     found = {}
     for key, alike in grouped.items():
-        route = min(alike, key=lambda each: (not _name(each), len(each.path)))
+        route = min(alike, key=lambda other: (not _name(other), len(other.path)))
         service = services.get((route.namespace, route.service))
         targets = () if service is None else _targets(key, route, service, obstacle)
-        found[key] = Backend(tuple(each.backend for each in alike), targets)
+        found[key] = Backend(tuple(other.backend for other in alike), targets)
     return found
 
 
@@ -70,27 +71,27 @@ def _targets(
     if (at := port_index(service.ports, route.port)) is None:
         return ()
     usable = [
-        each
-        for each in service.endpoints
-        if 0 < each.ports[at] < 2**16 and not obstacle(each, each.ports[at])
-        if not service.weights or service.weights[each.backend]
+        endpoint
+        for endpoint in service.endpoints
+        if 0 < endpoint.ports[at] < 2**16 and not obstacle(endpoint, endpoint.ports[at])
+        if not service.weights or service.weights[endpoint.backend]
     ]
     path = "/" + route.path.removeprefix(route.strip_prefix.rstrip("/")).removeprefix("/")
     return tuple(
         Target(
-            endpoint_id(key, service.ports[at], each),
-            each.address,
-            each.ports[at],
+            endpoint_id(key, service.ports[at], endpoint),
+            endpoint.address,
+            endpoint.ports[at],
             _protocol(route),
             route.backend_tls,
             _name(route),
             path,
             route.timeout_ms,
-            each.replica_id,
-            each.relayed,
+            endpoint.replica_id,
+            endpoint.relayed,
             may_sleep=service.sleep is not None,
         )
-        for each in sorted(usable, key=lambda each: each.not_ready)[:_PROBED_MAX]
+        for endpoint in sorted(usable, key=lambda endpoint: endpoint.not_ready)[:_PROBED_MAX]
     )
 
 

@@ -1,1 +1,1 @@
-"""The replicas' DNS resolver, and its forwarding to the node's name servers."""
+"""Provides the replicas' DNS resolver, which forwards to the node's name servers."""

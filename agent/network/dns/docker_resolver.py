@@ -17,7 +17,8 @@ _TABLE: Final = "ip cloudless_resolver"
 
 
 def redirect(namespace: Path, link: str, resolver: IPv4Address) -> None:
-    """Idempotent. Blocks for about 10 ms. Raises OSError, and the errors of `nft.run`."""
+    """Redirects queries for Docker's DNS address to `resolver` in a network namespace. It is idempotent, and blocks for
+    about 10 ms. Raises OSError, and the errors of `nft.run`."""
     script = f"""add table {_TABLE}
 delete table {_TABLE}
 table {_TABLE} {{

@@ -1,4 +1,4 @@
-"""The replicas' DNS resolver: answers service names from the local service catalog and forwards all others upstream.
+"""Resolves names for replicas: answers service names from the local catalog, and forwards all others upstream.
 
 It listens on the bridge's address over UDP and TCP, even before the bridge exists, and serves this node and its
 replicas. Service names resolve locally, so they keep working while no coordinator is reachable.
@@ -55,7 +55,8 @@ _FALLBACK_S: Final = 1.0  # lets a node resolve services in time while its name 
 
 
 class _AliasAnswer(bytes):
-    """A fabric answer for a name outside the fabric's zones. An alias must not open an egress rule for that name."""
+    """Marks a fabric answer for a name outside the fabric's zones. An alias must not open an egress rule for that
+    name."""
 
 
 @dataclass(eq=False, repr=False)
@@ -84,15 +85,15 @@ class Resolver:
         self._connections = 0
 
     def server_for(self, address: IPv4Address) -> str:
-        """The DNS server for a replica at this address; empty if there is none."""
+        """Returns the DNS server for a replica at this address; empty if there is none."""
         return next((str(gateway(network).ip) for network in self._networks if address in network), "")
 
     def is_own(self, address: str) -> bool:
         return address in self._networks.values()
 
     def listen(self, networks: Collection[IPv4Network]) -> None:
-        """Also serves these networks from now on; the kernel queues early queries. Idempotent. Raises
-        FailedPrecondition (`PortInUse`, `ResolverUnavailable`) for a failed network, but still serves the others."""
+        """Starts to serve these networks too; the kernel queues early queries. Idempotent. Raises FailedPrecondition
+        (`PortInUse`, `ResolverUnavailable`) for a failed network, but still serves the others."""
         refusal: FailedPrecondition | None = None
         for network in networks:
             if network not in self._networks:
@@ -159,7 +160,8 @@ class Resolver:
                 self._sockets.pop().close()
 
     def answer(self, message: bytes, source: str, network: IPv4Network, *, tcp: bool) -> bytes | _Pending | None:
-        """The response to a message received on this network; None if it must not be answered."""
+        """Returns the response to a message on this network, a function that asks upstream for it, or None to ignore
+        it."""
         try:
             # Ignore other sources, so that the node is neither an open resolver nor a flood amplifier.
             if IPv4Address(source) not in network:
@@ -189,7 +191,8 @@ class Resolver:
         return partial(self._ask, upstream, message, query, source, tcp=tcp, fallback=fallback)
 
     def _upstream_of(self, resident: AttachedReplica | None) -> Upstream:
-        """A replica's own servers are asked from its own network, so its isolation and egress rules apply."""
+        """Returns the node's upstream, or one for the replica's own servers. Those are asked from the replica's
+        network, so its isolation and egress rules apply."""
         servers = resident.nameservers if resident is not None else None
         if servers is None:
             return self.upstream
@@ -197,7 +200,7 @@ class Resolver:
             if len(self._own_upstreams) >= _OWN_UPSTREAMS_MAX:
                 del self._own_upstreams[next(iter(self._own_upstreams))]
             self._own_upstreams[servers] = Upstream(
-                lambda: [each for each in servers.addresses if not self.is_own(each)],
+                lambda: [server for server in servers.addresses if not self.is_own(server)],
                 now_s=time.monotonic,
                 namespace=servers.namespace,
             )
@@ -206,7 +209,8 @@ class Resolver:
     async def _ask(
         self, upstream: Upstream, message: bytes, query: dns.Query, source: str, *, tcp: bool, fallback: bytes | None
     ) -> bytes:
-        """`fallback` is the answer for a name that the upstream servers do not know."""
+        """Forwards a query upstream. Returns `fallback`, if given, for a name that the servers do not resolve in
+        time."""
         if fallback is None:
             return await self._after_egress_update(source, await upstream.ask(message, query, tcp=tcp))
         with contextlib.suppress(TimeoutError):
@@ -217,6 +221,7 @@ class Resolver:
         return fallback
 
     async def _complete(self, referral: Referral, upstream: Upstream, source: str, bytes_max: int) -> bytes:
+        """Resolves the target of a referral upstream, and returns the completed answer."""
         message = dns.question(referral.target, referral.query.type)
         found = upstream.remembered(message) or await upstream.ask(message, dns.read_query(message), tcp=False)
         return referral.completed(await self._after_egress_update(source, found), bytes_max=bytes_max)
@@ -230,6 +235,7 @@ class Resolver:
         return None if isinstance(found, _AliasAnswer) else self.tell(source, found)
 
     def datagram(self, message: bytes, source: str, network: IPv4Network, reply: Callable[[bytes], None]) -> None:
+        """Answers one UDP query through `reply`, at once or from a task. Drops it under overload."""
         found = self.answer(message, source, network, tcp=False)
         if isinstance(found, bytes):
             if (update := self._egress_update(source, found)) is None:

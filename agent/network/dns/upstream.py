@@ -40,13 +40,13 @@ RESOLV_CONF: Final = Path("/etc/resolv.conf")
 
 
 def nameservers(text: str) -> tuple[str, ...]:
-    """The servers of a resolv.conf, in order."""
+    """Returns the servers of a resolv.conf, in order."""
     words = (line.split() for line in text.splitlines())
     return tuple(word[1] for word in words if len(word) > 1 and word[0] == "nameserver")[:_SERVERS_MAX]
 
 
 class HostServers:
-    """The current servers in the host's resolv.conf, except this resolver, which would loop."""
+    """Returns, when called, the current servers in the host's resolv.conf, except this resolver, which would loop."""
 
     def __init__(self, is_own: Callable[[str], bool], *, now_s: Callable[[], float], path: Path = RESOLV_CONF) -> None:
         self._is_own = is_own
@@ -69,8 +69,8 @@ class HostServers:
 
 @dataclass(eq=False, repr=False)
 class Upstream:
-    """Event loop only. `servers` gives IP addresses, asked one after the other. `namespace` is the network namespace to
-    ask from; None: the node's."""
+    """Asks upstream servers and caches their answers. Event loop only. `servers` gives IP addresses, asked one after
+    the other. `namespace` is the network namespace to ask from; None means the node's."""
 
     servers: Callable[[], Sequence[str]]
     _: KW_ONLY
@@ -86,7 +86,7 @@ class Upstream:
         self._pending = 0
 
     def remembered(self, message: bytes) -> bytes | None:
-        """The cached response to this query, unless it has expired."""
+        """Returns the cached response to this query, unless it has expired."""
         found = self._cache.get(message[2:])
         if found is None:
             return None
@@ -100,7 +100,7 @@ class Upstream:
         return dns.aged(answer, foreign, number=number, age_s=int(now_s - since_s))
 
     async def ask(self, message: bytes, query: dns.Query, *, tcp: bool) -> bytes:
-        """The upstream response; SERVFAIL if no server answers in time."""
+        """Returns the upstream servers' response, or SERVFAIL if none answers in time."""
         if self._pending >= self._pending_max:
             FORWARDED.labels("refused").inc()
             return dns.answer(query, code=dns.SERVER_FAILURE, authoritative=False)

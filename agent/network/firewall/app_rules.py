@@ -18,7 +18,7 @@ from cloudless.resources.service.networks import AppReplicas, are_joined
 
 @dataclass(frozen=True, slots=True)
 class AppAddresses:
-    """The replica of an app at each address."""
+    """Holds the replica of an app at each address."""
 
     replicas: Mapping[str, CatalogueReplica] = field(default_factory=dict)
     apps: AppReplicas = field(default_factory=AppReplicas)
@@ -32,7 +32,7 @@ class AppRules:
 
 
 def compiled(known: AppAddresses, family: Family, chain_of: Callable[[str], str]) -> AppRules:
-    """`chain_of` returns the chain of a namespace."""
+    """Compiles the chains and sets that keep apps apart. `chain_of` returns the chain of a namespace."""
     members: defaultdict[str, set[str]] = defaultdict(set)
     sides: defaultdict[str, dict[str, tuple[str, AppNetwork]]] = defaultdict(dict)  # of each network, by set
     for address, replica in known.replicas.items():
@@ -59,9 +59,10 @@ def compiled(known: AppAddresses, family: Family, chain_of: Callable[[str], str]
                 f"{family.name} saddr @{_name('apps', home)} goto refuse",
                 f"goto {chain_of(home)}",
             )
-    return AppRules(entries, chains, {name: (family.address_type, frozenset(each)) for name, each in members.items()})
+    sets = {name: (family.address_type, frozenset(addresses)) for name, addresses in members.items()}
+    return AppRules(entries, chains, sets)
 
 
 def _name(prefix: str, *parts: str) -> str:
-    """A hashed name, so that no user-supplied text becomes part of a rule."""
+    """Returns a hashed name, so that no user-supplied text becomes part of a rule."""
     return f"{prefix}_{hashlib.sha256('/'.join(parts).encode()).hexdigest()[:24]}"

@@ -20,8 +20,8 @@ _FAMILIES: Final = {"ip": "ipv4", "ip6": "ipv6"}  # an `inet` table sees both fa
 
 @dataclass(frozen=True, slots=True)
 class Flow:
-    """Traffic that replicas need. `side`: the field of `packet`, `iif` or `oif`, that names a link of the agent.
-    `public`: that link is the host's own instead, and must not become trusted."""
+    """Describes traffic that replicas need. `side` is the field of `packet`, `iif` or `oif`, that names a link of the
+    agent. With `public`, that link is the host's own instead, and must not become trusted."""
 
     name: str
     hook: str
@@ -31,7 +31,8 @@ class Flow:
 
 
 def flows(bridge: str, gateways: Iterable[IPv4Interface | IPv6Interface], *, uplink: str) -> Iterator[Flow]:
-    """`gateways`: the bridge's addresses. `uplink`: the link to the outside; empty: there is none."""
+    """Yields the flows that replicas need. `gateways` are the bridge's addresses; `uplink` is the outside link, or
+    ""."""
     mesh = mesh_link(bridge)
     for gateway in gateways:
         replica = str(gateway.ip + 1)
@@ -52,7 +53,7 @@ def flows(bridge: str, gateways: Iterable[IPv4Interface | IPv6Interface], *, upl
 
 
 def device_flows(bridge: str, *, uplink: str, port: int) -> Iterator[Flow]:
-    """The traffic of a gateway for private devices, which listens on this UDP port."""
+    """Yields the flows of a gateway for private devices, which listens on this UDP port."""
     first = {"family": "ipv4", "state": "new", "status": "", "iif": access_link(bridge)}
     local = {**first, "oif": "", "daddr_type": "local"}
     if uplink:
@@ -64,13 +65,13 @@ def device_flows(bridge: str, *, uplink: str, port: int) -> Iterator[Flow]:
 
 
 def public_flow(link: str, protocol: str, port: int, *, name: str = "requests") -> Flow:
-    """From any client, through a link of the host, to a port of the host."""
+    """Returns the flow from any client, through a link of the host, to a port of the host."""
     first = {"family": "ipv4", "state": "new", "status": "", "oif": "", "daddr_type": "local"}
     return Flow(name, "input", {**first, "iif": link, "protocol": protocol, "dport": str(port)}, public=True)
 
 
 def blockages(rulesets: Iterable[Ruleset], needed: Sequence[Flow]) -> tuple[FirewallBlock, ...]:
-    """One result for each firewall that blocks a flow in `needed`."""
+    """Returns one result for each firewall that blocks a flow in `needed`."""
     found: dict[str, list[tuple[Ruleset, BaseChain, Flow, Drop]]] = {}
     for ruleset in rulesets:
         family = _FAMILIES.get(ruleset.table.partition(" ")[0])
@@ -83,7 +84,7 @@ def blockages(rulesets: Iterable[Ruleset], needed: Sequence[Flow]) -> tuple[Fire
         FirewallBlock(
             firewall=manager,
             traffic=_unique(flow.name for _, _, flow, _ in drops),
-            rules=_unique(_rule(ruleset, base, drop) for ruleset, base, _, drop in drops),
+            rules=_unique(_describe_rule(ruleset, base, drop) for ruleset, base, _, drop in drops),
             command=_command(manager, drops),
             certain=any(drop.certain for *_, drop in drops),
         )
@@ -92,8 +93,8 @@ def blockages(rulesets: Iterable[Ruleset], needed: Sequence[Flow]) -> tuple[Fire
 
 
 def _manager(ruleset: Ruleset, drop: Drop) -> str:
-    """The tool whose command overrides this drop. Rules added directly, bypassing ufw or firewalld, are not attributed
-    to those tools."""
+    """Returns the tool whose command overrides this drop. Rules added directly, bypassing ufw or firewalld, are not
+    attributed to those tools."""
     if ruleset.table == "inet firewalld" or "FORWARD_ZONES" in ruleset.chains:  # firewalld's two backends
         return "firewalld"
     if ruleset.program == "nft":
@@ -102,7 +103,7 @@ def _manager(ruleset: Ruleset, drop: Drop) -> str:
     return "ufw" if has_ufw and (drop.chain.startswith("ufw") or not drop.rule) else "iptables"
 
 
-def _rule(ruleset: Ruleset, base: BaseChain, drop: Drop) -> str:
+def _describe_rule(ruleset: Ruleset, base: BaseChain, drop: Drop) -> str:
     where = f"{ruleset.table if ruleset.program == 'nft' else PurePath(ruleset.program).name} {base.name}"
     if not drop.rule:
         return f"policy drop of {where}"
@@ -111,6 +112,7 @@ def _rule(ruleset: Ruleset, base: BaseChain, drop: Drop) -> str:
 
 
 def _command(manager: str, drops: Sequence[tuple[Ruleset, BaseChain, Flow, Drop]]) -> str:
+    """Returns the shell command that allows the dropped flows in this firewall."""
     if manager == "firewalld":
         return _firewalld([flow for _, _, flow, _ in drops])
     return " && ".join(_unique(shlex.join(_allow(manager, ruleset, base, flow)) for ruleset, base, flow, _ in drops))
@@ -120,12 +122,12 @@ def _firewalld(blocked: Sequence[Flow]) -> str:
     links = _unique(f"--change-interface={flow.packet[flow.side]}" for flow in blocked if not flow.public)
     ports = _unique(f"--add-port={flow.packet['dport']}/{flow.packet['protocol']}" for flow in blocked if flow.public)
     changes = (("--zone=trusted", *links) if links else (), ports)
-    commands = (shlex.join(["firewall-cmd", "--permanent", *each]) for each in changes if each)
+    commands = (shlex.join(["firewall-cmd", "--permanent", *flags]) for flags in changes if flags)
     return " && ".join((*commands, "firewall-cmd --reload"))
 
 
 def _allow(manager: str, ruleset: Ruleset, base: BaseChain, flow: Flow) -> list[str]:
-    """The command that accepts the flow before any other rule."""
+    """Returns the command that accepts the flow before any other rule."""
     link, inward, protocol = flow.packet[flow.side], flow.side == "iif", flow.packet["protocol"]
     port = flow.packet.get("dport")
     if manager == "ufw":

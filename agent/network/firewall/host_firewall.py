@@ -27,8 +27,8 @@ _DNS: Final = ("udp", "tcp")
 
 
 def allow_forwarding(bridge: str) -> None:
-    """Appends the missing rules. Idempotent; takes microseconds if none is missing. Raises OSError and the errors of
-    `nft.run`."""
+    """Appends the missing rules for forwarding and DNS. It is idempotent, and takes microseconds if none is missing.
+    Raises OSError and the errors of `nft.run`."""
     comment, links = table_name(bridge), (bridge, mesh_link(bridge))
     for chain in _shared_chains():
         if chain.drops and not netfilter.rules_with(comment, chain):
@@ -56,7 +56,7 @@ def allow_storage_ports(bridge: str, ports: Collection[tuple[str, int]], *, repl
 
 
 def allow_relay_ports(bridge: str, ports: Collection[tuple[str, int]], *, replace: bool) -> None:
-    """As `allow_storage_ports`, for the listeners of relayed endpoints."""
+    """Appends rules as `allow_storage_ports` does, for the listeners of relayed endpoints."""
     _allow_ports(_relay_comment(bridge), ports, replace=replace)
 
 
@@ -82,7 +82,7 @@ def allow_devices(bridge: str, port: int, *, replace: bool) -> None:
     for chain in _shared_chains(_DUAL_STACK):
         if chain.name == "INPUT" and chain.drops and not netfilter.rules_with(comment, chain):
             rules = (
-                f'{each} counter accept comment "{comment}"' for each in (f"udp dport {port}", f'iifname "{link}"')
+                f'{match} counter accept comment "{comment}"' for match in (f"udp dport {port}", f'iifname "{link}"')
             )
             nft.run("".join(f"add rule {chain.table} INPUT {rule}\n" for rule in rules))
     accept = ("-m", "comment", "--comment", comment, "-j", "ACCEPT")
@@ -92,7 +92,7 @@ def allow_devices(bridge: str, port: int, *, replace: bool) -> None:
 
 
 def remove_device_rules(bridge: str) -> None:
-    """Idempotent. Raises as `allow_forwarding`."""
+    """Removes the rules of `allow_devices`. Idempotent. Raises as `allow_forwarding`."""
     _remove(_devices_comment(bridge))
 
 
@@ -116,6 +116,7 @@ def _storage_comment(bridge: str) -> str:
 
 
 def _remove(comment: str) -> None:
+    """Deletes all rules with this comment, in nftables and in the legacy filter."""
     for chain in _shared_chains(_DUAL_STACK):
         if found := netfilter.rules_with(comment, chain):
             nft.run("".join(f"delete rule {chain.table} {chain.name} handle {handle}\n" for handle in found))
@@ -124,7 +125,8 @@ def _remove(comment: str) -> None:
 
 
 def closed_chains(links: Collection[str]) -> tuple[str, ...]:
-    """The forward chains with a drop policy and no rule of the agent whose bridge is among `links`. Raises OSError."""
+    """Returns the forward chains with a drop policy and no rule of the agent whose bridge is in `links`. Raises
+    OSError."""
     ours = [table_name(link) for link in links]
     new = (
         f"{chain.table} {chain.name}"
@@ -141,7 +143,9 @@ def closed_chains(links: Collection[str]) -> tuple[str, ...]:
 
 def _shared_chains(shared: Mapping[str, Collection[str]] = _SHARED) -> Iterator[Chain]:
     for name, tables in shared.items():
-        yield from (each for each in netfilter.base_chains(name.lower()) if each.table in tables and each.name == name)
+        yield from (
+            chain for chain in netfilter.base_chains(name.lower()) if chain.table in tables and chain.name == name
+        )
 
 
 def _legacy_chains() -> Iterator[iptables_legacy.LegacyChain]:

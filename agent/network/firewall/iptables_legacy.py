@@ -27,7 +27,8 @@ _LOCK_S: Final = 5  # the wait for the xtables lock, which other programs also t
 
 @dataclass(frozen=True, slots=True)
 class LegacyChain:
-    """A built-in chain of one family. `rules`: the arguments of each rule, starting with the chain's name."""
+    """Describes a built-in chain of one family. `rules` has the arguments of each rule, starting with the chain's
+    name."""
 
     program: str
     chain: str
@@ -42,18 +43,18 @@ class LegacyChain:
         return [rule for rule in self.rules if comment in rule]
 
     def append(self, rules: Iterable[tuple[str, ...]]) -> None:
-        """Raises Internal if the program fails."""
+        """Appends the rules to the chain. Raises Internal if the program fails."""
         for rule in rules:
             _run(self.program, "-A", self.chain, *rule)
 
     def delete(self, rules: Iterable[tuple[str, ...]]) -> None:
-        """Raises Internal if the program fails."""
+        """Deletes the rules from the chain. Raises Internal if the program fails."""
         for rule in rules:
             _run(self.program, "-D", *rule)
 
 
 def programs() -> Iterator[str]:
-    """The program of each family whose filter is in use."""
+    """Yields the program of each family whose legacy filter is in use."""
     for names, program in _PROGRAMS.items():
         try:
             used = "filter" in (_KERNEL / names).read_text().split()
@@ -64,7 +65,7 @@ def programs() -> Iterator[str]:
 
 
 def chains(name: str) -> Iterator[LegacyChain]:
-    """INPUT or FORWARD of each family in use. A chain that cannot be read is left out."""
+    """Yields the INPUT or FORWARD chain of each family in use. A chain that cannot be read is left out."""
     for program in programs():
         try:
             lines = [shlex.split(line) for line in _run(program, "-S", name).splitlines()]
@@ -76,7 +77,7 @@ def chains(name: str) -> Iterator[LegacyChain]:
 
 
 def _program(name: str) -> str:
-    """The program that changes the legacy filter; empty if there is none. Plain `iptables` may be either variant."""
+    """Returns the program that changes the legacy filter, or "". Plain `iptables` may be either variant."""
     if found := shutil.which(f"{name}-legacy"):
         return found
     found = shutil.which(name)

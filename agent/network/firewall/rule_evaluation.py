@@ -22,7 +22,8 @@ Packet = Mapping[str, str]
 
 @dataclass(frozen=True, slots=True)
 class Match:
-    """The field has one of `values`: names (`br*` for a prefix), networks, ports or port ranges (`50-60`)."""
+    """Tests that the field has one of `values`: names (`br*` for a prefix), networks, ports or port ranges
+    (`50-60`)."""
 
     field: str
     values: tuple[str, ...] = ()
@@ -31,7 +32,8 @@ class Match:
 
 @dataclass(frozen=True, slots=True)
 class Rule:
-    """`text`: as the firewall's tool lists it. A reject is a DROP. `target`: the chain of a JUMP or GOTO."""
+    """Describes a rule, with `text` as the firewall's tool lists it. A reject is a DROP. `target` is the chain of a
+    JUMP or GOTO."""
 
     text: str
     matches: tuple[Match, ...]
@@ -41,7 +43,7 @@ class Rule:
 
 @dataclass(frozen=True, slots=True)
 class BaseChain:
-    """`hook`: input or forward. `drops`: its policy is DROP."""
+    """Describes a chain at the `hook` input or forward. `drops` means that its policy is DROP."""
 
     name: str
     hook: str
@@ -50,7 +52,8 @@ class BaseChain:
 
 @dataclass(frozen=True, slots=True)
 class Ruleset:
-    """One table. `program`: nft or the iptables variant that changes it. `table`: its family and name in nft."""
+    """Describes one table. `program` is nft or the iptables variant that changes it, `table` its family and name in
+    nft."""
 
     program: str
     table: str
@@ -60,7 +63,8 @@ class Ruleset:
 
 @dataclass(frozen=True, slots=True)
 class Drop:
-    """`rule`: its text; empty where the chain's policy drops. `certain`: no skipped rule could have prevented it."""
+    """Describes where a packet is dropped. `rule` is the rule's text, or empty for the chain's policy. `certain` means
+    that no skipped rule could have prevented it."""
 
     chain: str
     rule: str
@@ -68,7 +72,7 @@ class Drop:
 
 
 def dropped(ruleset: Ruleset, base: BaseChain, packet: Packet) -> Drop | None:
-    """Where the packet is dropped after it enters `base`; None if it passes, or the step limit is reached."""
+    """Returns where the packet is dropped after it enters `base`; None if it passes, or the step limit is reached."""
     certain = True
     stack = [(base.name, iter(ruleset.chains.get(base.name, ())))]
     for _ in range(_STEPS_MAX):
@@ -97,7 +101,7 @@ def dropped(ruleset: Ruleset, base: BaseChain, packet: Packet) -> Drop | None:
 
 
 def _matches(match: Match, packet: Packet) -> bool | None:
-    """None if the result is unknown."""
+    """Returns whether the packet satisfies the match, or None if that is unknown."""
     if match.field not in packet:
         return None
     try:

@@ -51,8 +51,8 @@ _NEUTRAL: Final = ("counter", "log", "mangle")
 
 
 def read() -> list[Ruleset]:
-    """All tables that filter input or forwarding, except those of agents. Blocks for about 100 ms. Raises Internal
-    where a program is missing or fails, or its output is not understood."""
+    """Returns all tables that filter input or forwarding, except those of agents. Blocks for about 100 ms. Raises
+    Internal where a program is missing or fails, or its output is not understood."""
     try:
         found = []
         listing = ("nft", "--terse", "--handle", "list", "ruleset")  # terse: without the elements of named sets
@@ -75,7 +75,7 @@ def _run(*command: str) -> str:
 
 
 def of_iptables(program: str, listing: str) -> Ruleset:
-    """`listing`: the output of `PROGRAM -S`. Raises ValueError or LookupError for anything else."""
+    """Parses the output of `PROGRAM -S`. Raises ValueError or LookupError for anything else."""
     lines = [(line, shlex.split(line)) for line in listing.splitlines() if line.startswith("-")]
     bases = [BaseChain(words[1], words[1].lower(), words[2] == "DROP") for _, words in lines if words[0] == "-P"]
     chains: dict[str, list[Rule]] = {words[1]: [] for _, words in lines}
@@ -87,7 +87,7 @@ def of_iptables(program: str, listing: str) -> Ruleset:
 
 
 def _iptables_rule(line: str, words: list[str], chains: Mapping[str, object]) -> Rule | None:
-    """None for a rule without a verdict, such as LOG."""
+    """Parses one iptables rule. Returns None for a rule without a verdict, such as LOG."""
     matches: list[Match] = []
     negated, rest = False, iter(words)
     for word in rest:
@@ -116,8 +116,8 @@ def _iptables_match(field: str, value: str, negated: bool) -> Match:
 
 
 def of_nft(document: str, listing: str) -> Iterator[Ruleset]:
-    """The output of `nft --handle list ruleset` with and without `--json`. Raises ValueError, LookupError or TypeError
-    for anything else."""
+    """Parses the output of `nft --handle list ruleset` with and without `--json`. Raises ValueError, LookupError or
+    TypeError for anything else."""
     texts, table = {}, ""
     for line in listing.splitlines():
         if line.startswith("table "):
@@ -136,11 +136,11 @@ def of_nft(document: str, listing: str) -> Iterator[Ruleset]:
             chains[table][item["chain"]] += _nft_rules(text, item["expr"])
         elif item.get("type") == "filter" and item.get("hook") in _HOOKS:
             bases[table].append(BaseChain(item["name"], item["hook"], item.get("policy") == "drop"))
-    return (Ruleset("nft", table, tuple(found), dict(chains[table])) for table, found in bases.items())
+    return (Ruleset("nft", table, tuple(hooked), dict(chains[table])) for table, hooked in bases.items())
 
 
 def _nft_rules(text: str, statements: list[Any]) -> Iterator[Rule]:
-    """One rule for each verdict; a verdict map has several."""
+    """Yields one rule for each verdict of an nft rule; a verdict map has several."""
     matches: list[Match] = []
     for statement in statements:
         kind, body = _tagged(statement)
@@ -182,7 +182,7 @@ def _nft_matches(left: Any, operator: str, right: Any) -> Iterator[Match]:
 
 
 def _tagged(value: object) -> tuple[str, Any]:
-    """The kind and body of a statement or expression, which is an object with one key."""
+    """Returns the kind and body of a statement or expression, which is an object with one key."""
     return next(iter(value.items())) if isinstance(value, dict) else (UNKNOWN, None)
 
 

@@ -1,4 +1,4 @@
-"""Leads a replica's connections to a Compose service's `ipv4_address` to that service's virtual IP.
+"""Routes a replica's connections for a Compose service's `ipv4_address` to that service's virtual IP.
 
 The translation is in the client's own network namespace. Projects can therefore use the same addresses, and the host
 sees an ordinary connection to a service, to which isolation, policies and egress rules apply.
@@ -27,18 +27,19 @@ _TABLE: Final = "ip cloudless_addresses"
 
 
 class StaticAddresses:
-    """Event loop only, and one `write` at a time."""
+    """Keeps the address redirects in each replica's network namespace. Event loop only, and one `write` at a time."""
 
     def __init__(self) -> None:
         self._written: dict[str, Redirects | None] = {}  # by replica; None or missing: the kernel's state is unknown
 
     def forget(self, replica_id: str) -> None:
-        """Call when the replica's network namespace is removed or created."""
+        """Marks a replica's redirects as unknown. Call it when its network namespace is removed or created."""
         self._written.pop(replica_id, None)
 
     async def write(self, networks: Mapping[str, Path], wanted: Mapping[str, Redirects]) -> None:
-        """Both are by replica. The next call retries a failure. It is not raised, because a replica with NET_ADMIN can
-        cause it, and must not block the others."""
+        """Writes the changed redirects into the replicas' network namespaces; both mappings are by replica. The next
+        call retries a failure. It is not raised, because a replica with NET_ADMIN can cause it, and must not block the
+        others."""
         due = [id_ for id_ in networks if self._written.get(id_) != wanted.get(id_, {})]
         self._written |= dict.fromkeys(due)
         for replica_id in due:
@@ -54,6 +55,7 @@ class StaticAddresses:
 
 
 def _replace(redirects: Redirects) -> None:
+    """Replaces the redirect table of the current network namespace, and deletes stale UDP flows."""
     if not redirects:
         if _TABLE in netfilter.tables():
             nft.run(f"delete table {_TABLE}\n")
@@ -68,8 +70,9 @@ def _replace(redirects: Redirects) -> None:
 
 
 def _ruleset(redirects: Redirects) -> str:
-    """Without a destination, packets are dropped: a retry can succeed, and none reaches a machine with that address.
-    The chain `routed` serves the clients of a replica that is a VPN server."""
+    """Returns the nft script for the redirects. Without a destination, packets are dropped: a retry can succeed, and
+    none reaches a machine with that address. The chain `routed` serves the clients of a replica that is a VPN
+    server."""
     rules = "; ".join(f"ip daddr {address} {f'dnat to {to}' if to else 'drop'}" for address, to in redirects.items())
     return f"""add table {_TABLE}
 flush table {_TABLE}

@@ -39,7 +39,7 @@ _NESTED: Final = 0x8000
 
 @dataclass(frozen=True, slots=True)
 class Flow:
-    """A UDP flow from a client (`sent_from`) to `sent_to`, which is delivered to `answered_from`."""
+    """Describes a UDP flow from a client (`sent_from`) to `sent_to`, which is delivered to `answered_from`."""
 
     sent_to: End
     answered_from: Address
@@ -51,7 +51,7 @@ class Flow:
 
 @dataclass(frozen=True, slots=True)
 class Connection:
-    """A TCP connection or UDP flow to a server's `port`. A flow is open for as long as it is tracked."""
+    """Describes a TCP connection or UDP flow to a server's `port`. A flow is open for as long as it is tracked."""
 
     id: bytes
     client: str
@@ -61,9 +61,9 @@ class Connection:
 
 
 def served_by(servers: Iterable[IPv4Address], ipv6: Embedding | None = None) -> dict[Address, list[Connection]]:
-    """The open and recently closed connections to each of these addresses. Blocks. Raises OSError."""
-    found: dict[Address, list[Connection]] = {each: [] for each in servers}
-    mentioned = re.compile(b"|".join(re.escape(each.packed) for each in found))
+    """Returns the open and recently closed connections to each of these addresses. Blocks. Raises OSError."""
+    found: dict[Address, list[Connection]] = {address: [] for address in servers}
+    mentioned = re.compile(b"|".join(re.escape(address.packed) for address in found))
     with netfilter.open_socket() as kernel:
         for entry in _entries(kernel, ipv6, having=mentioned.search) if found else ():
             _, server, _ = _direction(entry.get(_TUPLE_REPLY, b""), ipv6)
@@ -75,9 +75,9 @@ def served_by(servers: Iterable[IPv4Address], ipv6: Embedding | None = None) -> 
 
 
 def unanswered(network: IPv4Network, ipv6: Embedding | None = None) -> dict[bytes, tuple[str, int]]:
-    """The unanswered TCP connections to addresses in `network`: their translated destinations, keyed as for `forget`.
-    `ipv6` is None if this node has no IPv6. Blocks while the kernel dumps its table, unfiltered before Linux 5.18.
-    Raises OSError."""
+    """Returns the translated destinations of unanswered TCP connections to addresses in `network`, keyed as for
+    `forget`. `ipv6` is None if this node has no IPv6. Blocks while the kernel dumps its table, unfiltered before Linux
+    5.18. Raises OSError."""
     found = {}
     with netfilter.open_socket() as kernel:
         wanted = struct.pack("=HHI", 8, _STATUS, 0) + struct.pack("=HH", 8, _STATUS_MASK) + _SEEN_REPLY
@@ -106,17 +106,17 @@ def forget_datagrams(
     OSError if connection tracking is unavailable."""
     with netfilter.open_socket() as kernel:
         stale, packed = [], b"" if of is None else of.packed
-        for found in _entries(kernel, ipv6, having=lambda payload: packed in payload):
-            flow = _datagrams(found, ipv6)
+        for entry in _entries(kernel, ipv6, having=lambda payload: packed in payload):
+            flow = _datagrams(entry, ipv6)
             if flow is not None and unwanted(flow):
-                stale.append(found[_TUPLE_ORIG])
+                stale.append(entry[_TUPLE_ORIG])
         for original in stale:
             _forget(kernel, original)
         return len(stale)
 
 
 def is_own(address: Address) -> bool:
-    """Whether this host has the address. Nothing is sent."""
+    """Returns whether this host has the address. Nothing is sent."""
     family = socket.AF_INET if address.version == 4 else socket.AF_INET6
     with socket.socket(family, socket.SOCK_DGRAM | socket.SOCK_CLOEXEC) as probe:
         try:
@@ -146,7 +146,7 @@ def _forget(kernel: socket.socket, original: bytes) -> None:
 
 
 def _datagrams(found: Mapping[int, bytes], ipv6: Embedding | None) -> Flow | None:
-    """The flow of an entry; None if it is not UDP."""
+    """Returns the flow of an entry; None if it is not UDP."""
     sent_to, client, protocol = _direction(found.get(_TUPLE_ORIG, b""), ipv6)
     _, source, _ = _direction(found.get(_TUPLE_REPLY, b""), ipv6)
     if protocol != socket.IPPROTO_UDP or not sent_to or not source:
@@ -155,7 +155,7 @@ def _datagrams(found: Mapping[int, bytes], ipv6: Embedding | None) -> Flow | Non
 
 
 def _direction(direction: bytes, ipv6: Embedding | None) -> tuple[End | None, End | None, int]:
-    """The destination, source and protocol of one direction. Without ports, the first two are None."""
+    """Returns the destination, source and protocol of one direction. Without ports, the first two are None."""
     parts = attributes(direction)
     ip, protocol = attributes(parts.get(_TUPLE_IP, b"")), attributes(parts.get(_TUPLE_PROTO, b""))
     to = _end(ip.get(_IP_DST) or ip.get(_IP6_DST, b""), protocol.get(_PROTO_DST_PORT, b""), ipv6)
@@ -164,6 +164,7 @@ def _direction(direction: bytes, ipv6: Embedding | None) -> tuple[End | None, En
 
 
 def _end(address: bytes, port: bytes, ipv6: Embedding | None) -> End | None:
+    """Decodes an address and a port, or returns None if either is missing."""
     if len(address) not in (4, 16) or len(port) != 2:
         return None
     carried = ipv6.read(address) if ipv6 is not None and len(address) == 16 else b""

@@ -21,8 +21,8 @@ _SETTINGS: Final = Path("/proc/sys/net/ipv6/conf")
 
 @dataclass(frozen=True, slots=True)
 class Family:
-    """`name` is also the header's name in nft (`ip saddr`). `icmp_number`: the protocol number of its ICMP. `loopback`:
-    its loopback addresses."""
+    """Describes an address family. `name` is also the header's name in nft (`ip saddr`), `icmp_number` the protocol
+    number of its ICMP, and `loopback` its loopback addresses."""
 
     name: str
     address_type: str
@@ -32,11 +32,11 @@ class Family:
     embedding: Embedding | None = None
 
     def address(self, address: IPv4Address | IPv4Network | str) -> str:
-        """A fabric address or network in this family."""
+        """Converts a fabric address or network to this family."""
         return str(address) if self.embedding is None else self.embedding.of(address)
 
     def end(self, address: str, port: int) -> str:
-        """An address of the fabric with a port."""
+        """Formats a fabric address with a port in this family."""
         return f"{address}:{port}" if self.embedding is None else f"[{self.embedding.of(address)}]:{port}"
 
     def element(self, text: str) -> str:
@@ -45,20 +45,20 @@ class Family:
         return f"{self.address(address)}{dot}{rest}"
 
     def known(self, text: str) -> str:
-        """The IPv4 form of a fabric address; any other address is unchanged."""
+        """Returns the IPv4 form of a fabric address, and any other address unchanged."""
         carried = self.embedding.read(ip_address(text).packed) if self.embedding is not None else b""
         return str(ip_address(carried)) if carried else text
 
     def own(self, addresses: Iterable[str]) -> frozenset[str]:
-        """The addresses or networks that belong to this family."""
-        return frozenset(each for each in addresses if (":" in each) == (self.embedding is not None))
+        """Returns the addresses or networks that belong to this family."""
+        return frozenset(address for address in addresses if (":" in address) == (self.embedding is not None))
 
 
 IPV4: Final = Family("ip", "ipv4_addr", "icmp", 1, "127.0.0.0/8")
 
 
 def families(embedding: Embedding | None) -> tuple[Family, ...]:
-    """`embedding` is None if this node has no IPv6."""
+    """Returns the node's address families. `embedding` is None if it has no IPv6."""
     if embedding is None:
         return (IPV4,)
     return IPV4, Family("ip6", "ipv6_addr", "icmpv6", 58, "::1", embedding)
@@ -77,7 +77,8 @@ def remove_tables(*names: str) -> None:
 
 @functools.cache
 def why_no_ipv6() -> str:
-    """Why replicas on this node have only IPv4; empty if they have IPv6 too. Blocks for about 10 ms the first time."""
+    """Returns why replicas on this node have only IPv4, or "" if they have IPv6. Blocks for about 10 ms the first
+    time."""
     try:
         # `default` applies to new links, `all` to existing ones.
         if any((_SETTINGS / name / "disable_ipv6").read_text().strip() != "0" for name in ("all", "default")):

@@ -31,7 +31,7 @@ _NAMES: Final = {number: name for name, number in _FAMILIES.items()}
 
 @dataclass(frozen=True, slots=True)
 class Chain:
-    """A base chain. `table` includes the table's family."""
+    """Describes a base chain. `table` includes the table's family."""
 
     table: str
     name: str
@@ -39,7 +39,7 @@ class Chain:
 
 
 def open_socket(groups: int = 0) -> socket.socket:
-    """`groups`: the multicast groups to join. Raises OSError."""
+    """Opens an nfnetlink socket that joins these multicast groups. Raises OSError."""
     made = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW | socket.SOCK_CLOEXEC, _NETLINK_NETFILTER)
     try:
         made.bind((0, groups))
@@ -74,7 +74,7 @@ def _drain(events: socket.socket, changed: asyncio.Event) -> None:
 
 
 def tables() -> frozenset[str]:
-    """The names of all tables of nftables, each with its family ("ip filter"). Raises OSError."""
+    """Returns the names of all nftables tables, each with its family ("ip filter"). Raises OSError."""
     with open_socket() as kernel:
         return frozenset(
             f"{_NAMES.get(payload[0], '?')} {text(attributes(payload[4:])[_TABLE_NAME])}"
@@ -83,7 +83,7 @@ def tables() -> frozenset[str]:
 
 
 def base_chains(hook: str) -> list[Chain]:
-    """The IP chains of all tables at a hook, `input` or `forward`. Raises OSError."""
+    """Returns the IP chains of all tables at a hook, `input` or `forward`. Raises OSError."""
     found = []
     with open_socket() as kernel:
         for payload in request(kernel, _GET_CHAIN, F_DUMP, header(0)):
@@ -96,7 +96,7 @@ def base_chains(hook: str) -> list[Chain]:
 
 
 def rules_with(comment: str, chain: Chain) -> list[int]:
-    """The handles of a chain's rules that have this comment. Raises OSError."""
+    """Returns the handles of a chain's rules that have this comment. Raises OSError."""
     family, _, table = chain.table.partition(" ")
     where = attribute(_RULE_TABLE, table.encode() + b"\0") + attribute(_RULE_CHAIN, chain.name.encode() + b"\0")
     with open_socket() as kernel:

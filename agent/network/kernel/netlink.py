@@ -1,4 +1,4 @@
-"""A minimal rtnetlink client (RFC 3549) for bridges, veth pairs, addresses and routes.
+"""Implements a minimal rtnetlink client (RFC 3549) for bridges, veth pairs, addresses and routes.
 
 A socket stays in the network namespace of the thread that opened it, wherever it is used later. The general-purpose
 library is not used because it takes 90 ms and 23 MiB to import, for the dozen messages needed here. A replica starts
@@ -75,8 +75,7 @@ class Route:
 
 
 class Netlink:
-    """A connection to the kernel's routing tables, for one thread at a time. Errors are OSError with the kernel's
-    errno."""
+    """Connects to the kernel's routing tables, for one thread at a time. Errors are OSError with the kernel's errno."""
 
     def __init__(self) -> None:
         self._socket = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW | socket.SOCK_CLOEXEC, socket.NETLINK_ROUTE)
@@ -96,7 +95,7 @@ class Netlink:
         return [_parse_link(payload) for payload in self._request(_RTM_GETLINK, F_DUMP, _link())]
 
     def link(self, name: str) -> Link | None:
-        """None if there is no such link."""
+        """Returns the link with this name, or None if there is none."""
         try:
             for payload in self._request(_RTM_GETLINK, F_ACK, _link() + attribute(_IFLA_IFNAME, _name(name))):
                 return _parse_link(payload)
@@ -120,8 +119,8 @@ class Netlink:
     def add_veth(
         self, name: str, *, master: int, peer: str, peer_namespace: int, peer_address: bytes, mtu: int
     ) -> None:
-        """A veth pair: `name` here, up and on the bridge with index `master`; `peer` in the namespace of the file
-        descriptor `peer_namespace`, with the hardware address `peer_address` (6 bytes)."""
+        """Creates a veth pair: `name` here, up and on the bridge with index `master`; `peer` in the namespace of the
+        file descriptor `peer_namespace`, with the hardware address `peer_address` (6 bytes)."""
         other = _link() + attribute(_IFLA_IFNAME, _name(peer))
         other += _number(_IFLA_MTU, mtu) + attribute(_IFLA_ADDRESS, peer_address)
         other += _number(_IFLA_NET_NS_FD, peer_namespace)
@@ -154,10 +153,10 @@ class Netlink:
         self._change(_RTM_NEWLINK, 0, _link(index) + _number(_IFLA_GROUP, group))
 
     def addresses(self, index: int, *, version: int = 4) -> list[Interface]:
-        return [each for link, each in self.all_addresses(version=version) if link == index]
+        return [address for link, address in self.all_addresses(version=version) if link == index]
 
     def all_addresses(self, *, version: int = 4) -> list[tuple[int, Interface]]:
-        """Each with the index of its link."""
+        """Returns all addresses of one IP version, each with the index of its link."""
         found = []
         header = struct.pack("=BBBBi", _FAMILIES[version], 0, 0, 0, 0)
         for payload in self._request(_RTM_GETADDR, F_DUMP, header):
@@ -168,7 +167,7 @@ class Netlink:
         return found
 
     def add_address(self, index: int, interface: Interface) -> None:
-        """Idempotent."""
+        """Adds an address to a link. Idempotent."""
         body = _address(index, interface)
         if interface.version == 4 and interface.network.prefixlen < 31:
             body += attribute(_IFA_BROADCAST, interface.network.broadcast_address.packed)
@@ -182,7 +181,7 @@ class Netlink:
         self._change(_RTM_DELADDR, 0, _address(index, interface))
 
     def routes(self, index: int, *, version: int = 4) -> list[Network]:
-        """The destinations of a link's routes in the main table, for one IP version."""
+        """Returns the destinations of a link's routes in the main table, for one IP version."""
         found = []
         header = struct.pack("=BBBBBBBBI", _FAMILIES[version], 0, 0, 0, 0, 0, 0, 0, 0)
         for payload in self._request(_RTM_GETROUTE, F_DUMP, header):
@@ -193,7 +192,7 @@ class Netlink:
         return found
 
     def all_routes(self) -> list[Route]:
-        """The IPv4 unicast routes of all tables, because VPNs often have a table of their own."""
+        """Returns the IPv4 unicast routes of all tables, because VPNs often have a table of their own."""
         found = []
         for payload in self._request(_RTM_GETROUTE, F_DUMP, struct.pack("=B11x", socket.AF_INET)):
             if payload[7] == _RTN_UNICAST:
@@ -221,7 +220,7 @@ class Netlink:
         self._change(_RTM_DELROUTE, 0, _route(index, network, metric))
 
     def add_default_route(self, index: int, gateway: Address) -> None:
-        """Idempotent."""
+        """Sets the default route through the gateway on this link. Idempotent."""
         body = _route_header(gateway.version, 0, _RT_SCOPE_UNIVERSE)
         body += attribute(_RTA_GATEWAY, gateway.packed) + _number(_RTA_OIF, index)
         self._change(_RTM_NEWROUTE, _F_CREATE | _F_REPLACE, body)
@@ -261,13 +260,13 @@ def request(kernel: socket.socket, kind: int, flags: int, body: bytes, *, sequen
 
 
 def watch_addresses() -> asyncio.Event:
-    """An event that is set whenever this host's addresses may have changed, for the life of the event loop. It is never
-    set if the system has no such notifications."""
+    """Returns an event that is set whenever this host's addresses may have changed, for the life of the event loop. It
+    is never set if the system has no such notifications."""
     return _watch(_GROUP_IPV4_ADDRESSES | _GROUP_IPV6_ADDRESSES)
 
 
 def watch_routes() -> asyncio.Event:
-    """Like `watch_addresses`, for IPv4 addresses and routes."""
+    """Returns an event as `watch_addresses` does, for IPv4 addresses and routes."""
     return _watch(_GROUP_IPV4_ADDRESSES | _GROUP_IPV4_ROUTES)
 
 
@@ -299,13 +298,13 @@ def _address(index: int, interface: Interface) -> bytes:
 
 
 def _link(index: int = 0, *, up: bool = False) -> bytes:
-    """struct ifinfomsg. Without `up`, the link's flags are not changed."""
+    """Packs a struct ifinfomsg. Without `up`, the link's flags are not changed."""
     flags = _IFF_UP if up else 0
     return struct.pack("=BxHiII", 0, 0, index, flags, flags)
 
 
 def _route_header(version: int, prefix: int, scope: int) -> bytes:
-    """struct rtmsg."""
+    """Packs a struct rtmsg."""
     return struct.pack("=BBxxBBBB4x", _FAMILIES[version], prefix, _RT_TABLE_MAIN, _RTPROT_STATIC, scope, _RTN_UNICAST)
 
 

@@ -22,7 +22,8 @@ _KEEP_HEAP: Final = {"MALLOC_TRIM_THRESHOLD_": str(2**28), "MALLOC_MMAP_THRESHOL
 
 
 def run(script: str) -> None:
-    """Blocks for about 10 ms. Raises Internal if nft rejects the script, FailedPrecondition if nft is missing."""
+    """Applies a script, which blocks for about 10 ms. Raises Internal if nft rejects it, FailedPrecondition without
+    nft."""
     try:
         done = subprocess.run(
             [_PROGRAM, "-f", "-"],
@@ -69,5 +70,5 @@ def probe(script: str) -> str:
 
 
 def probe_name() -> str:
-    """A per-thread name for probe tables, which no bridge has."""
+    """Returns a per-thread name for probe tables, which no bridge has."""
     return f"p{os.getpid():x}_{threading.get_native_id():x}"

@@ -11,7 +11,8 @@ Sets: TypeAlias = Mapping[str, tuple[str, frozenset[str]]]  # by name: the type,
 
 @dataclass(frozen=True, slots=True)
 class Table:
-    """`name` includes the family. `hook` specifies when the chain `entry` runs. A set with `:` in its type is a map."""
+    """Describes an nftables table. `name` includes the family. `hook` specifies when the chain `entry` runs. A set with
+    `:` in its type is a map."""
 
     name: str
     entry: str
@@ -21,7 +22,7 @@ class Table:
 
 
 def script(before: Table | None, after: Table) -> str:
-    """The script for `nft.run`; empty if nothing differs. `before`: the kernel's current table, or None if unknown."""
+    """Returns the `nft.run` script that turns `before` (None if unknown) into `after`; empty if nothing differs."""
     begin: list[str] = []
     if before is None:
         before = Table(after.name, after.entry, after.hook, {after.entry: ()}, {})
@@ -31,7 +32,7 @@ def script(before: Table | None, after: Table) -> str:
 
 
 def _changes(before: Table, after: Table) -> Iterator[str]:
-    """Creates objects before the references to them, and deletes them after those references."""
+    """Yields the nft commands, which create objects before the references to them, and delete them after those."""
     table = after.name
     for name in sorted(after.sets.keys() - before.sets.keys()):
         kind = after.sets[name][0]

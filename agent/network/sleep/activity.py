@@ -12,8 +12,8 @@ from cloudless.agent.network.quiet_ports import QUIET_PORTS
 
 @dataclass(slots=True)
 class Activity:
-    """A health check comes from the node's address, like a request of its ingress proxy. So checks are counted, and
-    each one accounts for one new connection from the node to its port."""
+    """Tracks when a replica last had traffic. A health check comes from the node's address, like a request of its
+    ingress proxy. So checks are counted, and each one accounts for one new connection from the node to its port."""
 
     active_at_s: float
     asked_at_s: float
@@ -31,21 +31,23 @@ class Activity:
         now_s: float,
         all_nodes: frozenset[str] = frozenset(),
     ) -> None:
-        """`node_addresses`: of this node. `all_nodes`: of every node."""
-        foreign = [each for each in connections if each.client not in self.own]
-        foreign = [each for each in foreign if not (each.client_port in QUIET_PORTS and each.client in all_nodes)]
-        for each in foreign:
-            if each.id in self._known:
-                is_traffic = each.is_open
+        """Updates the time of the last traffic from a list of connections. `node_addresses` are this node's addresses,
+        and `all_nodes` those of every node."""
+        foreign = [flow for flow in connections if flow.client not in self.own]
+        foreign = [flow for flow in foreign if not (flow.client_port in QUIET_PORTS and flow.client in all_nodes)]
+        for flow in foreign:
+            if flow.id in self._known:
+                is_traffic = flow.is_open
             else:
-                is_traffic = not (each.client in node_addresses and self._take_check(each.port))
+                is_traffic = not (flow.client in node_addresses and self._take_check(flow.port))
             if is_traffic:
                 self.active_at_s = now_s
-                self.last = "" if each.client in all_nodes else each.client, each.port, now_s
-        self._known = frozenset(each.id for each in foreign)
+                self.last = "" if flow.client in all_nodes else flow.client, flow.port, now_s
+        self._known = frozenset(flow.id for flow in foreign)
         self._late_checks, self.checks = self.checks, Counter()
 
     def _take_check(self, port: int) -> bool:
+        """Uses up one counted health check for this port, and returns whether there was one."""
         for checks in (self._late_checks, self.checks):
             if checks[port]:
                 checks[port] -= 1

@@ -37,7 +37,7 @@ _PATIENCE_S: Final = 10.0
 
 
 class Gate:
-    """Event loop only. `ask` sends a request that may be lost."""
+    """Makes connections wait until their service is awake. Event loop only. `ask` sends a request that may be lost."""
 
     def __init__(self, ask: Callable[[WakeRequest], None]) -> None:
         self.services: Mapping[Key, CatalogueService] = {}  # those that are not awake
@@ -50,16 +50,18 @@ class Gate:
         self._changed = asyncio.Event()  # replaced each time that it is set
 
     def close(self, services: Mapping[Key, CatalogueService]) -> None:
-        """Call before the node begins to hold connections to these services, so that the first ones wait too."""
-        new = {key: replace(each, endpoints=()) for key, each in services.items() if each.holds_connections}
+        """Adds the services that hold connections. Call it before the node begins to hold them, so that the first ones
+        wait too."""
+        new = {key: replace(service, endpoints=()) for key, service in services.items() if service.holds_connections}
         self.services = {**new, **self.services}
 
     def update(self, services: Mapping[Key, CatalogueService]) -> None:
-        """Call once the node routes and holds connections according to these services."""
-        self.services = {key: each for key, each in services.items() if each.holds_connections}
-        self._epochs = {key: each.sleep.epoch for key, each in services.items() if each.sleep}
+        """Replaces the sleeping services, and wakes the waiters. Call it once the node routes and holds connections
+        accordingly."""
+        self.services = {key: service for key, service in services.items() if service.holds_connections}
+        self._epochs = {key: service.sleep.epoch for key, service in services.items() if service.sleep}
         self._asked_s = {key: at_s for key, at_s in self._asked_s.items() if self._sleep(key).phase in DORMANT}
-        self._accepting = {each for each in self._accepting if self._sleep(each[0]).epoch == each[1]}
+        self._accepting = {entry for entry in self._accepting if self._sleep(entry[0]).epoch == entry[1]}
         self._changed.set()
         self._changed = asyncio.Event()
 
@@ -94,7 +96,7 @@ class Gate:
             self.waiting[key] -= 1
             if not self.waiting[key]:
                 del self.waiting[key]
-                self._probes = {each: lock for each, lock in self._probes.items() if each[0] != key}
+                self._probes = {line: lock for line, lock in self._probes.items() if line[0] != key}
         HELD.labels("released" if is_open else "failed").inc()
         return is_open
 
@@ -108,7 +110,7 @@ class Gate:
             if (key, sleep.epoch, port) in self._accepting:
                 return True
             runs = sleep.phase is SleepPhase.WAKING or (sleep.phase is SleepPhase.CLOSING and waited_s > _PATIENCE_S)
-            if not runs or all(each.not_ready for each in service.endpoints):
+            if not runs or all(at.not_ready for at in service.endpoints):
                 await wait_for_event(changed, REPEAT_S)
             elif await accepts(service):  # without a readiness probe, a replica is ready before it listens
                 self._accepting.add((key, sleep.epoch, port))

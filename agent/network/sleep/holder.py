@@ -37,7 +37,7 @@ _LINGER_S: Final = 2.0  # for the service's other ports
 
 @dataclass(frozen=True, slots=True)
 class _Port:
-    """A port of a service's virtual IP, or a node port."""
+    """Identifies a port of a service's virtual IP, or a node port."""
 
     key: Key
     number: int
@@ -52,11 +52,12 @@ class _Port:
 
     def targets(self, service: CatalogueService) -> list[tuple[ServiceEndpoint, int]]:
         at = self.index(service)
-        return [(each, self.number if at is None else each.ports[at]) for each in service.endpoints]
+        return [(endpoint, self.number if at is None else endpoint.ports[at]) for endpoint in service.endpoints]
 
 
 class Holder:
-    """Event loop only. `assignment` finds a replica of this node by id. Raises OSError."""
+    """Holds the SYNs for sleeping services until the gate opens. Event loop only. `assignment` finds a replica of this
+    node by id. Raises OSError."""
 
     def __init__(
         self,
@@ -77,7 +78,8 @@ class Holder:
         asyncio.get_running_loop().add_reader(self._queue.socket, self._read)
 
     async def close(self) -> None:
-        """The table stays and drops new attempts, which clients repeat until the next agent holds them."""
+        """Stops reading the queue. The table stays and drops new attempts, which clients repeat until the next agent
+        holds them."""
         asyncio.get_running_loop().remove_reader(self._queue.socket)
         await cancel_all(self._tasks)
         self._queue.socket.close()
@@ -87,15 +89,15 @@ class Holder:
     ) -> None:
         """Holds the connections of those services that need it. `opened`: this host's node ports. `whole`: the kernel's
         state is unknown. Raises CloudlessError and OSError."""
-        epochs = {key: each.sleep.epoch for key, each in services.items() if each.sleep and each.holds_connections}
+        epochs = {key: svc.sleep.epoch for key, svc in services.items() if svc.sleep and svc.holds_connections}
         self.opened = {key: epoch for key, epoch in self.opened.items() if epochs.get(key) == epoch}
         held = [services[key] for key in epochs if key not in self.opened and services[key].virtual_ip]
         self._services = services
-        self._addresses = {each.virtual_ip: each.key for each in held}
+        self._addresses = {service.virtual_ip: service.key for service in held}
         self._node_ports = {
-            ("" if port.node_address in WILDCARDS else port.node_address, number): each.key
-            for each in held
-            for port, number in zip(each.ports, each.node_ports(), strict=True)
+            ("" if port.node_address in WILDCARDS else port.node_address, number): service.key
+            for service in held
+            for port, number in zip(service.ports, service.node_ports(), strict=True)
             if port.protocol in (None, Protocol.TCP)
             and (("tcp", number, port.node_address) if port.node_address else ("tcp", number)) in opened
         }
@@ -147,7 +149,8 @@ class Holder:
                 self._queue.decide(packet_id, ACCEPT)
 
     def _port_of(self, attempt: Attempt) -> _Port | None:
-        """None if the service would refuse the connection even when awake, so that it wakes nothing."""
+        """Returns the service port that an attempt is for. Returns None if the service would refuse the connection even
+        when awake, so that it wakes nothing."""
         if (key := self._addresses.get(self._fabric_address(attempt.address))) is None:
             key = self._node_ports.get((attempt.address, attempt.port)) or self._node_ports.get(("", attempt.port))
             return None if key is None else _Port(key, attempt.port, on_node=True)
@@ -182,9 +185,10 @@ class Holder:
         return bool(client and sleep and client.namespace == key[0] and client.workload in sleep.members)
 
     def _admits_host(self, port: _Port) -> bool:
-        """The kernel does not filter the ingress proxy, which applies policies by its choice of endpoints."""
+        """Returns whether policies let this host's processes reach all of the port's endpoints. The kernel does not
+        filter the ingress proxy, which applies policies by its choice of endpoints."""
         service = self._services.get(port.key)
-        return service is None or all(self._catalogue.admits_process(*each) for each in port.targets(service))
+        return service is None or all(self._catalogue.admits_process(*target) for target in port.targets(service))
 
     async def _stop_holding(self, key: Key) -> None:
         sleep = self._gate.services[key].sleep if key in self._gate.services else None
@@ -195,18 +199,20 @@ class Holder:
                 self._catalogue.announce()
 
     async def _accepts(self, port: _Port, service: CatalogueService) -> bool:
-        """Skips the replicas of other nodes whose policy would refuse this node's probe."""
+        """Returns whether the service's ready endpoints listen on the port. Skips the replicas of other nodes whose
+        policy would refuse this node's probe."""
         probed = [
-            (each.address, number)
-            for each, number in port.targets(service)
-            if number and not each.not_ready
-            if self._isolation.id_at(each.address) or self._catalogue.admits_process(each, number)
+            (endpoint.address, number)
+            for endpoint, number in port.targets(service)
+            if number and not endpoint.not_ready
+            if self._isolation.id_at(endpoint.address) or self._catalogue.admits_process(endpoint, number)
         ]
-        return all(await asyncio.gather(*(_listens(*each) for each in probed[:_PROBED_MAX])))
+        return all(await asyncio.gather(*(_listens(*target) for target in probed[:_PROBED_MAX])))
 
 
 async def _listens(address: str, port: int) -> bool:
-    """Silence counts as listening: the load balancer deals with endpoints that do not answer."""
+    """Returns whether a TCP port accepts connections. Silence counts as listening: the load balancer deals with
+    endpoints that do not answer."""
     try:
         async with asyncio.timeout(_PROBE_TIMEOUT_S):
             _, writer = await asyncio.open_connection(address, port)

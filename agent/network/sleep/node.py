@@ -36,7 +36,8 @@ _FORGET_S: Final = 900.0  # without a question, the replica is gone or no longer
 
 
 class NodeSleep:
-    """Event loop only. `isolation` is None without replica networks. `ask` sends a request to the coordinators."""
+    """Runs scale to zero on a node. Event loop only. `isolation` is None without replica networks. `ask` sends a
+    request to the coordinators."""
 
     def __init__(
         self,
@@ -60,18 +61,19 @@ class NodeSleep:
             catalogue.followers.append(lambda: self.gate.update(catalogue.services))
 
     def as_routed(self, service: CatalogueService) -> CatalogueService:
-        """A waking service counts as awake on a node that has seen it accept connections."""
+        """Returns the service as awake if it is waking and this node has seen it accept connections, or else
+        unchanged."""
         if self._holder is None or service.sleep is None or self._holder.opened.get(service.key) != service.sleep.epoch:
             return service
         return replace(service, sleep=replace(service.sleep, phase=SleepPhase.AWAKE))
 
     def images(self) -> frozenset[str]:
-        """The images of the workloads that went to sleep on this node."""
-        sleeps = (each.sleep for each in self._catalogue.services.values()) if self._catalogue else ()
-        return frozenset(image for each in sleeps if each and self._node_id in each.nodes for image in each.images)
+        """Returns the images of the workloads that went to sleep on this node."""
+        sleeps = (service.sleep for service in self._catalogue.services.values()) if self._catalogue else ()
+        return frozenset(image for sleep in sleeps if sleep and self._node_id in sleep.nodes for image in sleep.images)
 
     def note_check(self, replica_id: str, port: int) -> None:
-        """Call before a health check connects."""
+        """Counts a health check, so that its connection is not taken for traffic. Call it before the check connects."""
         if replica_id in self._watched:
             self._watched[replica_id].checks[port] += 1
 
@@ -87,14 +89,15 @@ class NodeSleep:
                 self._watched[replica_id].active_at_s = time.monotonic()
 
     async def hold(self, services: Mapping[Key, CatalogueService], opened: Container[Entrance], *, whole: bool) -> None:
-        """See `Holder.write`. A failure keeps workloads awake, and must not affect other services."""
+        """Holds connections to sleeping services, as `Holder.write` does. A failure keeps workloads awake, and must not
+        affect other services."""
         from cloudless.agent.network import load_balancer
         from cloudless.agent.network.kernel import families
 
         assert self._catalogue is not None
         assert self._isolation is not None
         try:
-            if self._holder is None and any(each.sleep for each in services.values()):
+            if self._holder is None and any(service.sleep for service in services.values()):
                 from cloudless.agent.network.sleep.holder import Holder
 
                 self._holder = Holder(self.gate, self._catalogue, self._isolation, self.assignment)
@@ -109,7 +112,8 @@ class NodeSleep:
             await asyncio.to_thread(families.remove_tables, load_balancer.hold_table_name(self._isolation.bridge))
 
     async def idle_ms(self, question: IdleOpen) -> int:
-        """Raises FailedPrecondition (CannotHold), DeadlineExceeded and OSError."""
+        """Returns how long all of the named replicas have been without traffic. Raises FailedPrecondition (CannotHold),
+        DeadlineExceeded and OSError."""
         from cloudless.agent.network.sleep.activity import Activity
 
         if self._failure:
@@ -120,14 +124,14 @@ class NodeSleep:
         if not question.replica_ids:
             return 0
         now_s = time.monotonic()
-        asked = [self._watched.setdefault(each, Activity(now_s, now_s)) for each in question.replica_ids]
+        asked = [self._watched.setdefault(id_, Activity(now_s, now_s)) for id_ in question.replica_ids]
         for activity in asked:
             activity.asked_at_s, activity.own = now_s, frozenset(question.own_addresses)
         self._watching.set()
         await self._poll()
-        if any(self._sessions[each] or self.assignment(each) is None for each in question.replica_ids):
+        if any(self._sessions[id_] or self.assignment(id_) is None for id_ in question.replica_ids):
             return 0
-        return max(0, round((now_s - max(each.active_at_s for each in asked)) * 1000))
+        return max(0, round((now_s - max(activity.active_at_s for activity in asked)) * 1000))
 
     def last_clients(self, asked: TrafficOpen) -> Iterator[RecentClient]:
         for activity in filter(None, map(self._watched.get, asked.replica_ids)):
@@ -136,14 +140,14 @@ class NodeSleep:
                 yield RecentClient(address=address, port=port, age_ms=round((time.monotonic() - at_s) * 1000))
 
     async def run(self) -> None:
-        """Runs until cancelled."""
+        """Polls the connections of the watched replicas until cancelled."""
         pause_s = _POLL_S
         try:
             while True:
                 await self._watching.wait()
                 await asyncio.sleep(pause_s)
                 since_s, watched = time.monotonic() - _FORGET_S, self._watched.items()
-                self._watched = {i: each for i, each in watched if each.asked_at_s > since_s and self.assignment(i)}
+                self._watched = {i: seen for i, seen in watched if seen.asked_at_s > since_s and self.assignment(i)}
                 if not self._watched:
                     self._watching.clear()
                 began_s = time.process_time()
@@ -161,10 +165,10 @@ class NodeSleep:
 
         async with self._polling:
             residents, here = self._isolation.residents, self._catalogue.nodes.get(self._node_id)
-            watched = {residents[i].address: each for i, each in self._watched.items() if i in residents}
+            watched = {residents[i].address: activity for i, activity in self._watched.items() if i in residents}
             found = await asyncio.to_thread(conntrack.served_by, watched, self._isolation.families[-1].embedding)
             own = frozenset(map(_gateway, here.subnets if here else ()))
-            nodes = frozenset(_gateway(each) for node in self._catalogue.nodes.values() for each in node.subnets)
+            nodes = frozenset(_gateway(subnet) for node in self._catalogue.nodes.values() for subnet in node.subnets)
             for address, activity in watched.items():
                 activity.observe(found[address], node_addresses=own, now_s=time.monotonic(), all_nodes=nodes)
 

@@ -30,7 +30,7 @@ _BATCH: Final = 256
 
 @dataclass(frozen=True, slots=True)
 class Attempt:
-    """The ends of a TCP connection. `is_local`: a program on this host opens it."""
+    """Holds the ends of a TCP connection. `is_local` means that a program on this host opens it."""
 
     source: str
     source_port: int
@@ -40,7 +40,7 @@ class Attempt:
 
 
 def parse(packet: bytes, *, is_local: bool) -> Attempt | None:
-    """None unless a TCP header directly follows the IP header."""
+    """Returns the ends of a packet's TCP connection, or None unless a TCP header directly follows the IP header."""
     if len(packet) >= 20 and packet[0] >> 4 == 4 and packet[9] == socket.IPPROTO_TCP:
         source, address, rest = packet[12:16], packet[16:20], packet[(packet[0] & 15) * 4 :]
     elif len(packet) >= 40 and packet[0] >> 4 == 6 and packet[6] == socket.IPPROTO_TCP:
@@ -54,7 +54,8 @@ def parse(packet: bytes, *, is_local: bool) -> Attempt | None:
 
 
 class PacketQueue:
-    """When it closes, the kernel drops its packets, and TCP sends them again. Raises OSError."""
+    """Binds a kernel packet queue. When it closes, the kernel drops its packets, and TCP sends them again. Raises
+    OSError."""
 
     def __init__(self, name: str, *, length: int) -> None:
         """Takes the first free queue number from a hash of `name`, because agents may share a machine."""
@@ -79,7 +80,7 @@ class PacketQueue:
         raise OSError(errno.EBUSY, "no packet queue is free")
 
     def read(self) -> Iterator[tuple[int, Attempt | None]]:
-        """Some of the new packets, with their ids."""
+        """Yields some of the new packets, with their ids."""
         for _ in range(_BATCH):
             try:
                 data = self.socket.recv(4096)
@@ -103,7 +104,8 @@ class PacketQueue:
             self._add_xtables_rule(table, chain)
 
     def _add_xtables_rule(self, table: str, chain: str) -> None:
-        """For a kernel without nft_queue: the NFQUEUE target, as iptables-nft adds it. nft has no syntax for it."""
+        """Adds the rule with the NFQUEUE target as iptables-nft does, for a kernel without nft_queue. nft has no syntax
+        for it."""
         family, name = table.split()
         target = attribute(1, b"NFQUEUE\0") + attribute(2, bytes(4)) + attribute(3, struct.pack("=H6x", self.number))
         expression = attribute(1 | _NESTED, attribute(1, b"target\0") + attribute(2 | _NESTED, target))

@@ -23,7 +23,7 @@ _DELETE_TIMEOUT_S = 60
 
 
 def stale(message: str, *, namespace: str, container_id: str) -> Path | None:
-    """The container's bundle, if containerd's error says that it already exists."""
+    """Returns the path of the container's bundle if containerd's error says that it already exists; else None."""
     found = _EXISTS.fullmatch(message)
     if found is None or Path(found[1]).parts[-3:] != (_TASKS, namespace, container_id):
         return None

@@ -103,7 +103,7 @@ def translate(error: grpc.aio.AioRpcError, *, deadline_s: float = math.inf) -> C
 
 
 class Client:
-    """Stubs of one containerd namespace. Event loop only."""
+    """Holds the gRPC stubs of one containerd namespace. Event loop only."""
 
     def __init__(self, address: str, namespace: str) -> None:
         """`address` is the socket's path, with or without `unix://`."""
@@ -148,7 +148,7 @@ class Client:
         return (*named, ("containerd-lease", lease)) if lease else named
 
     async def call(self, method: Any, request: Message, *, timeout: float | None = CALL_TIMEOUT_S) -> Any:
-        """One unary call. `timeout` in seconds; None: no limit. Raises CloudlessError."""
+        """Makes one unary call. `timeout` in seconds; None: no limit. Raises CloudlessError."""
         if self.is_closed:  # gRPC would raise its own error type
             raise Unavailable("the connection to containerd was closed", reason="RuntimeUnavailable")
         deadline_s = _deadline_s(timeout)
@@ -160,7 +160,7 @@ class Client:
     async def stream(
         self, method: Any, request: Message, *, timeout: float | None = CALL_TIMEOUT_S
     ) -> AsyncGenerator[Any, None]:
-        """The messages of one server stream. Raises CloudlessError."""
+        """Yields the messages of one server stream. Raises CloudlessError."""
         deadline_s = _deadline_s(timeout)
         call = method(request, metadata=self.metadata, timeout=timeout)
         try:
@@ -193,8 +193,8 @@ class Client:
 
     @contextlib.asynccontextmanager
     async def kept_lease(self, name: str) -> AsyncIterator[None]:
-        """Like `lease`, but after a failure or an agent exit, partial results are kept for a week, so that the next
-        lease with this name can resume."""
+        """Works like `lease`, but after a failure or an agent exit, partial results are kept for a week, so that the
+        next lease with this name can resume."""
         request = leases_pb2.CreateRequest(id=name, labels={"containerd.io/gc.expire": _expiry(_KEPT_HOURS)})
         with contextlib.suppress(AlreadyExists):
             await self.call(self.leases.Create, request)
@@ -211,13 +211,13 @@ class Client:
             await self.call(self.leases.Delete, leases_pb2.DeleteRequest(id=name, sync=True), timeout=TASK_TIMEOUT_S)
 
     async def snapshotters(self) -> list[str]:
-        """The names of the snapshotters that the daemon has loaded."""
+        """Returns the names of the snapshotters that the daemon has loaded."""
         request = introspection_pb2.PluginsRequest(filters=["type==io.containerd.snapshotter.v1"])
         answer = await self.call(self.introspection.Plugins, request)
         return [plugin.id for plugin in answer.plugins if not plugin.HasField("init_err")]
 
     async def choose_snapshotter(self, wanted: str) -> str:
-        """The wanted snapshotter if containerd has it, else `native`, which works everywhere."""
+        """Returns the wanted snapshotter if containerd has it, else `native`, which works everywhere."""
         usable = await self.snapshotters()
         if wanted in usable:
             return wanted
@@ -232,6 +232,7 @@ class Client:
 
 
 def _expiry(hours: int) -> str:
+    """Returns the RFC 3339 time that is `hours` from now, for a lease's expiry label."""
     # The label holds a wall clock time, which containerd compares with its own clock.
     moment = datetime.datetime.now(datetime.UTC) + datetime.timedelta(hours=hours)
     return moment.strftime("%Y-%m-%dT%H:%M:%SZ")

@@ -31,6 +31,7 @@ _ANY_VOLUME: Final = re.compile(_VOLUME.encode() + b'"')
 
 
 def _volumes(record: containers_pb2.Container, replica_id: str) -> tuple[ReplicaVolume, ...]:
+    """Returns the replica's own volumes that the container mounts, read from its OCI spec."""
     if not _ANY_VOLUME.search(record.spec.value):  # fast path for every listing: most have no volume
         return ()
     found = []
@@ -43,14 +44,14 @@ def _volumes(record: containers_pb2.Container, replica_id: str) -> tuple[Replica
 
 
 async def list_records(client: Client, replica_id: str = "") -> Sequence[containers_pb2.Container]:
-    """The records of the sandboxes and containers of one replica, or of all."""
+    """Returns the records of the sandboxes and containers of one replica, or of all."""
     filters = [f'{labels.FILTER}=="{replica_id}"' if replica_id else labels.FILTER]
     request = containers_pb2.ListContainersRequest(filters=filters)
     return [message.container async for message in client.stream(client.containers.ListStream, request)]
 
 
 class Containers:
-    """The containers of one containerd connection, by id. `lock` returns a replica's lock. Event loop only."""
+    """Tracks the containers of one containerd connection, by id. `lock` returns a replica's lock. Event loop only."""
 
     def __init__(
         self,
@@ -74,7 +75,7 @@ class Containers:
         self._starting: set[str] = set()
 
     def names(self, container_id: str) -> tuple[str, str] | None:
-        """The container's replica id and name."""
+        """Returns the container's replica id and name; None if it is unknown."""
         return self._names.get(container_id)
 
     def add(self, container_id: str, replica_id: str, name: str) -> None:
@@ -87,6 +88,7 @@ class Containers:
         self._oom.discard(container_id)
 
     def ran_out_of_memory(self, container_id: str) -> None:
+        """Records an OOM event for the container."""
         self._oom.add(container_id)
 
     @contextlib.contextmanager
@@ -99,14 +101,14 @@ class Containers:
             self._starting.discard(container_id)
 
     async def record(self, replica_id: str, container: str) -> containers_pb2.Container:
-        """Raises NotFound."""
+        """Returns containerd's record of the container. Raises NotFound."""
         record = await self._tasks.find(labels.container_id(replica_id, container))
         if record is None:
             raise NotFound(f"replica {replica_id} has no container {container} on this node")
         return record
 
     async def running(self, replica_id: str, container: str) -> tuple[containers_pb2.Container, process_pb2.Process]:
-        """The container's record and task. Raises NotFound, FailedPrecondition (ContainerNotRunning)."""
+        """Returns a running container's record and task. Raises NotFound, FailedPrecondition (ContainerNotRunning)."""
         record = await self.record(replica_id, container)
         task = await self._tasks.process(record.id)
         if task is None or task.status == process_pb2.STOPPED:
@@ -116,6 +118,7 @@ class Containers:
         return record, task
 
     async def of(self, replica_id: str) -> Sequence[ContainerView]:
+        """Returns the current state of each container of the replica."""
         views = []
         for container_id, (replica, _) in list(self._names.items()):
             if replica == replica_id and (view := await self.present(container_id)):
@@ -123,8 +126,9 @@ class Containers:
         return views
 
     async def present(self, container_id: str, *, settle: bool = True) -> ContainerView | None:
-        """The container's current state. The caller holds the replica's lock, or tolerates a concurrent change. A
-        caller that must not wait passes `settle=False`, which leaves an exit unrecorded."""
+        """Returns the container's current state, and records a new exit. The caller holds the replica's lock, or
+        tolerates a concurrent change. A caller that must not wait passes `settle=False`, which leaves an exit
+        unrecorded."""
         if container_id not in self._names:
             return None
         record = await self._tasks.find(container_id)
@@ -133,9 +137,9 @@ class Containers:
         return await self._view(record, await self._tasks.process(container_id), settle=settle)
 
     async def observe(self, record: containers_pb2.Container, task: process_pb2.Process | None) -> ContainerView | None:
-        """Like `present`, for a listed container. A new exit is recorded under the lock. A container with neither task
-        nor exit is queried again, because containerd omits slow shims from its list. A hanging operation on the replica
-        does not block the listing of others."""
+        """Returns a listed container's state and volumes. A new exit is recorded under the lock. A container with
+        neither task nor exit is queried again, because containerd omits slow shims from its list. A hanging operation
+        on the replica does not block the listing of others."""
         view = await self._observe(record, task)
         volumes = _volumes(record, view.replica_id) if view is not None else ()
         return replace(view, volumes=volumes) if view is not None and volumes else view
@@ -143,6 +147,8 @@ class Containers:
     async def _observe(
         self, record: containers_pb2.Container, task: process_pb2.Process | None
     ) -> ContainerView | None:
+        """Returns a listed container's state. One that is stopped or seems lost is queried again, under the lock if
+        possible."""
         lost = task is None and labels.read_exit(record.labels) is None and record.id not in self._starting
         if lost or (task is not None and task.status == process_pb2.STOPPED):
             lock = self._lock(record.labels[labels.REPLICA])
@@ -160,6 +166,8 @@ class Containers:
     async def _view(
         self, record: containers_pb2.Container, task: process_pb2.Process | None, *, settle: bool = True
     ) -> ContainerView:
+        """Builds a container's state from its record and task. With `settle`, records an exit and deletes the stopped
+        task."""
         if task is None:
             return labels.container_view(record.labels, starting=record.id in self._starting)
         if task.status == process_pb2.CREATED:  # never ran: an agent may have been killed before starting it
@@ -189,6 +197,7 @@ class Containers:
         return found
 
     async def _end_of(self, container_id: str, task: process_pb2.Process) -> labels.Exit:
+        """Returns the exit code and time of a stopped task, and whether it was OOM-killed."""
         kills = await asyncio.to_thread(cgroups.oom_kills, spec.cgroup_path(self._cgroup_prefix, container_id))
         return labels.Exit(
             code=task.exit_status,

@@ -57,8 +57,9 @@ def _kill(pids: Iterable[int]) -> None:
 
 
 def _family(processes: Mapping[int, _Process], sessions: set[int]) -> dict[int, _Process]:
+    """Returns the members of the sessions, and all their descendants."""
     family = {pid: process for pid, process in processes.items() if process.session in sessions}
-    while children := {pid: each for pid, each in processes.items() if each.parent in family and pid not in family}:
+    while children := {pid: child for pid, child in processes.items() if child.parent in family and pid not in family}:
         family |= children
     return family
 
@@ -73,6 +74,7 @@ def _processes() -> dict[int, _Process]:
 
 
 def _is_in(pid: int, container_id: str, first: int) -> bool:
+    """Returns whether the process is in the container's cgroup, or if rootless, in the mount namespace of `first`."""
     try:
         if first and host_network.is_rootless():
             return os.path.samefile(f"/proc/{pid}/ns/mnt", f"/proc/{first}/ns/mnt")

@@ -67,8 +67,8 @@ class ContainerdExec:
     async def start(
         cls, client: Client, container_id: str, own: Process, request: ExecRequest, fifos: Path
     ) -> ContainerdExec:
-        """`own` is the container's main process. Raises InvalidArgument if the command cannot be run,
-        FailedPrecondition if the container is not running."""
+        """Starts a command in the container, retrying if the OCI runtime fails. `own` is the container's main process.
+        Raises InvalidArgument if the command cannot be run, FailedPrecondition if the container is not running."""
         process = spec.exec_process(own.spec, command=request.command, env=request.env, terminal=request.tty)
         if request.working_dir:
             process["cwd"] = spec.checked_directory(request.working_dir)
@@ -163,6 +163,7 @@ class ContainerdExec:
         return int((await self._client.call(self._client.tasks.Get, request)).process.pid)
 
     def _open(self, *, stdin: bool) -> None:
+        """Creates the exec's directory and opens the FIFOs of its streams."""
         self._directory.mkdir(parents=True, mode=0o700)
         self._outputs.append((False, FifoReader(self._directory / "stdout")))
         if not self._terminal:
@@ -257,7 +258,7 @@ class ContainerdExec:
             self._close_streams()
 
     async def _end(self) -> None:
-        """Returns once the process has exited, or if it never started. Raises Unavailable."""
+        """Kills and deletes the process. Returns once it has exited, or if it never started. Raises Unavailable."""
         backoff = Backoff(first_s=0.01, max_s=5.0)
         while True:
             try:

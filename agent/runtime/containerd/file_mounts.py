@@ -29,8 +29,8 @@ class Trees(Protocol):
 
 
 class FileMounts:
-    """The file mounts of one container. `owner`: the host uid of its root. Blocks: call it in a thread, with the
-    replica's lock. Raises FailedPrecondition."""
+    """Manages the file mounts of one container. `owner`: the host uid of its root. Blocks: call it in a thread, with
+    the replica's lock. Raises FailedPrecondition."""
 
     def __init__(
         self, storage: Trees, sandbox: Sandbox, container: Container, facts: ReplicaFacts, *, owner: int
@@ -51,15 +51,18 @@ class FileMounts:
         self._total_bytes = 0
 
     def copy(self, volume: Volume) -> Path:
-        """A directory with the volume's files as they are now, for `copyFrom`."""
+        """Creates and returns a directory with the volume's files as they are now, for `copyFrom`."""
         return self._create(volume, "copy", self._files_of(volume), mountpoints={}, follows=False)
 
     def create(self, others: Mapping[Parts, Path]) -> dict[Parts, Path]:
-        """The paths to mount, by mount path. `others`: such paths for the container's other mounts."""
+        """Writes the trees, and returns the paths to mount, by mount path. `others`: such paths for the other
+        mounts."""
         found: dict[Parts, Path] = {}
-        is_directory = dict.fromkeys(_OF_THE_SANDBOX, False) | {path: each.is_dir() for path, each in others.items()}
+        is_directory = dict.fromkeys(_OF_THE_SANDBOX, False) | {
+            path: source.is_dir() for path, source in others.items()
+        }
         # Create inner mounts first, because a tree needs to know whether each mount within it is a file.
-        for index, mount, volume in sorted(self._mounts, key=lambda each: -len(path_parts(each[1].mount_path))):
+        for index, mount, volume in sorted(self._mounts, key=lambda entry: -len(path_parts(entry[1].mount_path))):
             target = path_parts(mount.mount_path)
             found[target] = self._create(
                 volume,
@@ -72,7 +75,7 @@ class FileMounts:
         return found
 
     def update(self) -> list[str]:
-        """The names of the volumes whose files have changed."""
+        """Updates the trees that have no subPath, and returns the names of the volumes whose files have changed."""
         changed = []
         for index, mount, volume in self._mounts:
             if mount.sub_path or mount.sub_path_expr:
@@ -86,7 +89,7 @@ class FileMounts:
                 if file_trees.update(folder, files, self._owner, mountpoints=self._within(mount)):
                     changed.append(volume.name)
             except OSError as error:
-                raise _unwritable(volume, error) from None
+                raise _write_error(volume, error) from None
         return changed
 
     def _create(
@@ -98,7 +101,7 @@ class FileMounts:
                 folder, self._counted(files), self._owner, mountpoints=mountpoints, follows=follows
             )
         except OSError as error:
-            raise _unwritable(volume, error) from None
+            raise _write_error(volume, error) from None
 
     def _files_of(self, volume: Volume) -> Files:
         if volume.name not in self._files:
@@ -112,6 +115,8 @@ class FileMounts:
         return self._files[volume.name]
 
     def _counted(self, files: Files) -> Files:
+        """Adds the files' size to the container's total, and returns them. Raises FailedPrecondition above the
+        limit."""
         self._total_bytes += sum(_FILE_BYTES * max(1, len(parts)) + len(file.data) for parts, file in files.items())
         if self._total_bytes > BYTES_MAX:
             what = f"the container's file volumes exceed the limit of {BYTES_MAX >> 20} MiB; mount fewer files"
@@ -119,12 +124,12 @@ class FileMounts:
         return files
 
     def _within(self, outer: VolumeMount) -> set[Parts]:
-        """The mount points within a mount, relative to it."""
+        """Returns the mount points within a mount, relative to it."""
         target = path_parts(outer.mount_path)
         targets = (*_OF_THE_SANDBOX, *(path_parts(mount.mount_path) for mount in self._container.volume_mounts))
         return {parts[len(target) :] for parts in targets if parts[: len(target)] == target} - {()}
 
 
-def _unwritable(volume: Volume, error: OSError) -> FailedPrecondition:
+def _write_error(volume: Volume, error: OSError) -> FailedPrecondition:
     what = f"cannot write the files of volume {volume.name}: {error.strerror}"
     return FailedPrecondition(what, reason="StorageUnavailable")

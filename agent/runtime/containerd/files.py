@@ -26,7 +26,8 @@ def is_on_host_kernel(record: containers_pb2.Container) -> bool:
 
 
 def access(record: containers_pb2.Container, pid: int) -> FileAccess:
-    """`pid` is the container's first process. Raises FailedPrecondition (`FeatureMissing`)."""
+    """Returns the root and credentials for accessing a container's files. `pid` is the container's first process.
+    Raises FailedPrecondition (`FeatureMissing`)."""
     if not is_on_host_kernel(record):
         raise FailedPrecondition(
             f"cannot access the files of containers that {record.runtime.name} runs",

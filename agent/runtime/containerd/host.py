@@ -35,7 +35,7 @@ _LOCAL_SNAPSHOTS_MIB_MIN = 700
 
 
 def detect(*, architecture: str, cgroup_prefix: str) -> Host:
-    """The host properties that OCI specs depend on. Reads a few files."""
+    """Detects the host properties that OCI specs depend on. Reads a few files."""
     rootless = host_network.is_rootless()
     controllers = delegation.controllers(cgroup_prefix) if rootless else cgroups.controllers()
     return Host(
@@ -56,13 +56,13 @@ def detect(*, architecture: str, cgroup_prefix: str) -> Host:
 
 
 def kernel_version(release: str) -> tuple[int, int]:
-    """The first two numbers of `uname -r`; (0, 0) if there are none."""
+    """Returns the first two numbers of `uname -r`; (0, 0) if there are none."""
     match = re.match(r"([0-9]+)\.([0-9]+)", release)
     return (int(match[1]), int(match[2])) if match else (0, 0)
 
 
 def own_capabilities() -> tuple[str, ...]:
-    """This process's capabilities, which containers cannot exceed."""
+    """Returns this process's bounding set of capabilities, which containers cannot exceed."""
     for line in Path("/proc/self/status").read_text().splitlines():
         if line.startswith("CapBnd:"):
             return security.host_capabilities(int(line.split()[1], 16))
@@ -88,8 +88,8 @@ def features(
     ipv6: bool,
     app_armor_failure: str = "",
 ) -> tuple[Feature, ...]:
-    """The features of this runtime, with a reason for each unavailable one. `seccomp` and `apparmor` are common to all
-    devices; the rest are specific to containerd.
+    """Returns the features of this runtime, with a reason for each unavailable one. `seccomp` and `apparmor` are common
+    to all nodes; the rest are specific to containerd.
 
     `folder`: an agent directory for probes. `state`: containerd's state directory. `resolves`: whether the agent serves
     DNS to its replicas. `ipv6`: whether it gives them IPv6 addresses. `app_armor_failure`: why the agent could not load
@@ -169,14 +169,14 @@ def features(
 
 
 def _app_armor(host: Host, failure: str) -> list[Feature]:
-    """`containerd.apparmor-profile` is reported only if the kernel has AppArmor. The doctor commands warn when the
-    feature is unavailable, and other kernels need no warning."""
+    """Returns the AppArmor features. `containerd.apparmor-profile` is reported only if the kernel has AppArmor. The
+    doctor commands warn when the feature is unavailable, and other kernels need no warning."""
     loaded, cause = APP_ARMOR_PROFILE in host.app_armor_profiles, failure or apparmor.why_not_loaded()
     found = [_feature("apparmor", loaded, APP_ARMOR_PROFILE, cause)]
     if not apparmor.why_unavailable():
         found.append(_feature("containerd.apparmor-profile", loaded, APP_ARMOR_PROFILE, cause))
     names = sorted(
-        each for each in filter(is_profile_name, host.app_armor_profiles) if not each.startswith(DEVICE_PROFILES)
+        name for name in filter(is_profile_name, host.app_armor_profiles) if not name.startswith(DEVICE_PROFILES)
     )
     return found + [Feature(f"apparmor.{name}", True, "loaded") for name in names]
 
@@ -188,7 +188,7 @@ def _why_no_shared_processes(host: Host) -> str:
 
 
 def _privileged(host: Host) -> Feature:
-    """A privileged container gets the agent's own capabilities. Without SYS_ADMIN the feature is unavailable."""
+    """Returns the feature of privileged containers, which get the agent's own capabilities. It needs SYS_ADMIN."""
     if host.rootless:
         return Feature("containerd.privileged", False, "a rootless node has no privileges on its device")
     lacking = ", ".join(name for name in security.ALL_CAPABILITIES if name not in host.capabilities)
@@ -198,7 +198,7 @@ def _privileged(host: Host) -> Feature:
 
 @functools.cache
 def _why_no_shaping() -> str:
-    """Cached, because the kernel does not change and the probe creates a temporary link."""
+    """Returns why egress cannot be limited; empty if it can. Cached, because the probe creates a temporary link."""
     return shaping.why_not()
 
 
@@ -208,6 +208,7 @@ def _why_no_services() -> str:
 
 
 def _unless(name: str, why_not: str, detail: str) -> Feature:
+    """Returns a feature that is available unless `why_not` gives a reason."""
     return Feature(name, not why_not, why_not or detail)
 
 

@@ -87,7 +87,7 @@ class Exit:
 
 
 def check_replica_id(replica_id: str) -> str:
-    """The id, which becomes part of paths. Raises InvalidArgument."""
+    """Returns the id if it is safe as part of a path. Raises InvalidArgument otherwise."""
     if not _REPLICA_ID.fullmatch(replica_id):
         raise InvalidArgument(f"{replica_id!r} is not a replica id", reason="BadReplicaId")
     return replica_id
@@ -98,7 +98,8 @@ def sandbox_id(replica_id: str) -> str:
 
 
 def container_id(replica_id: str, container: str) -> str:
-    """Distinct for every pair: neither part of a readable id has a dot."""
+    """Returns containerd's id for a container. It is distinct for every pair: neither part of a readable id has a
+    dot."""
     return _identifier(f"{replica_id}.{container}", readable="." not in replica_id and "." not in container)
 
 
@@ -121,7 +122,7 @@ def sandbox_labels(
 
 
 def _egress_bps(spec: WorkloadSpec) -> int:
-    """The summed limit of the containers, or the highest init container limit if higher: init containers run alone."""
+    """Returns the summed limit of the containers, or an init container's limit if higher: init containers run alone."""
     together = sum(container.resources.limits.egress_bps for container in running_containers(spec))
     return max([together, *(container.resources.limits.egress_bps for container in spec.init_containers)])
 
@@ -140,7 +141,8 @@ def container_labels(
 
 
 def health_check_labels(check: HealthCheck | None) -> dict[str, str]:
-    """Labels with the image's health check, which is needed while the container runs even if the image is removed."""
+    """Encodes the image's health check as labels. It is needed while the container runs, even if the image is
+    removed."""
     text = "" if check is None else json.dumps(dataclasses.asdict(check))
     starts = range(0, len(text), _HEALTH_CHECK_PART)
     return {f"{_HEALTH_CHECK}{n}": text[start : start + _HEALTH_CHECK_PART] for n, start in enumerate(starts)}
@@ -157,7 +159,7 @@ def _read_health_check(labels: Mapping[str, str]) -> HealthCheck | None:
 
 
 def exit_labels(ended: Exit) -> dict[str, str]:
-    """Added once an attempt has ended; the next attempt's labels replace them."""
+    """Returns the labels that record an attempt's exit; the next attempt's labels replace them."""
     return {
         _EXIT_CODE: str(ended.code),
         _FINISHED_AT_MS: str(ended.finished_at_ms),
@@ -181,8 +183,10 @@ def read_sandbox(labels: Mapping[str, str]) -> SandboxRecord:
 
 
 def _write_egress(egress: Egress) -> str:
-    """`192.0.2.0/24:443,80/TCP 198.51.100.0/24:/ *.example.com:443/`"""
-    return " ".join(f"{r.cidr or r.host}:{','.join(map(str, r.ports))}/{r.protocol or ''}" for r in egress.allow)
+    """Encodes egress rules, as in `192.0.2.0/24:443,80/TCP 198.51.100.0/24:/ *.example.com:443/`."""
+    return " ".join(
+        f"{rule.cidr or rule.host}:{','.join(map(str, rule.ports))}/{rule.protocol or ''}" for rule in egress.allow
+    )
 
 
 def _read_egress(text: str) -> Egress:
@@ -212,8 +216,8 @@ def stop_signal_of(labels: Mapping[str, str]) -> str:
 
 
 def container_view(labels: Mapping[str, str], *, pid: int | None = None, starting: bool = False) -> ContainerView:
-    """A container's view from its record. `pid` is its running task's pid (0: currently unknown), or None without a
-    task. A container that is not running, starting or recorded as exited has lost its task."""
+    """Builds a container's view from its record. `pid` is its running task's pid (0: currently unknown), or None
+    without a task. A container that is not running, starting or recorded as exited has lost its task."""
     started = _integer(labels, _STARTED_AT_MS)
     view = ContainerView(
         replica_id=labels[REPLICA],
@@ -248,6 +252,7 @@ def container_view(labels: Mapping[str, str], *, pid: int | None = None, startin
 
 
 def _identifier(text: str, *, readable: bool) -> str:
+    """Returns the text if `readable` and containerd accepts it as an id; otherwise an id made of its digest."""
     if readable and len(text) <= _IDENTIFIER_MAX and _IDENTIFIER.fullmatch(text):
         return text
     return "c-" + hashlib.sha256(text.encode()).hexdigest()[:40]

@@ -32,7 +32,8 @@ log = structlog.get_logger(__name__)
 
 
 class Mounter:
-    """The caller holds the replica's lock. In all methods, `owner` is the host uid of the container's root."""
+    """Prepares mounts. The caller holds the replica's lock. In all methods, `owner` is the host uid of the container's
+    root."""
 
     def __init__(self, storage: Storage, sub_paths: SubPaths) -> None:
         self._storage = storage
@@ -70,9 +71,9 @@ class Mounter:
         return ContainerStorage(volumes, layer)
 
     async def step_volume(self, sandbox: Sandbox, *, owner: int) -> Path:
-        """The directory that `make` mounts for the volume of a workflow's step."""
+        """Creates and returns the directory that `make` mounts for the volume of a workflow's step."""
         (volume,) = (
-            each.ephemeral for each in sandbox.spec.volumes if each.name == step_jobs.VOLUME and each.ephemeral
+            listed.ephemeral for listed in sandbox.spec.volumes if listed.name == step_jobs.VOLUME and listed.ephemeral
         )
         return await asyncio.to_thread(
             self._storage.volume, sandbox.replica_id, step_jobs.VOLUME, size_bytes=volume.size_limit_bytes, owner=owner
@@ -130,6 +131,7 @@ class Mounter:
         return root_volume.rooted(document, root, layout, aliases)
 
     async def started(self, replica_id: str, container: Container) -> None:
+        """Releases the temporary bind mounts that the container's start needed."""
         if container.volume_mounts:  # a subPath or a host path may be pinned
             await asyncio.to_thread(self._sub_paths.release, replica_id, keep_roots=True)
 
@@ -138,13 +140,13 @@ class Mounter:
         await asyncio.to_thread(self._sub_paths.release, replica_id)
 
     def outdated(self, sandbox: Sandbox) -> list[Container]:
-        """The containers whose files may be older than their sources. Needs no lock."""
+        """Returns the containers whose files may be older than their sources. Needs no lock."""
         shown, wanted = self._cached.get(sandbox.replica_id, {}), _file_sources(sandbox)
-        containers = (each for each in all_containers(sandbox.spec) if each.volume_mounts)
-        return [each for each in containers if shown.get(each.name) != wanted]
+        containers = (container for container in all_containers(sandbox.spec) if container.volume_mounts)
+        return [container for container in containers if shown.get(container.name) != wanted]
 
     async def update_files(self, sandbox: Sandbox, facts: ReplicaFacts, *, owner: int) -> None:
-        """Raises FailedPrecondition (StorageUnavailable)."""
+        """Rewrites the file volumes of the outdated containers. Raises FailedPrecondition (StorageUnavailable)."""
         for container in self.outdated(sandbox):
             files = FileMounts(self._storage, sandbox, container, facts, owner=owner)
             if changed := await asyncio.to_thread(files.update):
@@ -162,10 +164,12 @@ class Mounter:
         *,
         owner: int,
     ) -> ContainerStorage:
-        """`storage` with the image's VOLUMEs, and with the seeds of all volumes that start with the image's files.
-        Raises InvalidArgument, FailedPrecondition (StorageUnavailable)."""
+        """Returns `storage` with the image's VOLUMEs, and with the seeds of all volumes that start with the image's
+        files. Raises InvalidArgument, FailedPrecondition (StorageUnavailable)."""
         replica = sandbox.replica_id
-        from_image = {each.name for each in sandbox.spec.volumes if each.ephemeral and each.ephemeral.from_image}
+        from_image = {
+            volume.name for volume in sandbox.spec.volumes if volume.ephemeral and volume.ephemeral.from_image
+        }
         group = None if (gid := fs_group_of(sandbox.spec)) is None else owner + gid
         seeds = [
             Seed(mount.mount_path, storage.volumes[mount.name], self._storage.seed_marker(replica, mount.name), group)
@@ -186,15 +190,15 @@ def _file_sources(sandbox: Sandbox) -> object:
 
 
 def _memory_size(volume: EphemeralVolume, facts: ReplicaFacts) -> int:
-    """The size of a memory volume. As in Kubernetes, it is at most the replica's memory limit, because the files
-    outlive the container that was charged for them."""
-    limits = [each.resources.limits.memory_bytes for each in all_containers(facts.spec)]
+    """Returns the size of a memory volume. As in Kubernetes, it is at most the replica's memory limit, because the
+    files outlive the container that was charged for them."""
+    limits = [container.resources.limits.memory_bytes for container in all_containers(facts.spec)]
     sizes = (volume.size_limit_bytes, sum(limits) if all(limits) else 0, facts.node.lent.memory_bytes)
     return min((size for size in sizes if size), default=0)
 
 
 def _give_to_group(directory: Path, gid: int) -> None:
-    """An ephemeral volume is empty when it gets its group, and its files inherit that group."""
+    """Applies fsGroup to an ephemeral volume. It is empty when it gets its group, and its files inherit that group."""
     try:
         if not fs_group.is_applied(directory, gid):
             if directory.stat().st_gid == gid:  # the volume is in use, and the application owns the modes in it

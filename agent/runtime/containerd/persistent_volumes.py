@@ -42,7 +42,7 @@ OpenImage = Callable[[], contextlib.AbstractAsyncContextManager[Sequence[Any]]] 
 
 
 class PersistentVolumes:
-    """Event loop only."""
+    """Prepares persistent volumes for containers. Event loop only."""
 
     def __init__(self, store: VolumeStore, replica_storage: storage.Storage) -> None:
         self._store = store
@@ -59,9 +59,9 @@ class PersistentVolumes:
         user: tuple[int, int],
         users: idmap.UserNamespace | None,
     ) -> dict[str, Path]:
-        """The directory of each persistent volume that the container mounts, by name. `sources`: the directories of the
-        volumes that `copyFrom` names; `user`: the container's uid and gid. Raises FailedPrecondition, and
-        InvalidArgument if the image has a file at a mount path."""
+        """Prepares each persistent volume that the container mounts, and returns their directories by name. `sources`:
+        the directories of the volumes that `copyFrom` names; `user`: the container's uid and gid. Raises
+        FailedPrecondition, and InvalidArgument if the image has a file at a mount path."""
         attachments = {attachment.name: attachment for attachment in sandbox.volumes}
         mounted = {mount.name for mount in container.volume_mounts}
         paths = {}
@@ -89,9 +89,13 @@ class PersistentVolumes:
         return paths
 
     def external(self, sandbox: Sandbox) -> dict[str, bool]:
-        """By name, the volumes that are directories or shares, and whether each is read-only."""
+        """Returns whether each volume that is a directory or share is read-only, by name."""
         volumes = self._store.external
-        return {each.name: volumes.is_read_only(each.uid) for each in sandbox.volumes if volumes.has(each.uid)}
+        return {
+            attached.name: volumes.is_read_only(attached.uid)
+            for attached in sandbox.volumes
+            if volumes.has(attached.uid)
+        }
 
     async def release(self, *, keep: Callable[[str], bool]) -> None:
         """Removes the mounts of every replica id that is not to be kept."""
@@ -107,6 +111,7 @@ class PersistentVolumes:
         open_image: OpenImage,
         user: tuple[int, int],
     ) -> Path:
+        """Opens one volume, seeds it from the image, applies `copyFrom` and `fsGroup`, and returns its directory."""
         uid, name, source = attachment.uid, attachment.volume, volume.persistent
         assert source is not None
         if self._store.external.has(uid):  # its files are the user's: nothing is copied in, and no owner changes
@@ -119,7 +124,9 @@ class PersistentVolumes:
             was_empty = await asyncio.to_thread(imports.is_empty, data)
             changed = await asyncio.to_thread(_finish_seed, data)
             whole = [
-                m for m in container.volume_mounts if m.name == volume.name and not (m.sub_path or m.sub_path_expr)
+                mount
+                for mount in container.volume_mounts
+                if mount.name == volume.name and not (mount.sub_path or mount.sub_path_expr)
             ]
             if whole and not source.start_empty and not await asyncio.to_thread((data.parent / _SEEDED).exists):
                 async with open_image() as mounts:
@@ -176,13 +183,14 @@ def seed(data: Path, image: RootFilesystem, path: str) -> bool:
 
 
 def suit_user(data: Path, uid: int, gid: int) -> None:
-    """Gives a directory that every user may write to the container's, because programs such as initdb change the mode
-    of their data directory or check its owner. Other users lose nothing. Raises OSError."""
+    """Gives a world-writable directory to the container's user, because programs such as initdb change the mode of
+    their data directory or check its owner. Other users lose nothing. Raises OSError."""
     if uid and data.stat().st_mode & stat.S_IWOTH:
         os.chown(data, uid, gid)
 
 
 def _stage(top: Path, image: RootFilesystem, source: Entry) -> None:
+    """Copies the image's directory to a staging directory under `top`, and marks it complete once it is synced."""
     partial = top / _COPYING
     partial.mkdir(mode=0o700, exist_ok=True)
     try:
@@ -226,6 +234,7 @@ def _is_written(sandbox: Sandbox, volume: Volume) -> bool:
 
 
 def _map(data: Path, target: Path, users: idmap.UserNamespace) -> Path:
+    """Mounts `data` id-mapped at `target`, unless that is mounted already, and returns `target`."""
     if not filesystems.is_mounted(target):
         target.mkdir(parents=True, exist_ok=True, mode=0o711)
         idmap.mount_mapped(data, target, users)

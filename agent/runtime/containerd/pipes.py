@@ -36,7 +36,7 @@ class FifoReader:
             self._dummy = -1
 
     async def read(self) -> bytes:
-        """The next bytes; empty at the end."""
+        """Returns the next bytes; empty at the end."""
         while self._reader >= 0:
             try:
                 return os.read(self._reader, _CHUNK)
@@ -45,7 +45,7 @@ class FifoReader:
         return b""
 
     def close(self) -> None:
-        """Idempotent."""
+        """Closes and removes the FIFO. Idempotent."""
         self.release()
         if self._reader >= 0:
             asyncio.get_running_loop().remove_reader(self._reader)
@@ -69,13 +69,14 @@ class FifoWriter:
         self._expects_reader = True
 
     def release(self) -> None:
+        """Closes the dummy reader that allowed opening the write end."""
         if self._dummy >= 0:
             os.close(self._dummy)
             self._dummy = -1
 
     async def write(self, data: bytes) -> None:
         """Returns once the pipe has taken everything. Raises BrokenPipeError if the reader has closed its end."""
-        await self._first_reader()
+        await self._wait_for_reader()
         view = memoryview(data)
         while view and self._writer >= 0:
             try:
@@ -85,14 +86,14 @@ class FifoWriter:
 
     async def finish(self) -> None:
         """Closes the stream for writing. Idempotent."""
-        await self._first_reader()
+        await self._wait_for_reader()
         self._close_writer()
 
     def stop_waiting(self) -> None:
-        """The process has ended, so no reader will come."""
+        """Stops waiting for a reader, because the process has ended and none will come."""
         self._expects_reader = False
 
-    async def _first_reader(self) -> None:
+    async def _wait_for_reader(self) -> None:
         # The kernel has no event for a new reader; it reports POLLERR while there is none.
         while self._expects_reader and self._writer >= 0:
             poll = select.poll()
@@ -109,7 +110,7 @@ class FifoWriter:
             self._writer = -1
 
     def close(self) -> None:
-        """Idempotent."""
+        """Closes and removes the FIFO. Idempotent."""
         self.release()
         self._close_writer()
         self._path.unlink(missing_ok=True)

@@ -60,7 +60,8 @@ class PreparedStart:
 
 @dataclass(eq=False, kw_only=True)
 class Planner:
-    """Callers hold the replica's lock. `host` is a function because the runtime detects it again."""
+    """Plans container starts. Callers hold the replica's lock. `host` is a function because the runtime detects it
+    again."""
 
     config: RuntimeConfig
     clock: Clock
@@ -83,7 +84,8 @@ class Planner:
         self.parent = ParentCgroup(self.config.cgroup_prefix)
 
     async def fetch_secrets(self, sandbox: Sandbox, container: Container, lock: asyncio.Lock) -> None:
-        """Takes the replica's `lock` itself, so that it is not held while a coordinator is asked for secrets."""
+        """Fetches and stores a container's secrets, and refreshes its service account. Takes the replica's `lock`
+        itself, so that it is not held while a coordinator is asked for secrets."""
         if fetched := await self.secrets.fetch(sandbox, container):
             async with lock:
                 if sandbox.replica_id in self.sandboxes:
@@ -94,7 +96,7 @@ class Planner:
                     await self.prepare_account(sandbox)
 
     def outdated(self, sandbox: Sandbox) -> bool:
-        """Whether `update_files` has work to do. Needs no lock."""
+        """Returns whether `update_files` has work to do. Needs no lock."""
         return sandbox.replica_id in self.sandboxes and bool(
             self.mounter.outdated(sandbox) or self.accounts.outdated(sandbox)
         )
@@ -111,6 +113,7 @@ class Planner:
         await self.persistent.release(keep=lambda other: other != replica_id)
 
     async def prepare(self, sandbox: Sandbox, container: Container) -> PreparedStart:
+        """Prepares what a start needs apart from the image: variables, secrets, ephemeral volumes and namespaces."""
         owner = self.sandboxes[sandbox.replica_id].first_user
         facts = self.facts(sandbox)
         account = await self.prepare_account(sandbox)
@@ -128,6 +131,7 @@ class Planner:
     async def plan(
         self, sandbox: Sandbox, prepared: PreparedStart, images: ImageStore, image: ResolvedImage, *, attempt: int
     ) -> tuple[Plan, Process]:
+        """Prepares the remaining mounts and devices, and returns the start plan and the process that execs inherit."""
         owner, facts, resolved, storage, shared = (
             prepared.owner,
             prepared.facts,
@@ -193,8 +197,8 @@ class Planner:
         *,
         attempt: int,
     ) -> Plan:
-        """`accounts`: the image's passwd and group. Raises InvalidArgument if the container can never start, and
-        FailedPrecondition if another node could start it."""
+        """Builds the OCI spec and labels of a container into a plan. `accounts`: the image's passwd and group. Raises
+        InvalidArgument if the container can never start, and FailedPrecondition if another node could start it."""
         replica, storage = sandbox.replica_id, prepared.storage
         context = security_rules.merged(sandbox.spec.security_context, container.security_context)
         chosen = _runtime_class(sandbox, container)
@@ -261,7 +265,8 @@ class Planner:
         )
 
     async def prepare_account(self, sandbox: Sandbox) -> dict[str, Path]:
-        """The paths to mount, by mount path. Needs the replica's lock."""
+        """Prepares the replica's service account, and returns the paths to mount, by mount path. Needs the replica's
+        lock."""
         if not sandbox.spec.service_account:
             return {}
         replica = sandbox.replica_id
@@ -325,15 +330,15 @@ class Planner:
             container.devices,
             access=self.host_access.of(sandbox),
             cdi_dirs=cdi_dirs,
-            allocated=[each.device.name for each in sandbox.gpus if each.container == container.name],
+            allocated=[gpu.device.name for gpu in sandbox.gpus if gpu.container == container.name],
         )
         if edited["process"].get("apparmorProfile") == spec.APP_ARMOR_PROFILE:
-            paths = [each["path"] for each in edited["linux"].get("devices", ())]
+            paths = [device["path"] for device in edited["linux"].get("devices", ())]
             edited["process"]["apparmorProfile"] = await asyncio.to_thread(self.app_armor.for_devices, paths)
         return replace(plan, spec=edited)
 
     def _with_secrets(self, plan: Plan, replica_id: str, resolved: environment.Resolved) -> tuple[Plan, Process]:
-        """The plan with a wrapper that adds the secrets to the environment, and the resulting process."""
+        """Returns the plan with a wrapper that adds the secrets to the environment, and the resulting process."""
         memory = self.storage.secret(replica_id, resolved.container.name, kind=VARIABLES)
         assert memory is not None
         whole = with_secrets(plan.spec, plan.secrets, resolved.secret_arguments)

@@ -42,13 +42,14 @@ class ContainerStorage:
 
 
 def fabric_variables(sandbox: Sandbox, *, node_name: str, address: str) -> dict[str, str]:
-    """The variables that every container gets. `address`: the listen address on the host's network; empty if the
-    replica has its own network."""
+    """Returns the variables that every container gets. `address`: the listen address on the host's network; empty if
+    the replica has its own network."""
     return identity(sandbox, node_name=node_name) | ({"CLOUDLESS_ADDRESS": address} if address else {})
 
 
 def user_of(sandbox: Sandbox, container: Container, image: ResolvedImage, accounts: tuple[str, str]) -> users.User:
-    """The user that the container runs as, with the replica's `fsGroup` among its groups. Raises InvalidArgument."""
+    """Returns the user that the container runs as, with the replica's `fsGroup` among its groups. Raises
+    InvalidArgument."""
     context = security_rules.merged(sandbox.spec.security_context, container.security_context)
     passwd, group = accounts
     user = users.resolve(
@@ -71,7 +72,8 @@ def fs_group_of(workload: WorkloadSpec) -> int | None:
 
 
 def signal_number(name: str) -> int:
-    """The number of an image's STOPSIGNAL: a name with or without SIG, or a number. Unknown ones give SIGTERM."""
+    """Returns the number of an image's STOPSIGNAL: a name with or without SIG, or a number. Unknown ones give
+    SIGTERM."""
     if name.isdecimal():
         number = int(name[:4])
         return number if 0 < number <= _RTMAX else _SIGTERM

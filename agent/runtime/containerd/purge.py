@@ -66,7 +66,8 @@ def remove_runtime_state(namespace: str) -> None:
 
 
 async def _remove_snapshots(client: Client, tasks: Tasks, snapshotter: str) -> None:
-    """Removes leaves first, as a snapshot with children cannot be removed. Raises FailedPrecondition if any remains."""
+    """Removes all snapshots, leaves first, as one with children cannot be removed. Raises FailedPrecondition if any
+    remains."""
     for attempt in range(_ROUNDS_MAX):
         async with client.lease():  # ending a lease triggers garbage collection, which releases the parents
             pass

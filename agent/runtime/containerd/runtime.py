@@ -1,4 +1,4 @@
-"""ContainerdRuntime: runs replicas as containers, each replica with its own network.
+"""Runs replicas as containerd containers, each replica with its own network.
 
 All state is stored on containerd's records (see `labels`), from which a restarted agent recovers it. Sandboxes are
 cached in memory; records are changed only under the replica's lock.
@@ -180,12 +180,13 @@ class ContainerdRuntime:
         return host.detect(architecture=this_platform().architecture, cgroup_prefix=self._config.cgroup_prefix)
 
     async def _refresh_host(self) -> None:
-        """AppArmor profiles can be loaded and unloaded at any time."""
+        """Loads the AppArmor profile and detects the host again, as profiles can be loaded and unloaded at any time."""
         await asyncio.to_thread(self._app_armor.ensure_loaded)
         self._host = await asyncio.to_thread(self._detect)
 
     async def start(self) -> None:
-        """Also raises FailedPrecondition(reason="NetworkUnavailable") if the bridge cannot be created."""
+        """Connects to containerd, and adopts its existing replicas. Beside the errors of `Runtime.start`, raises
+        FailedPrecondition(reason="NetworkUnavailable") if the bridge cannot be created."""
         if self._connection is not None:
             return
         client = Client(self._config.containerd_address, self._config.containerd_namespace)
@@ -399,8 +400,8 @@ class ContainerdRuntime:
 
     async def over_limit(self, sandbox: Sandbox) -> str:
         spec = sandbox.spec
-        layers = {each.name: each.resources.limits.storage_bytes for each in all_containers(spec)}
-        volumes = {each.name: each.ephemeral.size_limit_bytes for each in spec.volumes if each.ephemeral}
+        layers = {container.name: container.resources.limits.storage_bytes for container in all_containers(spec)}
+        volumes = {volume.name: volume.ephemeral.size_limit_bytes for volume in spec.volumes if volume.ephemeral}
         return await asyncio.to_thread(self._storage.over_limit, sandbox.replica_id, layers=layers, volumes=volumes)
 
     async def files(self, replica_id: str, container: str) -> FileAccess:

@@ -56,19 +56,20 @@ class Process:
 
 
 class SecretWrapper:
-    """`folder` is on disk and holds only links, whose targets are in memory. Blocks: call it in a thread."""
+    """Writes the runtime wrappers and their links. `folder` is on disk and holds no secrets: the links' targets are in
+    memory. Blocks: call it in a thread."""
 
     def __init__(self, folder: Path) -> None:
         self._folder = folder
 
     def program(self, runtime: str) -> str:
-        """The path of the wrapper for an OCI runtime. It is never removed, because containerd also uses it to stop
-        containers later. Raises FailedPrecondition (StorageUnavailable)."""
+        """Writes the wrapper for an OCI runtime, and returns its path. It is never removed, because containerd also
+        uses it to stop containers later. Raises FailedPrecondition (StorageUnavailable)."""
         text = _PROGRAM.format(runtime=shlex.quote(runtime), folder=shlex.quote(str(self._folder)), beside=_BESIDE)
         return self._write(f"{os.path.basename(runtime)}-with-secrets", text)
 
     def with_flags(self, runtime: str, flags: Sequence[str]) -> str:
-        """Like `program`, for a wrapper that adds flags, which containerd's shim cannot pass."""
+        """Works like `program`, for a wrapper that adds flags, which containerd's shim cannot pass."""
         text = f'#!/bin/sh\nexec {shlex.join([runtime, *flags])} "$@"\n'
         return self._write(f"{os.path.basename(runtime)}-with-flags", text)
 
@@ -94,7 +95,7 @@ class SecretWrapper:
         return Process(spec["process"], memory / _BESIDE)
 
     def process(self, container_id: str) -> Process | None:
-        """None: the container has no secrets, or they are gone."""
+        """Returns the container's stored process spec; None if it has no secrets, or they are gone."""
         link = self._folder / container_id
         try:
             spec = json.loads(link.read_bytes())["process"]
@@ -108,7 +109,8 @@ class SecretWrapper:
 
 
 def keep_in_memory(file: Path, spec: Mapping[str, object]) -> None:
-    """Raises FailedPrecondition (StorageUnavailable)."""
+    """Writes a spec as JSON to a private file, which must be on a tmpfs. Raises FailedPrecondition
+    (StorageUnavailable)."""
     try:
         with open(os.open(file, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600), "w") as out:
             json.dump(spec, out)
@@ -119,8 +121,8 @@ def keep_in_memory(file: Path, spec: Mapping[str, object]) -> None:
 def with_secrets(
     spec: Mapping[str, Any], secrets: Mapping[str, str], arguments: Sequence[str] = ()
 ) -> dict[str, object]:
-    """The configuration with these variables in the environment of its process, and with `arguments` in place of its
-    last arguments."""
+    """Returns the configuration with these variables in the environment of its process, and with `arguments` in place
+    of its last arguments."""
     process = spec["process"]
     if arguments:
         process = {**process, "args": [*process["args"][: -len(arguments)], *arguments]}

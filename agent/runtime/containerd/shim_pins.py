@@ -21,7 +21,8 @@ _NO_STORE = "unknown service"  # gRPC's text for UNIMPLEMENTED
 
 
 async def pin(client: Client, container_id: str, *, runtime: str) -> None:
-    """Idempotent. A daemon that refuses the record does not fail the start. Raises Unavailable."""
+    """Creates the sandbox record that keeps the container's shim. Idempotent. A daemon that refuses the record does not
+    fail the start. Raises Unavailable."""
     # containerd dereferences `runtime` without checking that it is set.
     record = sandbox_store_pb2.Sandbox(sandbox_id=container_id, runtime=sandbox_store_pb2.Sandbox.Runtime(name=runtime))
     try:
@@ -34,7 +35,7 @@ async def pin(client: Client, container_id: str, *, runtime: str) -> None:
 
 
 async def unpin(client: Client, container_id: str) -> None:
-    """Idempotent. Raises Unavailable."""
+    """Deletes the sandbox record that `pin` created. Idempotent. Raises Unavailable."""
     # Internal: containerd 1.6 has no store, and 1.7 has no status for a missing record.
     with contextlib.suppress(NotFound, Internal):
         await client.call(client.sandbox_store.Delete, sandbox_store_pb2.StoreDeleteRequest(sandbox_id=container_id))

@@ -16,7 +16,8 @@ _VERSION_2 = "io.containerd.cgroups.v2.Metrics"
 
 
 async def read(client: Client, container_id: str) -> ContainerStats:
-    """Raises FailedPrecondition(reason="ContainerNotRunning") when the task is gone."""
+    """Returns the container's current usage. Raises FailedPrecondition(reason="ContainerNotRunning") if the task is
+    gone."""
     answer: Any = await client.call(client.tasks.Metrics, tasks_pb2.MetricsRequest(filters=[f"id=={container_id}"]))
     if not answer.metrics:
         raise FailedPrecondition(f"{container_id} is not running", reason="ContainerNotRunning")
@@ -24,8 +25,8 @@ async def read(client: Client, container_id: str) -> ContainerStats:
 
 
 def resident_bytes(cgroup: str) -> int:
-    """The sum of the resident sets of a cgroup's processes, which counts shared pages once for each process. It is the
-    estimate of memory usage on a kernel without a memory controller, where containerd reports zero. Blocks."""
+    """Returns the sum of the resident sets of a cgroup's processes, which counts shared pages once for each process. It
+    is the estimate of memory usage on a kernel without a memory controller, where containerd reports zero. Blocks."""
     import psutil
 
     total = 0
@@ -36,8 +37,8 @@ def resident_bytes(cgroup: str) -> int:
 
 
 def of_processes(first: int) -> ContainerStats:
-    """The usage of a container that has no cgroup: of its first process and that one's descendants. Blocks. Raises
-    FailedPrecondition(reason="ContainerNotRunning")."""
+    """Returns the usage of a container that has no cgroup: of its first process and that one's descendants. Blocks.
+    Raises FailedPrecondition(reason="ContainerNotRunning")."""
     import psutil
 
     try:
@@ -45,17 +46,17 @@ def of_processes(first: int) -> ContainerStats:
     except psutil.Error:
         raise FailedPrecondition("the container is not running", reason="ContainerNotRunning") from None
     cpu_s, memory_bytes, threads = 0.0, 0, 0
-    for each in processes:
-        with contextlib.suppress(psutil.Error), each.oneshot():  # the process has exited meanwhile
-            cpu_s += sum(each.cpu_times()[:4])  # with the children that it has reaped
-            memory_bytes += each.memory_info().rss
-            threads += each.num_threads()
+    for member in processes:
+        with contextlib.suppress(psutil.Error), member.oneshot():  # the process has exited meanwhile
+            cpu_s += sum(member.cpu_times()[:4])  # with the children that it has reaped
+            memory_bytes += member.memory_info().rss
+            threads += member.num_threads()
     return ContainerStats(cpu_usage_us=int(cpu_s * 1e6), memory_bytes=memory_bytes, pids=threads)
 
 
 def decode(type_url: str, value: bytes) -> ContainerStats:
-    """Memory usage excludes the inactive file cache, which can be reclaimed immediately. Raises Internal for an unknown
-    metrics type."""
+    """Decodes containerd's metrics. Memory usage excludes the inactive file cache, which can be reclaimed immediately.
+    Raises Internal for an unknown metrics type."""
     name = type_url.rpartition("/")[2]
     if name == _VERSION_1:
         first = cgroup1_metrics_pb2.Metrics.FromString(value)

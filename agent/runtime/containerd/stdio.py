@@ -27,15 +27,15 @@ def prepare(log: Path, *, stdin: bool, terminal: bool) -> dict[str, Any]:
 
 
 def _another_spelling(path: Path) -> str:
-    """Another path to the same file. The shim (1.6 to 2.x) opens each name once and closes it when stdout ends, which
-    loses the end of stderr in about one crash in ten. With two names it opens the file twice, in append mode. The
+    """Returns another path to the same file. The shim (1.6 to 2.x) opens each name once and closes it when stdout ends,
+    which loses the end of stderr in about one crash in ten. With two names it opens the file twice, in append mode. The
     `file://` scheme would use stdout's name for both."""
     return f"{path.parent}/./{path.name}"
 
 
 def _appender(log: Path) -> str:
-    """A logging program that appends. The shim itself would write a terminal's output over the start of the file. The
-    program reads descriptor 3, has no PATH, and signals readiness by closing descriptor 5."""
+    """Returns the URI of a logging program that appends. The shim itself would write a terminal's output over the start
+    of the file. The program reads descriptor 3, has no PATH, and signals readiness by closing descriptor 5."""
     if (cat := shutil.which("cat")) is None:
         raise FailedPrecondition("tty needs the program cat on the node", reason="FeatureMissing")
     script = f"exec {shlex.quote(cat)} <&3 >>{shlex.quote(str(log))} 5>&-"

@@ -96,7 +96,8 @@ class Plan:
 
 
 class Tasks:
-    """Event loop only. The caller's lock must keep calls for one container from overlapping."""
+    """Starts, stops and removes containers. Event loop only. The caller's lock must keep calls for one container from
+    overlapping."""
 
     def __init__(self, client: Client, *, snapshotter: str) -> None:
         self._client = client
@@ -143,7 +144,7 @@ class Tasks:
         return record
 
     async def process(self, container_id: str) -> process_pb2.Process | None:
-        """None if the container has no task."""
+        """Returns the container's task; None if it has none."""
         try:
             answer: Any = await self._client.call(
                 self._client.tasks.Get, tasks_pb2.GetRequest(container_id=container_id)
@@ -197,12 +198,13 @@ class Tasks:
         await asyncio.to_thread(self._shim_socket(container_id).unlink, missing_ok=True)
 
     def _shim_socket(self, container_id: str) -> Path:
-        """The shim's socket, named by the digest of the daemon's address, the namespace and the container id."""
+        """Returns the shim's socket, named by the digest of the daemon's address, the namespace and the container
+        id."""
         name = "/".join((self._client.address, self._client.namespace, container_id))
         return _SHIM_SOCKETS / hashlib.sha256(name.encode()).hexdigest()
 
     async def layer(self, record: containers_pb2.Container) -> Path | None:
-        """The directory of the container's writable layer; None if it has none, or it is a block device."""
+        """Returns the directory of the container's writable layer; None if it has none, or it is a block device."""
         if not record.snapshot_key:
             return None
         request = snapshots_pb2.MountsRequest(snapshotter=record.snapshotter, key=record.snapshot_key)
@@ -237,6 +239,8 @@ class Tasks:
                 await self.remove_snapshot(earlier.snapshotter, earlier.snapshot_key)
 
     async def _prepare(self, plan: Plan) -> Sequence[types_pb2.Mount]:
+        """Creates the container's snapshot, seeds its volumes from it, and returns the mounts of its root file
+        system."""
         request = snapshots_pb2.PrepareSnapshotRequest(
             snapshotter=self._snapshotter, key=plan.snapshot_key, parent=plan.chain_id
         )
@@ -257,6 +261,8 @@ class Tasks:
         return _labelled(mounts, plan.spec["linux"].get("mountLabel", ""))
 
     async def _create(self, request: tasks_pb2.CreateTaskRequest) -> None:
+        """Creates the task, retrying while containerd cleans up an earlier one. Removes a stale bundle as a last
+        resort."""
         for rounds_left in reversed(range(_CLEANUP_ROUNDS + 1)):
             try:
                 await self._client.call(self._client.tasks.Create, request, timeout=TASK_TIMEOUT_S)
@@ -278,6 +284,7 @@ class Tasks:
         raise Unavailable(f"containerd is still cleaning up {request.container_id}", reason="TaskEnding")
 
     async def _give_up(self, container_id: str) -> None:
+        """Removes a container whose start failed, ignoring errors."""
         # containerd may be unreachable; the replica's next start or removal cleans up.
         with contextlib.suppress(CloudlessError):
             await self.remove(container_id)
@@ -297,7 +304,7 @@ class Tasks:
                 raise
 
     async def _exited(self, container_id: str, *, timeout_s: float) -> bool:
-        """False if the task is still running after the timeout."""
+        """Waits for the task to exit, and returns False if it is still running after the timeout."""
         try:
             request = tasks_pb2.WaitRequest(container_id=container_id)
             await self._client.call(self._client.tasks.Wait, request, timeout=timeout_s)
@@ -312,13 +319,15 @@ class Tasks:
         return True
 
     async def _ended(self, container_id: str) -> bool:
-        """Whether the task has exited. Checked after a failed call, as an exiting shim causes many different errors."""
+        """Returns whether the task has exited. Checked after a failed call, as an exiting shim causes many different
+        errors."""
         task = await self.process(container_id)
         return task is None or task.status == process_pb2.STOPPED
 
 
 def _limited(mounts: Sequence[types_pb2.Mount], directory: Path) -> Sequence[types_pb2.Mount]:
-    """The mounts with their upper directory in `directory`. Raises FailedPrecondition if they are not an overlay."""
+    """Returns the mounts with their upper directory in `directory`. Raises FailedPrecondition if they are not an
+    overlay."""
     if len(mounts) != 1 or mounts[0].type != "overlay":
         raise FailedPrecondition("limits.storage requires the overlayfs snapshotter", reason="FeatureMissing")
     try:
@@ -334,25 +343,25 @@ def _limited(mounts: Sequence[types_pb2.Mount], directory: Path) -> Sequence[typ
 
 
 def _labelled(mounts: Sequence[types_pb2.Mount], label: str) -> Sequence[types_pb2.Mount]:
-    """The mounts with this SELinux label on all files (mount(8), `context`). It is quoted, because a label contains
-    commas. A bind mount keeps the labels of its source."""
+    """Returns the mounts with this SELinux label on all files (mount(8), `context`). It is quoted, because a label
+    contains commas. A bind mount keeps the labels of its source."""
     if not label or len(mounts) != 1 or mounts[0].type != "overlay":
         return mounts
     return with_overlay_options(mounts[0], context=f'"{label}"')
 
 
 def start_failure(message: str) -> CloudlessError:
-    """The error for a failed process start. Its class says whether the workload or the node is at fault."""
+    """Returns the error for a failed process start. Its class says whether the workload or the node is at fault."""
     text = _FAILURE_PREFIX.sub("", message).removesuffix(": unknown")
     if _WORKLOAD_AT_FAULT.search(text):
-        return InvalidArgument(f"cannot start: {text}", reason=_fault(text))
+        return InvalidArgument(f"cannot start: {text}", reason=_start_failure_reason(text))
     if "rlimit" in text:
         what = f"cannot start: this node does not allow its ulimits: {text}"
         return FailedPrecondition(what, reason=START_FAILED, remedy="lower them, or raise the limits of containerd")
     return FailedPrecondition(f"cannot start: {text}", reason=START_FAILED)
 
 
-def _fault(text: str) -> str:
+def _start_failure_reason(text: str) -> str:
     if "exec format error" in text:
         return COMMAND_NOT_EXECUTABLE
     if not _PROGRAM.search(text):
@@ -363,6 +372,7 @@ def _fault(text: str) -> str:
 
 
 def _options(plan: Plan) -> any_pb2.Any | None:
+    """Returns the runc shim's options for the plan's binary and user namespace; None if the defaults apply."""
     if plan.runtime != RUNTIME or not (plan.binary or plan.users):
         return None
     # The shim gives the stdio pipes to this user. Pipes owned by the host's root cannot be opened as /dev/stdout from

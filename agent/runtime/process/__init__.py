@@ -1,4 +1,4 @@
-"""The process runtime: runs sandboxed host processes, for devices without containerd.
+"""Implements the process runtime, which runs sandboxed host processes on nodes without containerd.
 
 A container is a host process with no image, network namespace or root file system of its own. It is confined by
 Landlock (files), seccomp (system calls), a dedicated user, rlimits and a cgroup, where the device supports them.

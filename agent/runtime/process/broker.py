@@ -42,7 +42,7 @@ _ANY4, _ANY6, _LOCAL4, _LOCAL6 = bytes(4), bytes(16), b"\x7f\0\0\1", bytes(15) +
 
 
 class Filter(ctypes.Structure):
-    """struct sock_fprog."""
+    """Mirrors the kernel's `struct sock_fprog`."""
 
     _fields_ = [("length", ctypes.c_ushort), ("code", ctypes.c_char_p)]
 
@@ -75,7 +75,7 @@ def serve(record: Record, channel: _socket.socket) -> None:
 
 
 def descriptor_of(pid: int, number: int) -> int:
-    """A duplicate of another process's descriptor. Raises OSError."""
+    """Returns a duplicate of another process's descriptor. Raises OSError."""
     process = _checked(_libc.syscall(_PIDFD_OPEN, pid, 0))
     try:
         return _checked(_libc.syscall(_PIDFD_GETFD, process, number, 0))
@@ -91,10 +91,11 @@ class _Call:
         self.id, self.thread, _, self.number, _, _, *self.arguments = _NOTIFICATION.unpack(notification)
 
     def integer(self, at: int) -> int:
+        """Returns argument number `at` as a C int."""
         return ctypes.c_int(self.arguments[at]).value
 
     def memory(self, at: int, size: int) -> bytes:
-        """Up to `size` bytes at the address in an argument."""
+        """Reads up to `size` bytes of the caller's memory, at the address in argument `at`."""
         file = os.open(f"/proc/{self.thread}/mem", os.O_RDONLY | os.O_CLOEXEC)
         try:
             data = os.pread(file, size, self.arguments[at] & (2**56 - 1))  # arm64 may tag the top byte
@@ -104,7 +105,7 @@ class _Call:
         return data
 
     def path(self, at: int) -> bytes:
-        """Empty if it is unreadable, or too long to concern the broker."""
+        """Reads the path in argument `at`; empty if it is unreadable, or too long to concern the broker."""
         try:
             text, end, _ = self.memory(at, _PATH_BYTES_MAX).partition(b"\0")
         except OSError:
@@ -112,6 +113,7 @@ class _Call:
         return text if end else b""
 
     def socket(self) -> _socket.socket:
+        """Returns a duplicate of the caller's socket in the first argument."""
         with open(f"/proc/{self.thread}/status", "rb") as file:
             pid = int(file.read().partition(b"\nTgid:")[2].split()[0])
         descriptor = descriptor_of(pid, self.integer(0))
@@ -123,6 +125,7 @@ class _Call:
             raise
 
     def address(self) -> bytes:
+        """Reads the socket address that the second and third arguments give."""
         if not 2 <= self.integer(2) <= _ADDRESS_BYTES_MAX:
             raise OSError(errno.EINVAL, "bad length")
         return self.memory(1, self.integer(2))
@@ -136,7 +139,8 @@ class _Call:
             os.close(descriptor)
 
     def answer(self, result: int | None) -> None:
-        """`result`: the return value or a negative error number; None: the kernel makes the call."""
+        """Completes the call with a return value or a negative error number. With None, the kernel makes the call
+        itself."""
         value = result or 0
         response = struct.pack("=QqiI", self.id, max(value, 0), min(value, 0), _CONTINUE if result is None else 0)
         try:
@@ -145,16 +149,16 @@ class _Call:
             return
 
     def _check_waiting(self) -> None:
-        """Otherwise the thread's id may have been reused."""
+        """Raises OSError unless the caller still waits for its answer; otherwise its thread id may have been reused."""
         fcntl.ioctl(self._listener, _ID_VALID, struct.pack("=Q", self.id))
 
 
 class _Broker:
     def __init__(self, record: Record, listener: int) -> None:
         self._listener = listener
-        self._names = {int(n): name for name, _, n in (each.partition(":") for each in record["broker_call"])}
+        self._names = {int(n): name for name, _, n in (item.partition(":") for item in record["broker_call"])}
         self._shm, self._tmp = os.fsencode(one(record, "shm")), one(record, "tmp")
-        self._sockets = tuple(os.path.realpath(each) + "/" for each in record.get("sockets", []))
+        self._sockets = tuple(os.path.realpath(path) + "/" for path in record.get("sockets", []))
         address, below, offset = one(record, "loopback", ":0:0").split(":")
         self._loopback = _socket.inet_aton(address) if address else b""
         self._below, self._offset = int(below), int(offset)
@@ -181,6 +185,7 @@ class _Broker:
                 call.answer(-errno.EINVAL)
 
     def _perform(self, name: str, call: _Call) -> int | None:
+        """Performs a call other than connect, and returns its result; None leaves it to the kernel."""
         if name in ("bind", "listen"):
             socket = call.socket()
             try:
@@ -205,11 +210,12 @@ class _Broker:
         return 0
 
     def _in_shm(self, path: bytes) -> bytes:
-        """The stand-in of a file directly in /dev/shm; empty for any other path."""
+        """Returns the stand-in of a file directly in /dev/shm; empty for any other path."""
         name = path.removeprefix(_SHM)
         return b"" if name == path or b"/" in name or name in (b"", b".", b"..") else self._shm + b"/" + name
 
     def _open(self, call: _Call, path: bytes, *, flags: int, mode: int) -> int | None:
+        """Opens the stand-in of a /dev/shm file or of an unnamed file in /tmp for the caller; None for other paths."""
         if flags & os.O_TMPFILE == os.O_TMPFILE:
             if path != b"/tmp":
                 return None
@@ -219,6 +225,8 @@ class _Broker:
         return call.give(os.open(own, flags | os.O_NOFOLLOW, mode), flags=flags)
 
     def _bind(self, socket: _socket.socket, address: bytes) -> int | None:
+        """Binds the socket to the replica's loopback address instead, and returns 0; None leaves the call to the
+        kernel."""
         if not (end := _internet(socket, address)) or not end[1]:
             return None  # without a port it may be a client, which must reach the network
         host, port = end
@@ -240,7 +248,7 @@ class _Broker:
                 socket.setsockopt(_socket.SOL_SOCKET, _SO_BINDTODEVICE, b"lo")
 
     def _own(self, socket: _socket.socket, port: int) -> bytes:
-        """The socket address that stands for a port of the replica."""
+        """Returns the socket address that stands for a port of the replica."""
         start = struct.pack("=H", socket.family) + (port + self._offset if port < self._below else port).to_bytes(2)
         if socket.family == _socket.AF_INET:
             return start + self._loopback + bytes(8)
@@ -256,6 +264,7 @@ class _Broker:
             trial.close()
 
     def _connect(self, call: _Call) -> None:
+        """Answers a connect call: allows only the replica's own Unix sockets, and redirects its local ports."""
         address, socket = call.address(), call.socket()
         held = [socket.fileno()]
         try:
@@ -300,11 +309,12 @@ class _Broker:
 
 
 def _connected(descriptor: int, address: bytes) -> int:
+    """Connects the socket, and returns 0 or a negative error number."""
     return 0 if _libc.connect(descriptor, address, len(address)) == 0 else -ctypes.get_errno()
 
 
 def _internet(socket: _socket.socket, address: bytes) -> tuple[bytes, int] | None:
-    """The host and port of a socket address; None for other families."""
+    """Returns the host and port of a socket address; None for families other than IPv4 and IPv6."""
     if socket.family not in (_socket.AF_INET, _socket.AF_INET6):
         return None
     host = address[4:8] if socket.family == _socket.AF_INET else address[8:24].removeprefix(_MAPPED)

@@ -35,7 +35,7 @@ def _write(path: Path, value: str | int) -> None:
 
 
 def _mounts(root: Path) -> tuple[dict[str, Path], Path | None]:
-    """v1 controllers and the v2 mount, from /proc/mounts."""
+    """Returns the mount point of each v1 controller, and that of v2, from /proc/mounts."""
     v1: dict[str, Path] = {}
     v2: Path | None = None
     try:
@@ -54,8 +54,8 @@ def _mounts(root: Path) -> tuple[dict[str, Path], Path | None]:
 
 @dataclass(slots=True)
 class Cgroups:
-    """`parents`: the directory that holds the groups, for each usable controller. `missing`: the reason, for each
-    unusable controller."""
+    """Manages the containers' cgroups. `parents`: the directory that holds the groups, for each usable controller.
+    `missing`: the reason, for each unusable controller."""
 
     parents: dict[str, Path] = field(default_factory=dict)
     unified: frozenset[str] = frozenset()  # the controllers in `parents` that are v2
@@ -103,11 +103,12 @@ class Cgroups:
         return {controller: parent / group for controller, parent in self.parents.items()}
 
     def folders(self, group: str) -> list[str]:
-        """Every directory that a process of the group joins."""
+        """Returns every directory that a process of the group joins."""
         return sorted({str(path) for path in self._paths(group).values()})
 
     def shim_folders(self) -> list[str]:
-        """The shims' group. It is outside the agent's own cgroup, which the service manager may kill as a whole."""
+        """Creates and returns the directories of the shims' group. It is outside the agent's own cgroup, which the
+        service manager may kill as a whole."""
         found = []
         for parent in {*self.parents.values()}:
             path = parent.parent / "shims"
@@ -139,7 +140,7 @@ class Cgroups:
             _write(paths["pids"] / "pids.max", self._bounds().pids_of_unlimited)
 
     def _bounds(self) -> Bounds:
-        """The process limit of the nearest limited ancestor of the groups."""
+        """Returns the process limit of the nearest limited ancestor of the groups."""
         for parent in self.parents["pids"].parents:
             with contextlib.suppress(OSError, ValueError):
                 return Bounds(pids=int((parent / "pids.max").read_text()))
@@ -172,7 +173,7 @@ class Cgroups:
             _write(path / "memory.memsw.limit_in_bytes", limit_bytes)
 
     def usage(self, group: str) -> Usage:
-        """The group's usage; None for a value that no controller accounts."""
+        """Returns the group's usage, with None for a value that no controller accounts."""
         paths = self._paths(group)
         cpu_us = memory_bytes = pids = None
         if "cpu" in self.unified:
@@ -194,7 +195,7 @@ class Cgroups:
             _remove(path)
 
     def existing(self) -> list[str]:
-        """Directories of groups that exist now."""
+        """Returns the directories of the groups that exist now."""
         found = set()
         for parent in self.parents.values():
             if parent.is_dir():
@@ -210,6 +211,7 @@ class Cgroups:
 
 
 def _remove(path: Path) -> None:
+    """Removes a cgroup, killing its processes. Raises Unavailable if it is still busy after 5 s."""
     deadline = time.monotonic() + 5
     while True:
         try:

@@ -67,12 +67,13 @@ class Confinement:
 
     @property
     def filtered(self) -> bool:
+        """Returns whether a seccomp filter can be applied on this machine."""
         return self.has("seccomp") and seccomp.program(self.arch, unix_sockets=True) is not None
 
     @property
     def brokered(self) -> bool:
-        """Whether `broker.py` stands in for the namespaces that an agent without root lacks. Under proot it would see
-        paths that proot has translated."""
+        """Returns whether `broker.py` stands in for the namespaces that an agent without root lacks. Under proot it
+        would see paths that proot has translated."""
         return not self.root and self.filtered and self.has("broker") and not self.has("proot")
 
     def why_no_launch(self) -> str:
@@ -88,10 +89,12 @@ class Confinement:
 
     def features(self) -> tuple[Feature, ...]:
         def probed(name: str, probe: str, detail: str) -> Feature:
+            """Returns a feature that is available if the probe succeeded."""
             found = self.probes[probe]
             return Feature(name, found.available, detail if found.available else f"the kernel reports: {found.detail}")
 
         def limited(name: str, controller: str, otherwise: str) -> Feature:
+            """Returns a feature that is available if the cgroup controller is; `otherwise` describes the fallback."""
             why = self.cgroups.missing.get(controller)
             return Feature(name, why is None, "cgroup" if why is None else f"{why}; {otherwise}")
 
@@ -157,17 +160,18 @@ class Confinement:
 
 
 def merged(sandbox: Sandbox, container: Container) -> SecurityContext:
-    """The workload's security context, overridden by the container's."""
+    """Returns the workload's security context, overridden by the container's."""
     return security_rules.merged(sandbox.spec.security_context, container.security_context)
 
 
-def _refuse(what: str, remedy: str) -> FailedPrecondition:
+def _feature_missing_error(what: str, remedy: str) -> FailedPrecondition:
     return FailedPrecondition(
         f"the process runtime on this node cannot provide {what}", reason="FeatureMissing", remedy=remedy
     )
 
 
 def _check(context: SecurityContext, container: Container, confinement: Confinement) -> None:
+    """Raises InvalidArgument or FailedPrecondition if the container asks for something that a process cannot have."""
     if not (container.process or container.command):
         raise InvalidArgument(
             f"container {container.name} specifies an image, but this device runs only processes",
@@ -184,38 +188,40 @@ def _check(context: SecurityContext, container: Container, confinement: Confinem
         )
     asked = [number for number in (context.run_as_user, context.run_as_group) if number is not None]
     if confinement.root and (taken := [number for number in asked if number in ids.ALL]):
-        raise _refuse(
+        raise _feature_missing_error(
             f"user or group {taken[0]}",
             f"ids from {ids.ALL.start} are reserved for individual replicas: choose a lower one",
         )
     if not confinement.root and context.run_as_user not in (None, os.geteuid()):
-        raise _refuse(f"user {context.run_as_user}", "run the agent as root, or leave runAsUser out")
+        raise _feature_missing_error(f"user {context.run_as_user}", "run the agent as root, or leave runAsUser out")
     if not confinement.root and context.run_as_group not in (None, os.getegid()):
-        raise _refuse(f"group {context.run_as_group}", "run the agent as root, or leave runAsGroup out")
-    if moved := [p for p in container.ports if p.host_port not in (0, p.container_port)]:
-        raise _refuse(
+        raise _feature_missing_error(f"group {context.run_as_group}", "run the agent as root, or leave runAsGroup out")
+    if moved := [port for port in container.ports if port.host_port not in (0, port.container_port)]:
+        raise _feature_missing_error(
             f"port {moved[0].container_port} at host port {moved[0].host_port}",
             "processes share the device's ports: make the program listen on the host port, and leave hostPort out",
         )
     for profile in (context.seccomp_profile, context.app_armor_profile):
         if profile is not None and profile.type not in _PROFILES:
-            raise _refuse(f"the security profile {profile.type}", "use RuntimeDefault")
+            raise _feature_missing_error(f"the security profile {profile.type}", "use RuntimeDefault")
     if context.se_linux_options is not None or context.sysctls:
         what = "sysctls" if context.sysctls else "an SELinux label"
-        raise _refuse(what, "run it on a node with containerd, or leave it out")
+        raise _feature_missing_error(what, "run it on a node with containerd, or leave it out")
     offered = set(_CAPABILITIES) if confinement.root else set()
-    if unknown := _added(context) - offered:
-        raise _refuse(f"the capability {sorted(unknown)[0]}", "run it on a node with containerd, or leave it out")
+    if unknown := _added_capabilities(context) - offered:
+        raise _feature_missing_error(
+            f"the capability {sorted(unknown)[0]}", "run it on a node with containerd, or leave it out"
+        )
     if context.read_only_root_filesystem and not confinement.landlock_abi:
-        raise _refuse("a read-only root file system", "use a kernel with Landlock (Linux 5.13)")
+        raise _feature_missing_error("a read-only root file system", "use a kernel with Landlock (Linux 5.13)")
 
 
-def _added(context: SecurityContext) -> set[str]:
+def _added_capabilities(context: SecurityContext) -> set[str]:
     return {name.removeprefix("CAP_").upper() for name in (context.capabilities.add if context.capabilities else ())}
 
 
 def user_of(context: SecurityContext, confinement: Confinement, *, own: int | None) -> tuple[int, int]:
-    """uid and gid that the container runs as. `own`: the replica's user, if it has one."""
+    """Returns the uid and gid that the container runs as. `own`: the replica's user, if it has one."""
     if not confinement.root:
         return os.geteuid(), os.getegid()
     uid = (own or SHARED) if context.run_as_user is None else context.run_as_user
@@ -242,19 +248,19 @@ def _environment(container: Container, *, home: str, address: str, proxy: Mappin
 
 
 def loader_rules(confinement: Confinement) -> list[str]:
-    """The Landlock rule for proot's loader, if the guest sees the loader at its host path."""
+    """Returns the Landlock rule for proot's loader, if the guest sees the loader at its host path."""
     return [f"{landlock.RUN_FILE}:{confinement.probes['proot'].detail}"] if confinement.has("loader-by-path") else []
 
 
 def home_of(folder: ReplicaDirectory, confinement: Confinement) -> str:
-    """The path at which a replica's programs see its directory."""
+    """Returns the path at which a replica's programs see its directory."""
     return "/tmp" if confinement.private_tmp else str(folder.work)  # noqa: S108 (the replica's own /tmp)
 
 
 def limits(
     container: Container, *, folder: ReplicaDirectory, group: str, confinement: Confinement, uid: int
 ) -> dict[str, str | int | list[str]]:
-    """The fields of a launch record for the log and the resources."""
+    """Returns the fields of a launch record for the log and the resources."""
     fields: dict[str, str | int | list[str]] = {
         "log": str(folder.log(container.name)),
         "cgroup": confinement.cgroups.folders(group),
@@ -278,8 +284,8 @@ def record(
     confinement: Confinement,
     proxy: Mapping[str, str],
 ) -> dict[str, str | int | list[str]]:
-    """The content of `<attempt>.spec`. `proxy`: the variables by which the container reaches services. Raises
-    InvalidArgument or FailedPrecondition for a spec that cannot be honoured."""
+    """Builds the launch record, the content of `<attempt>.spec`. `proxy`: the variables by which the container reaches
+    services. Raises InvalidArgument or FailedPrecondition for a spec that cannot be honoured."""
     context = merged(sandbox, container)
     _check(context, container, confinement)
     uid, gid = user_of(context, confinement, own=folder.user)
@@ -313,14 +319,17 @@ def record(
         fields["landlock_rule"] = [*landlock.rules(abi, own=own), *terminals, *given, *loader_rules(confinement)]
     if confinement.root:
         fields["uid"], fields["gid"] = uid, gid
-        fields["capability"] = [str(number) for name, number in _CAPABILITIES.items() if name in _added(context)]
+        fields["capability"] = [
+            str(number) for name, number in _CAPABILITIES.items() if name in _added_capabilities(context)
+        ]
     if confinement.has("seccomp") and (code := seccomp.program(confinement.arch, unix_sockets=confinement.root)):
         fields["seccomp"] = code.hex()
     return fields
 
 
 def broker_fields(folder: ReplicaDirectory, confinement: Confinement) -> dict[str, str | int | list[str]]:
-    """Additions to the record of a process whose confinement is `brokered`. Creates its stand-in for /dev/shm."""
+    """Returns the additions to the record of a process whose confinement is `brokered`. Creates its stand-in for
+    /dev/shm."""
     code = seccomp.program(confinement.arch, unix_sockets=False, unix_streams=True)
     assert code is not None
     calls = ("connect", "open", "openat", "link", "linkat", "unlink", "unlinkat")

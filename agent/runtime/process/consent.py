@@ -25,18 +25,20 @@ _ASKS_FILE: Final = "process.asks-owner"  # in the data directory of a node whos
 
 
 def note_new_node(data_dir: Path) -> None:
-    """Call before the process runtime creates its directory. Raises OSError."""
+    """Marks a new node without root as needing consent. Call before the runtime creates its directory. Raises
+    OSError."""
     if not (data_dir / "process").exists() and not users.is_root():
         require_from_now_on(data_dir)
 
 
 def require_from_now_on(data_dir: Path) -> None:
-    """Call when the owner of an older node refuses unsandboxed work, which then includes processes. Raises OSError."""
+    """Marks the node as needing consent for processes, as when the owner of an older node refuses unsandboxed work.
+    Raises OSError."""
     write_private(data_dir / _ASKS_FILE, b"")
 
 
 def lacks_sandbox() -> bool:
-    """Whether processes can read the agent's files. The first call blocks."""
+    """Returns whether processes can read the agent's files. The first call blocks."""
     try:
         return not users.is_root() and not findings.confines_reads(findings.run())
     except Unavailable:  # no probe has shown a sandbox
@@ -44,7 +46,7 @@ def lacks_sandbox() -> bool:
 
 
 def refuses(data_dir: Path, terms: Terms | None) -> bool:
-    """Whether processes may not run under these terms. A dedicated device has no owner's files to protect."""
+    """Returns whether processes may not run under these terms. A dedicated node has no owner's files to protect."""
     if terms is not None and (terms.allow_unsandboxed or terms.dedicated):
         return False
     return (data_dir / _ASKS_FILE).exists() and lacks_sandbox()

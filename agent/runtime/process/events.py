@@ -20,7 +20,7 @@ class _Listener:
 
 
 class EventHub:
-    """Event loop only."""
+    """Delivers runtime events to all listeners. Event loop only."""
 
     def __init__(self) -> None:
         self._listeners: set[_Listener] = set()

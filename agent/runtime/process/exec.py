@@ -41,7 +41,7 @@ class _Terminal:
         os.set_blocking(master, False)
 
     async def read(self) -> bytes:
-        """b"" once every process has closed its end."""
+        """Returns the next output; b"" once every process has closed its end."""
         while True:
             try:
                 return os.read(self.master, _CHUNK)
@@ -82,7 +82,7 @@ class ProcessExec:
 
     @property
     def pid(self) -> int:
-        """0 once it has exited."""
+        """Returns the process id; 0 once it has exited."""
         return self._process.pid if self._process.returncode is None else 0
 
     def output(self) -> AsyncIterator[tuple[bool, bytes]]:
@@ -137,6 +137,7 @@ class ProcessExec:
 
 
 def _record(spec: records.Record, request: ExecRequest) -> dict[str, list[str]]:
+    """Returns the container's launch record with the exec's command, environment and terminal."""
     environment = dict(item.split("=", 1) for item in spec.get("env", []))
     if request.tty:
         environment.setdefault("TERM", "xterm")
@@ -150,8 +151,8 @@ def _record(spec: records.Record, request: ExecRequest) -> dict[str, list[str]]:
 
 
 async def start(spec: records.Record, request: ExecRequest) -> ProcessExec:
-    """Returns once the program has been executed. `spec`: the record of the container's present attempt. Raises
-    InvalidArgument when there is no such program, FailedPrecondition when it cannot be confined."""
+    """Starts an exec, and returns once its program has been executed. `spec`: the record of the container's present
+    attempt. Raises InvalidArgument when there is no such program, FailedPrecondition when it cannot be confined."""
     try:
         encoded = records.encode(_record(spec, request))
     except ValueError as error:
@@ -203,8 +204,7 @@ async def start(spec: records.Record, request: ExecRequest) -> ProcessExec:
 
 
 def _in_memory(data: bytes) -> BinaryIO:
-    """An in-memory file with this data, positioned at its start. Falls back to the disk if the system has no such
-    files."""
+    """Returns an in-memory file with this data, positioned at its start; a temporary file if the system has none."""
     file: BinaryIO
     try:
         file = os.fdopen(linux.memory_file("record"), "w+b")

@@ -18,8 +18,8 @@ _REASONS = {
 
 
 def refused(report: bytes, *, in_image: bool = False) -> CloudlessError:
-    """`report`: `stage errno text` from launch.py. A fault of the program is permanent; a restriction that this device
-    lacks may be available on another device."""
+    """Returns the error for `report`, which is `stage errno text` from launch.py. A fault of the program is permanent;
+    a restriction that this node lacks may be available on another."""
     text = report.decode(errors="replace")
     stage, _, rest = text.partition(" ")
     number, _, message = rest.partition(" ")

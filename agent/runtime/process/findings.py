@@ -34,15 +34,15 @@ class Finding:
 
 
 def confines_reads(found: Mapping[str, Finding]) -> bool:
-    """Whether reads can be confined. Under proot every program starts through proot's loader. If no Landlock rule can
-    name that file, reading and executing stay unrestricted."""
+    """Returns whether reads can be confined. Under proot every program starts through proot's loader. If no Landlock
+    rule can name that file, reading and executing stay unrestricted."""
     has_loader = found["loader-by-path"].available or found["loader-by-exe"].available
     return found["landlock"].available and (has_loader or not found["proot"].available)
 
 
 @functools.cache
 def run() -> Mapping[str, Finding]:
-    """A finding for each of NAMES. The first call takes about 30 ms, to run one small interpreter.
+    """Returns a finding for each of NAMES. The first call takes about 30 ms, to run one small interpreter.
 
     Raises Unavailable (KernelNotProbed) if the probe did not answer, as on a device that is out of memory; the next
     call retries. Treating that as a kernel without features would run processes without their sandbox.

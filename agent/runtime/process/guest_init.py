@@ -1,4 +1,5 @@
-"""The first process under proot: `guest_init.py RECORD_FD ERROR_FD`. It starts the image's program, and ends with it.
+"""Runs as the first process under proot: `guest_init.py RECORD_FD ERROR_FD`. It starts the image's program, and ends
+with it.
 
 proot waits for all of its processes, exits with the status of whichever exits last, and takes no note of one that a
 signal kills. So this process kills the others when the program ends, and exits last, with the program's status. It
@@ -16,7 +17,7 @@ from records import Record, decode
 
 
 def _start(record: Record, error_fd: int) -> int:
-    """The program's pid; 0 if it could not be executed."""
+    """Starts the program, reports the result on `error_fd`, and returns its pid; 0 if it could not be executed."""
     failed, failing = os.pipe()
     child = os.fork()
     if child == 0:
@@ -38,7 +39,7 @@ def _start(record: Record, error_fd: int) -> int:
 
 
 def _others() -> list[int]:
-    """The other processes that proot traces."""
+    """Returns the pids of the other processes that proot traces."""
     traced, found = b"\nTracerPid:\t%d\n" % os.getppid(), []
     for name in os.listdir("/proc"):
         if name.isdigit() and int(name) != os.getpid() and _reachable(int(name)):
@@ -53,7 +54,7 @@ def _others() -> list[int]:
 
 
 def _reachable(pid: int) -> bool:
-    """Far cheaper than opening a file under proot."""
+    """Returns whether the process can be signalled. This is far cheaper than opening a file under proot."""
     try:
         os.kill(pid, 0)
     except OSError:

@@ -28,7 +28,8 @@ TERMINALS = ("/dev/pts", "/dev/ptmx")  # only with a private /dev/pts; otherwise
 
 
 def handled(abi: int) -> tuple[int, int, int, int]:
-    """(file rights, network rights, scopes, size of the attribute structure) that a kernel of this ABI handles.
+    """Returns the (file rights, network rights, scopes, size of the attribute structure) that a kernel of this ABI
+    handles.
 
     Network rights stay 0, because egress is controlled elsewhere. From ABI 6 on a container cannot signal processes
     outside, nor reach their abstract sockets.
@@ -45,17 +46,18 @@ def handled(abi: int) -> tuple[int, int, int, int]:
 
 
 def rules(abi: int, *, own: tuple[str, ...]) -> list[str]:
-    """`rights:path` for the launcher; a path that does not exist is skipped. `own`: the replica's directories."""
+    """Returns the default rules as `rights:path`; the launcher skips a missing path. `own`: the replica's
+    directories."""
     everything = handled(abi)[0]
     found = [f"{rights & everything}:{path}" for rights, paths in _RULES for path in paths]
     return [*found, *(f"{everything}:{path}" for path in own)]
 
 
 def to_use(*paths: str) -> list[str]:
-    """Rules for more devices; the launcher leaves out rights that the kernel does not know."""
+    """Returns rules that allow using more devices; the launcher leaves out rights that the kernel does not know."""
     return [f"{_USE_DEVICE}:{path}" for path in paths]
 
 
 def to_read(abi: int, paths: list[str]) -> list[str]:
-    """Read and execute rules for additional paths. A path that does not exist is skipped."""
+    """Returns rules that allow reading and executing more paths. A path that does not exist is skipped."""
     return [f"{_RUN & handled(abi)[0]}:{path}" for path in paths]

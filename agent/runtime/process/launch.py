@@ -44,6 +44,7 @@ _OPENAT2, _AT_FDCWD = 437, -100
 
 
 def _check(stage: str, result: int, text: str) -> int:
+    """Returns a C call's result. Raises Refused for this stage if it is negative."""
     if result < 0:
         number = ctypes.get_errno()
         raise Refused(stage, number, f"{text}: {os.strerror(number)}")
@@ -51,7 +52,7 @@ def _check(stage: str, result: int, text: str) -> int:
 
 
 def _prctl(option: int, *arguments: int) -> int:
-    padded = [ctypes.c_ulong(a) for a in (*arguments, 0, 0, 0, 0)[:4]]
+    padded = [ctypes.c_ulong(value) for value in (*arguments, 0, 0, 0, 0)[:4]]
     return int(_libc.prctl(option, *padded))
 
 
@@ -62,6 +63,7 @@ def _join_cgroups(record: Record) -> None:
 
 
 def _limit(record: Record) -> None:
+    """Applies the record's resource limits, OOM score and nice value to this process."""
     for item in record.get("rlimit", []):
         kind, value = map(int, item.split(":"))
         _, hard = resource.getrlimit(kind)
@@ -111,15 +113,15 @@ def _private_mounts(record: Record) -> None:
 
 
 def _open_loader() -> int:
-    """The file that the kernel executed for this process. Under proot that is proot's loader, which may have no path in
-    the guest. proot redirects open(2) of /proc/self/exe to the program, but leaves openat2(2) to the kernel."""
+    """Opens the file that the kernel executed for this process. Under proot that is proot's loader, which may have no
+    path in the guest. proot redirects open(2) of /proc/self/exe to the program, but leaves openat2(2) to the kernel."""
     how = struct.pack("=QQQ", os.O_PATH | os.O_CLOEXEC, 0, 0)
     result = _libc.syscall(_OPENAT2, _AT_FDCWD, b"/proc/self/exe", how, ctypes.c_size_t(len(how)))
     return _check("landlock", result, "proot's loader")
 
 
 def _allow(ruleset: int, *, beneath: int, rights: int, name: str) -> None:
-    """Closes `beneath`."""
+    """Adds a Landlock rule that grants `rights` below the descriptor `beneath`, and closes that."""
     if not stat.S_ISDIR(os.fstat(beneath).st_mode):
         rights &= _LANDLOCK_FILE_RIGHTS
     if rights:  # the kernel refuses an empty rule
@@ -161,7 +163,7 @@ def _become(record: Record) -> None:
     os.setresgid(gid, gid, gid)
     os.setresuid(uid, uid, uid)
     if keep:
-        mask = sum(1 << c for c in keep)
+        mask = sum(1 << bit for bit in keep)
         header = struct.pack("=Ii", _CAPABILITY_VERSION_3, 0)
         low, high = mask & 0xFFFF_FFFF, mask >> 32
         _check("identity", _libc.capset(header, struct.pack("=6I", low, low, low, high, high, high)), "capset")
@@ -174,6 +176,7 @@ class _Program(ctypes.Structure):
 
 
 def _seccomp(record: Record) -> None:
+    """Installs the record's seccomp filter."""
     code = bytes.fromhex(one(record, "seccomp"))
     buffer = ctypes.create_string_buffer(code, len(code))
     program = _Program(len(code) // 8, ctypes.addressof(buffer))
@@ -182,7 +185,8 @@ def _seccomp(record: Record) -> None:
 
 
 def confine(record: Record, *, parent: int, channel: _socket.socket | None) -> None:
-    """`parent`: the process whose exit kills this process. `channel` leads to its broker."""
+    """Applies all of the record's restrictions to this process. The exit of `parent` kills it; `channel` leads to its
+    broker."""
     os.umask(0o022)
     _join_cgroups(record)
     _limit(record)
@@ -215,8 +219,8 @@ def _with_secrets(record: Record) -> Record:
 
 
 def _under_proot(record: Record, error_fd: int) -> Record:
-    """The record that executes proot. The program's variables must not affect proot, and may be secret, so the guest's
-    first process reads them from a descriptor."""
+    """Returns the record that executes proot. The program's variables must not affect proot, and may be secret, so the
+    guest's first process reads them from a descriptor."""
     guest = _check("setup", _libc.memfd_create(b"record", 0), "memfd_create")
     with open(guest, "wb", closefd=False) as file:
         file.write(encode({key: record.get(key, []) for key in ("arg", "env", "working_dir")}))
@@ -242,7 +246,8 @@ def run(record: Record, *, parent: int, error_fd: int, channel: _socket.socket |
 
 
 def _run_with_broker(record: Record, *, parent: int, error_fd: int) -> None:
-    """Stays as the program's parent, and exits with its status. Signals reach the program through their group."""
+    """Runs the program as a child, serves as its broker, and exits with its status. Signals reach it through their
+    group."""
     _prctl(_PR_SET_PDEATHSIG, _signal.SIGKILL)
     if os.getppid() != parent:
         os._exit(137)

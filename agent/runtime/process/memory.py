@@ -1,4 +1,4 @@
-"""A replica's directory for files that must not reach the disk.
+"""Manages a replica's directory for files that must not reach the disk.
 
 It is on /dev/shm, which even a non-root agent can write to. A link in the replica's directory records its random name.
 If replicas have their own mounts, `launch.py` mounts it read-only at `MOUNTED_AT`. A device without such a file
@@ -22,7 +22,7 @@ _LINK: Final = "memory"
 
 
 def find(folder: Path) -> Path | None:
-    """The memory directory that this replica directory links to; None if there is none, as after a reboot."""
+    """Returns the memory directory that this replica directory links to; None if there is none, as after a reboot."""
     try:
         directory = (folder / _LINK).readlink()
         found = directory.parent.lstat()
@@ -32,8 +32,9 @@ def find(folder: Path) -> Path | None:
 
 
 def ensure(folder: Path, *, other_user: bool) -> Path:
-    """Idempotent. `other_user`: the replica accesses the directory by its real path as another user, so only the random
-    name protects it. Raises FailedPrecondition (FeatureMissing)."""
+    """Returns the replica's memory directory, creating it if needed. `other_user`: the replica accesses the directory
+    by its real path as another user, so only the random name protects it. Raises FailedPrecondition
+    (FeatureMissing)."""
     if (directory := find(folder)) is not None:
         return directory
     parent = folder if problem() and not other_user else _PARENT
@@ -54,14 +55,15 @@ def ensure(folder: Path, *, other_user: bool) -> Path:
 
 
 def shared(folder: Path) -> Path:
-    """The replica's stand-in for /dev/shm, if it has no mounts of its own. Raises as `ensure` does, and OSError."""
+    """Creates and returns the stand-in for /dev/shm of a replica without its own mounts. Raises as `ensure` does, and
+    OSError."""
     directory = ensure(folder, other_user=False) / "shm"
     directory.mkdir(mode=0o700, exist_ok=True)
     return directory
 
 
 def problem() -> str:
-    """Why these directories would not be in memory; empty if they are. proot may put /dev/shm on the disk."""
+    """Returns why these directories would not be in memory; empty if they are. proot may put /dev/shm on the disk."""
     try:
         device = _PARENT.stat().st_dev
         mounts = Path("/proc/self/mountinfo").read_bytes().splitlines()

@@ -29,6 +29,7 @@ _libc = ctypes.CDLL(None, use_errno=True)
 
 
 def _result(value: int) -> tuple[int, str]:
+    """Returns a C call's result, with the text of errno if it failed."""
     return value, "" if value >= 0 else os.strerror(ctypes.get_errno())
 
 
@@ -38,7 +39,7 @@ def _landlock() -> tuple[int, str]:
 
 
 def _no_new_privs() -> tuple[int, str]:
-    return _result(_libc.prctl(_PR_SET_NO_NEW_PRIVS, *(ctypes.c_ulong(v) for v in (1, 0, 0, 0))))
+    return _result(_libc.prctl(_PR_SET_NO_NEW_PRIVS, *(ctypes.c_ulong(value) for value in (1, 0, 0, 0))))
 
 
 def _seccomp() -> tuple[int, str]:
@@ -49,7 +50,7 @@ def _seccomp() -> tuple[int, str]:
 
 
 def _broker() -> tuple[int, str]:
-    """Whether a parent can answer its child's system calls, and use its descriptors and memory (Linux 5.9)."""
+    """Tests whether a parent can answer its child's system calls, and use its descriptors and memory (Linux 5.9)."""
     if tuple(int(part) for part in re.findall(r"\d+", os.uname().release)[:2]) < (5, 9):
         return -1, "Linux 5.9 is needed"
     number = {"x86_64": 317, "aarch64": 277}.get(os.uname().machine, 383) if sys.maxsize > 2**32 else 383
@@ -93,8 +94,9 @@ def _user_namespace() -> tuple[int, str]:
 
 
 def _proot() -> tuple[int, str]:
-    """proot makes the kernel execute its loader in place of every program. The detail is the loader's path on the host:
-    the file that is mapped at this process's `startcode` (proc_pid_stat(5))."""
+    """Tests whether this process runs under proot, which makes the kernel execute its loader in place of every program.
+    The detail is the loader's path on the host: the file that is mapped at this process's `startcode`
+    (proc_pid_stat(5))."""
     with open("/proc/self/status", "rb") as file:
         if b"\nTracerPid:\t0\n" in file.read():
             return -1, ""
@@ -110,7 +112,8 @@ def _proot() -> tuple[int, str]:
 
 
 def _loader(*, by_exe: bool) -> tuple[int, str]:
-    """Whether a program starts under proot if Landlock allows executing only the loader. `by_exe`: how to find it."""
+    """Tests whether a program starts under proot if Landlock allows executing only the loader. `by_exe`: how to find
+    it."""
     value, path = _proot()
     if value < 0:
         return value, ""
@@ -139,7 +142,7 @@ PROBES: dict[str, Callable[[], tuple[int, str]]] = {
 }
 
 
-def _try(name: str) -> tuple[bool, str]:
+def _run_probe_in_child(name: str) -> tuple[bool, str]:
     read_end, write_end = os.pipe()
     child = os.fork()
     if child == 0:
@@ -161,7 +164,7 @@ def _try(name: str) -> tuple[bool, str]:
 
 def main() -> None:
     for name in PROBES:
-        available, detail = _try(name)
+        available, detail = _run_probe_in_child(name)
         sys.stdout.write(f"{name} {int(available)} {detail}\n")
 
 

@@ -26,7 +26,7 @@ class Process:
     start: int  # clock ticks since boot
 
     def alive(self) -> bool:
-        """False for a zombie, even if it is never reaped."""
+        """Returns whether this very process still runs; False for a zombie, even if it is never reaped."""
         fields = stat_fields(self.pid)
         return bool(fields) and int(fields[19]) == self.start and fields[0] not in (b"Z", b"X")
 
@@ -66,7 +66,7 @@ class Process:
 
 
 def descendants(pid: int) -> list[int]:
-    """Every living descendant, excluding this process."""
+    """Returns the pids of all living descendants of a process, without its own."""
     parents: dict[int, list[int]] = {}
     for name in os.listdir("/proc"):
         if name.isdigit() and (fields := stat_fields(name)):
@@ -81,7 +81,7 @@ def descendants(pid: int) -> list[int]:
 
 
 def tree_usage(pid: int) -> ContainerStats:
-    """The living descendants' usage. An exited descendant counts towards the parent that reaped it."""
+    """Returns the usage of a process's living descendants. An exited one counts towards the parent that reaped it."""
     cpu_ticks = pages = count = 0
     for member in descendants(pid):
         if not (fields := stat_fields(member)):
@@ -97,7 +97,7 @@ def tree_usage(pid: int) -> ContainerStats:
 
 
 def tasks_of_user(uid: int) -> int:
-    """Threads that count against RLIMIT_NPROC of this user now."""
+    """Returns the number of threads that count against RLIMIT_NPROC of this user now."""
     total = 0
     for name in os.listdir("/proc"):
         if name.isdigit():

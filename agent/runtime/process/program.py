@@ -9,7 +9,7 @@ from records import Record, one
 
 
 class Refused(Exception):
-    """A step that could not be done. `stage` is `exec` when the program itself is at fault."""
+    """Reports a launch step that could not be done. `stage` is `exec` when the program itself is at fault."""
 
     def __init__(self, stage: str, number: int, text: str) -> None:
         super().__init__(text)
@@ -17,7 +17,7 @@ class Refused(Exception):
 
 
 def enter_working_dir(record: Record) -> None:
-    """Raises Refused."""
+    """Changes to the record's working directory, if it has one. Raises Refused."""
     if folder := one(record, "working_dir"):
         try:
             os.chdir(folder)
@@ -26,11 +26,11 @@ def enter_working_dir(record: Record) -> None:
 
 
 def execute(record: Record) -> None:
-    """Does not return; raises Refused."""
+    """Replaces this process with the record's program, searching its PATH. Raises Refused if that fails."""
     arguments = record["arg"]
     environment = dict(item.split("=", 1) for item in record.get("env", []))
     name = arguments[0]
-    places = [name] if "/" in name else [f"{d}/{name}" for d in environment.get("PATH", "").split(":") if d]
+    places = [name] if "/" in name else [f"{place}/{name}" for place in environment.get("PATH", "").split(":") if place]
     failure = OSError(errno.ENOENT, os.strerror(errno.ENOENT))
     for path in places:
         try:

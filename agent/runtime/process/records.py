@@ -17,7 +17,8 @@ _RESERVED_BYTES = 512  # more than an exit record needs
 
 
 def encode(fields: Mapping[str, str | int | Sequence[str]]) -> bytes:
-    """Raises ValueError for a value with a NUL byte, which no argument or variable can contain."""
+    """Encodes fields as a record. Raises ValueError for a value with a NUL byte, which no argument or variable can
+    contain."""
     items = []
     for key, value in fields.items():
         values = [str(value)] if isinstance(value, (str, int)) else value
@@ -29,7 +30,7 @@ def encode(fields: Mapping[str, str | int | Sequence[str]]) -> bytes:
 
 
 def decode(data: bytes) -> Record | None:
-    """None if the record is incomplete."""
+    """Decodes a record; returns None if it is incomplete."""
     items = data.decode("utf-8", "surrogateescape").split("\0")
     if items[-2:] != ["end=", ""]:
         return None
@@ -41,7 +42,7 @@ def decode(data: bytes) -> Record | None:
 
 
 def read(path: str | os.PathLike[str]) -> Record | None:
-    """None when there is no such record."""
+    """Reads a record; returns None if it is missing or incomplete."""
     try:
         with open(path, "rb") as file:
             return decode(file.read())
@@ -50,8 +51,8 @@ def read(path: str | os.PathLike[str]) -> Record | None:
 
 
 def write(path: str | os.PathLike[str], fields: Mapping[str, str | int | Sequence[str]]) -> None:
-    """Atomic against a crash of the writer; readers see the old or the new record. The write may be lost in a power
-    cut. Raises OSError, which names the file."""
+    """Writes a record atomically, so that readers see the old or the new one even if the writer crashes. The write may
+    be lost in a power cut. Raises OSError, which names the file."""
     os.rename(_write_beside(os.fspath(path), encode(fields)), path)
 
 
@@ -80,24 +81,26 @@ def _write_beside(path: str, data: bytes) -> str:
 
 
 def one(record: Record, key: str, default: str = "") -> str:
+    """Returns the first value of a key, or `default`."""
     values = record.get(key)
     return values[0] if values else default
 
 
 def number(record: Record, key: str) -> int:
+    """Returns the first value of a key as an integer, or 0."""
     values = record.get(key)
     return int(values[0]) if values else 0
 
 
 def launch_failure(record: Record, report: bytes) -> bytes:
-    """`report`: the first data on the launcher's error pipe. Empty if the program runs."""
+    """Returns the failure in `report`, the first data on the launcher's error pipe; empty if the program runs."""
     if "proot" not in record:
         return report
     return b"" if report.startswith(b"ok ") else report or b"setup 0 proot exited at once; see the container's log"
 
 
 def stat_fields(pid: int | str) -> list[bytes]:
-    """The fields of /proc/PID/stat that follow the command name; empty if this user can see no such process."""
+    """Returns the fields of /proc/PID/stat that follow the command name; empty if this user can see no such process."""
     try:
         with open(f"/proc/{pid}/stat", "rb") as file:
             return file.read().rpartition(b")")[2].split()
@@ -106,13 +109,13 @@ def stat_fields(pid: int | str) -> list[bytes]:
 
 
 def start_time(pid: int) -> int:
-    """When a process began, in clock ticks since boot. With the pid, this identifies it uniquely. 0 if this user can
-    see no such process (a zombie still counts)."""
+    """Returns when a process began, in clock ticks since boot. With the pid, this identifies it uniquely. Returns 0 if
+    this user can see no such process (a zombie still counts)."""
     return int(fields[19]) if (fields := stat_fields(pid)) else 0
 
 
 def boot_id() -> str:
-    """Changes with every boot; empty if the kernel provides none."""
+    """Returns an id that changes with every boot; empty if the kernel provides none."""
     try:
         with open("/proc/sys/kernel/random/boot_id") as file:
             return file.read().strip()

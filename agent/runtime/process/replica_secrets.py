@@ -44,13 +44,14 @@ def files_directory(in_memory: Path | str, container: str) -> Path:
 
 
 def volume_prefix(volume: str) -> str:
-    """Of the keys of a volume's values among the variables."""
+    """Returns the prefix of the keys under which a volume's values are stored among the variables."""
     return f"=volume/{volume}/"
 
 
 class ReplicaSecrets:
-    """Calls for one replica must not overlap, except for `fetch`. `in_files` False is for images: the values of their
-    volumes are kept with the variables, for `volumes.file_mounts`, and on the disk if the device has no tmpfs."""
+    """Fetches and stores replicas' secrets. Calls for one replica must not overlap, except for `fetch`. `in_files`
+    False is for images: the values of their volumes are kept with the variables, for `volumes.file_mounts`, and on the
+    disk if the machine has no tmpfs."""
 
     def __init__(self, read_secret: ReadSecret, *, in_files: bool = True) -> None:
         self._in_files = in_files
@@ -58,12 +59,12 @@ class ReplicaSecrets:
         self._redacted: dict[str, SecretValues] = {}  # by replica; redacted from messages while referenced here
 
     async def fetch(self, sandbox: Sandbox, container: Container, folder: ReplicaDirectory) -> Fetched | None:
-        """None if the container has its secrets already, or needs none. Raises as `ReadSecret` and
+        """Fetches a container's secrets; returns None if it has them already, or needs none. Raises as `ReadSecret` and
         `environment.secret_values` do, and FailedPrecondition (FeatureMissing, SecretKeyMissing)."""
         if not self._in_files:
             return await self._fetch_values(sandbox, container, folder)
         volumes = _volumes(sandbox, container)
-        references = [(each.name, each.optional) for each in (*volumes.values(), *environment_secrets(container))]
+        references = [(ref.name, ref.optional) for ref in (*volumes.values(), *environment_secrets(container))]
         if not references or _values_file(folder, container.name) is not None:
             return None
         # A replica's bucket key may be on the disk: the node's key, which is there anyway, can fetch it.
@@ -85,11 +86,12 @@ class ReplicaSecrets:
         return Fetched(environment.secret_values(sandbox.namespace, container, data), files)
 
     async def _fetch_values(self, sandbox: Sandbox, container: Container, folder: ReplicaDirectory) -> Fetched | None:
+        """Fetches the secrets of an image's container, with the values of its volumes among the variables."""
         from cloudless.agent.runtime.containerd.volumes import volume_files  # processes do not need that package
 
         volumes = sources.file_volumes(sandbox, container)
-        wanted = [each for volume in volumes for each in sources.secrets_of(sandbox, volume)]
-        wanted += ((each.name, each.optional) for each in environment_secrets(container))
+        wanted = [secret for volume in volumes for secret in sources.secrets_of(sandbox, volume)]
+        wanted += ((ref.name, ref.optional) for ref in environment_secrets(container))
         if not wanted or _values_file(folder, container.name) is not None:
             return None
         data = await read_all(self._read_secret, sandbox, wanted)
@@ -102,8 +104,9 @@ class ReplicaSecrets:
     def keep(
         self, folder: ReplicaDirectory, container: Container, fetched: Fetched, *, gid: int, by_path: bool
     ) -> None:
-        """`gid`: the container's group. `by_path`: the container reaches the memory directory as another user, without
-        a mount. Idempotent. Blocks. Raises FailedPrecondition (StorageUnavailable), InvalidArgument (BadFileName)."""
+        """Stores fetched secrets in the replica's memory directory. `gid`: the container's group. `by_path`: the
+        container reaches that directory as another user, without a mount. Idempotent. Blocks. Raises FailedPrecondition
+        (StorageUnavailable), InvalidArgument (BadFileName)."""
         if _values_file(folder, container.name) is not None:
             return
         in_memory = memory.ensure(folder.path, other_user=by_path)
@@ -119,12 +122,13 @@ class ReplicaSecrets:
         self.adopt(folder)
 
     def variables(self, folder: ReplicaDirectory, container: str) -> Mapping[str, bytes]:
-        """The secret values for `environment.resolve`. Call after `keep`."""
+        """Returns the secret values for `environment.resolve`. Call after `keep`."""
         path = _values_file(folder, container)
         return {} if path is None else _read_values(path)
 
     def write_environment(self, folder: ReplicaDirectory, container: str, variables: Mapping[str, str]) -> Path:
-        """Returns the file for `launch.py`. Call after `keep`. Raises OSError."""
+        """Writes the secret variables to a file in memory for `launch.py`, and returns its path. Call after `keep`.
+        Raises OSError."""
         values = _values_file(folder, container)
         if values is None:
             raise FailedPrecondition(f"the secrets of container {container} are gone", reason="SecretUnavailable")
@@ -147,13 +151,14 @@ class ReplicaSecrets:
 
 
 def _volumes(sandbox: Sandbox, container: Container) -> dict[str, SecretVolume]:
-    """The container's secret volumes, by mount path without the leading slash."""
+    """Returns the container's secret volumes, by mount path without the leading slash."""
     by_name = {volume.name: volume.secret for volume in sandbox.spec.volumes}
     mounts = ((mount_target(mount.mount_path)[1:], by_name.get(mount.name)) for mount in container.volume_mounts)
     return {target: source for target, source in mounts if source is not None}
 
 
 def _values_file(folder: ReplicaDirectory, container: str) -> Path | None:
+    """Returns the file with the container's stored secret values; None if it does not exist."""
     in_memory = memory.find(folder.path)
     path = None if in_memory is None else in_memory / _VARIABLES / f"{container}.values"
     return path if path is not None and path.exists() else None
@@ -165,7 +170,8 @@ def _read_values(path: Path) -> dict[str, bytes]:
 
 
 def _write_files(root: Path, container: Container, files: Mapping[str, bytes], *, gid: int) -> None:
-    """The agent keeps ownership of the files, so the program cannot plant a link among them."""
+    """Writes the files of secret volumes. The agent keeps owning them, so the program cannot plant a link among
+    them."""
     targets = [mount_target(mount.mount_path)[1:] for mount in container.volume_mounts]
     if bad := next((path for path in (*targets, *files) if relative_path_problem(path)), None):
         raise InvalidArgument(f"{bad!r:.80} is not a valid file name", reason="BadFileName")
@@ -177,8 +183,8 @@ def _write_files(root: Path, container: Container, files: Mapping[str, bytes], *
         (root / directory).mkdir(parents=True, exist_ok=True)
     for path, value in files.items():
         (root / path).write_bytes(value)
-    for each in root.rglob("*"):
-        each.chmod(0o755 if each.is_dir() else 0o444)
+    for entry in root.rglob("*"):
+        entry.chmod(0o755 if entry.is_dir() else 0o444)
     if gid != os.getegid():
         os.chown(root, -1, gid)
         root.chmod(0o750)

@@ -73,8 +73,9 @@ _ARCHITECTURES = {"x86_64": "amd64", "aarch64": "arm64", "armv7l": "arm", "armv6
 
 
 class ProcessRuntime:
-    """`directory`: holds all state (mode 0700). `cgroup_prefix`: parent cgroup of this agent's containers; two agents
-    on one device need different prefixes. `root`: where /proc and /sys are looked for (tests)."""
+    """Runs replicas as host processes. `directory`: holds all state (mode 0700). `cgroup_prefix`: parent cgroup of this
+    agent's containers; two agents on one machine need different prefixes. `root`: where /proc and /sys are looked for
+    (tests)."""
 
     name = "process"
     runs_programs: ClassVar[bool] = True  # False: only an engine, which needs no broker
@@ -163,7 +164,7 @@ class ProcessRuntime:
             return RuntimeInfo(self.name, __version__, False, f"needs Linux, this is {sys.platform}"), ()
         confinement = self._confinement or await self._detect()
         features = confinement.features()
-        missing = [f.name for f in features if not f.available]
+        missing = [feature.name for feature in features if not feature.available]
         if self._owner_refuses():
             return RuntimeInfo(self.name, __version__, False, consent.MISSING), features
         if cause := await asyncio.to_thread(confinement.why_no_launch):
@@ -174,6 +175,7 @@ class ProcessRuntime:
         return RuntimeInfo(self.name, __version__, True, detail), features
 
     def _ready(self) -> confine.Confinement:
+        """Returns the detected confinement. Raises Unavailable before `start`."""
         if self._confinement is None:
             raise Unavailable("the process runtime was not started", reason="RuntimeUnavailable")
         return self._confinement
@@ -194,6 +196,7 @@ class ProcessRuntime:
         return attempt
 
     def _running(self, replica_id: str, container: str) -> state.Attempt:
+        """Returns the container's latest attempt. Raises NotFound, or FailedPrecondition if it has exited."""
         attempt = self._attempt(replica_id, container)
         if attempt.exit is not None:
             raise FailedPrecondition(f"{container} of {replica_id} is not running", reason="ContainerNotRunning")
@@ -201,7 +204,7 @@ class ProcessRuntime:
 
     def _view(self, folder: state.ReplicaDirectory) -> SandboxView:
         found = [self._watches.settled(folder, container) for container in folder.containers()]
-        return folder.view(tuple(a.view(folder.replica_id) for a in found if a is not None))
+        return folder.view(tuple(attempt.view(folder.replica_id) for attempt in found if attempt is not None))
 
     async def list(self) -> Sequence[SandboxView]:
         self._ready()
@@ -303,7 +306,8 @@ class ProcessRuntime:
     def _resolve(
         self, sandbox: Sandbox, container: Container, folder: state.ReplicaDirectory
     ) -> tuple[Container, Mapping[str, str]]:
-        """The container with its final variables (secrets left empty), and the values of the secret variables."""
+        """Returns the container with its final variables (secrets left empty), and the values of the secret
+        variables."""
         facts, own = (
             sources.facts_of(sandbox, self._node(), address=folder.address),
             self._own_variables(container, folder),
@@ -316,13 +320,13 @@ class ProcessRuntime:
                 reason="BadEnvironment",
                 remedy="let the program read the variable or a file",
             )
-        values = {**own, **{each.name: each.value for each in resolved.container.env}}
-        env = tuple(EnvVar(*each) for each in (values | dict.fromkeys(resolved.secrets, "")).items())
+        values = {**own, **{var.name: var.value for var in resolved.container.env}}
+        env = tuple(EnvVar(*pair) for pair in (values | dict.fromkeys(resolved.secrets, "")).items())
         return replace(resolved.container, env=env), resolved.secrets
 
     def _own_variables(self, container: Container, folder: state.ReplicaDirectory) -> Mapping[str, str]:
-        """The fabric's variables for this container alone. A process sees the node's file system, so its mount paths
-        are below a directory."""
+        """Returns the fabric's variables for this container alone: the directories below which its mount paths are,
+        because a process sees the node's file system."""
         in_memory = memory.MOUNTED_AT if self._ready().private_tmp else memory.find(folder.path)
         if not container.volume_mounts or in_memory is None:
             return {}
@@ -332,7 +336,7 @@ class ProcessRuntime:
         }
 
     def _link_volumes(self, sandbox: Sandbox, container: Container, folder: state.ReplicaDirectory) -> None:
-        """Blocks. Raises OSError, FailedPrecondition."""
+        """Creates a process's volumes and the links at its mount paths. Blocks. Raises OSError, FailedPrecondition."""
         if container.volume_mounts and container.process:
             confinement, in_memory = self._ready(), self._memory(folder)
             volumes.link_for_process(
@@ -346,10 +350,11 @@ class ProcessRuntime:
             )
 
     def _memory(self, folder: state.ReplicaDirectory) -> Path:
+        """Returns the replica's memory directory, creating it if needed."""
         return memory.ensure(folder.path, other_user=self._ready().root and not self._ready().private_tmp)
 
     def _file_mounts(self, sandbox: Sandbox, container: Container, folder: state.ReplicaDirectory) -> FileMounts:
-        """Blocks."""
+        """Returns the FileMounts that lay out the container's file volumes. Blocks."""
         return volumes.file_mounts(
             sandbox,
             volumes.without_secret_volumes(sandbox, container) if self.secrets_in_files else container,
@@ -370,7 +375,7 @@ class ProcessRuntime:
     async def _keep_secrets(
         self, sandbox: Sandbox, container: Container, folder: state.ReplicaDirectory, fetched: Fetched | None
     ) -> None:
-        """Needs the replica's lock."""
+        """Stores fetched secrets, if there are any and the replica still exists. Needs the replica's lock."""
         if fetched is not None and folder.exists():
             confinement = self._ready()
             _, gid = confine.user_of(confine.merged(sandbox, container), confinement, own=folder.user)
@@ -385,7 +390,7 @@ class ProcessRuntime:
             await self._accounts.prepare(sandbox.replica_id, directory)
 
     def _variables(self, sandbox: Sandbox, folder: state.ReplicaDirectory) -> Mapping[str, str]:
-        """The variables by which a replica knows itself, and finds services and the API."""
+        """Returns the variables by which a replica knows itself, and finds services and the API."""
         seen_at = memory.MOUNTED_AT if self._ready().private_tmp else memory.find(folder.path)
         return {
             **environment.identity(sandbox, node_name=self._node().name),
@@ -394,6 +399,7 @@ class ProcessRuntime:
         }
 
     def _account_path(self, in_memory: str) -> str:
+        """Returns the path at which a container sees the service account's directory. A subclass may change it."""
         return in_memory
 
     async def _hand_over(self, folder: state.ReplicaDirectory) -> None:
@@ -407,13 +413,13 @@ class ProcessRuntime:
         return self._users.allocate(replica_id) if self._ready().own_users else users.SHARED
 
     def _program(self, container: Container, folder: state.ReplicaDirectory) -> Container:
-        """The container with the process that runs it here. Blocks."""
+        """Returns the container with the process that runs it here. A subclass may change it, and may block."""
         return container
 
     def _record(
         self, sandbox: Sandbox, container: Container, folder: state.ReplicaDirectory, group: str
     ) -> dict[str, Any]:
-        """The launch record for `launch.py`. Blocks. Raises InvalidArgument, FailedPrecondition, OSError."""
+        """Builds the launch record for `launch.py`. Blocks. Raises InvalidArgument, FailedPrecondition, OSError."""
         proxy = self._variables(sandbox, folder)
         confinement = self._ready()
         fields = confine.record(sandbox, container, folder=folder, group=group, confinement=confinement, proxy=proxy)
@@ -434,14 +440,14 @@ class ProcessRuntime:
         for container in folder.containers():
             if (attempt := self._watches.settled(folder, container)) and attempt.exit is None:
                 found += process_trees.children(attempt.shim.pid)  # the program, and its orphans
-                found += [pid for each in self._sessions.get((replica_id, container), ()) if (pid := each.pid)]
+                found += [pid for session in self._sessions.get((replica_id, container), ()) if (pid := session.pid)]
         return found
 
     async def set_frozen(self, replica_id: str, frozen: bool) -> None:
         await asyncio.to_thread(freezer.set_frozen, replica_id, await self.processes(replica_id), frozen)
 
     async def set_serving(self, replica_ids: frozenset[str]) -> None:
-        """No effect: a process binds its port itself."""
+        """Does nothing: a process binds its port itself."""
 
     def log_path(self, replica_id: str, container: str) -> Path:
         return state.ReplicaDirectory(self._directory, replica_id).log(container)
@@ -494,13 +500,13 @@ class ProcessRuntime:
 
     async def disk_use(self, replica_id: str) -> Sequence[DiskUse]:
         parts = await asyncio.to_thread(lambda: list(self._folder(replica_id).path.iterdir()))
-        return await asyncio.to_thread(measure, [each for each in parts if each.name != "logs"])
+        return await asyncio.to_thread(measure, [part for part in parts if part.name != "logs"])
 
     async def over_limit(self, sandbox: Sandbox) -> str:
         return ""  # a process has no storage limit
 
     async def files(self, replica_id: str, container: str) -> FileAccess:
-        """Access to the replica's own directory only; all other files belong to the device."""
+        """Returns file access to the replica's own directory only; all other files belong to the machine."""
         attempt = self._running(replica_id, container)
         record, folder = attempt.spec(), self._folder(replica_id)
         return FileAccess(
@@ -546,7 +552,7 @@ class ProcessRuntime:
 
 @contextlib.contextmanager
 def _locked(path: Path) -> Iterator[int]:
-    """The container's lock, which the shim inherits and holds for its life."""
+    """Holds the container's lock, which the shim inherits and keeps for its life. Raises Unavailable if it is taken."""
     lock = os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
     try:
         fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
@@ -558,6 +564,7 @@ def _locked(path: Path) -> Iterator[int]:
 
 
 async def _run_shim(folder: Path, attempt: int, lock: int) -> bytes:
+    """Starts the shim of an attempt, and returns its answer: `ok` or a failure report."""
     process = await asyncio.create_subprocess_exec(
         sys.executable,
         "-I",

@@ -127,14 +127,14 @@ _AND, _TYPE_MASK, _STREAMS = 0x54, 0xF, (1, 5)  # SOCK_STREAM, SOCK_SEQPACKET
 _AT_FDCWD = 0xFFFF_FF9C
 
 
-def _refuse(number: int) -> int:
+def _errno_action(number: int) -> int:
     return 0x0005_0000 | number  # SECCOMP_RET_ERRNO
 
 
 def program(
     arch: str, *, unix_sockets: bool, unix_streams: bool = False, proot: bool = False, clone3: bool = False
 ) -> bytes | None:
-    """The filter for `arch` (amd64, arm64, arm), for prctl(PR_SET_SECCOMP); None if the numbers are not known.
+    """Builds the filter for `arch` (amd64, arm64, arm), for prctl(PR_SET_SECCOMP); None if the numbers are not known.
 
     `unix_sockets` False refuses socket(AF_UNIX). Use it for containers that run as the device's own user: session
     services (D-Bus, container engines) listen on such sockets and fully trust that user. `unix_streams` then
@@ -147,37 +147,38 @@ def program(
     code: list[tuple[int, int, int, int]] = []
 
     def test(opcode: int, value: int, then: list[tuple[int, int, int, int]]) -> None:
-        """Runs `then` when the test holds; `then` must end with a return."""
+        """Appends a comparison that runs `then` when it holds; `then` must end with a return."""
         code.append((opcode, 0, len(then), value))
         code.extend(then)
 
     def back(value: int) -> list[tuple[int, int, int, int]]:
+        """Returns the instruction that ends the filter with this action."""
         return [(_RETURN, 0, 0, value)]
 
     code.append((_LOAD, 0, 0, _ARCHITECTURE_AT))
     code.append((_EQUAL, 1, 0, _ARCHITECTURES[arch]))
-    code.extend(back(_refuse(errno.EPERM)))
+    code.extend(back(_errno_action(errno.EPERM)))
     code.append((_LOAD, 0, 0, _NUMBER_AT))
     if arch == "arm":
         test(_GREATER_EQUAL, _ARM_PRIVATE, back(_ALLOW))
-    test(_GREATER, _NEWEST, back(_refuse(errno.ENOSYS)))
+    test(_GREATER, _NEWEST, back(_errno_action(errno.ENOSYS)))
     for name, numbers in DENIED.items():
         if numbers[column] >= 0 and not (proot and name in TRACING):
-            test(_EQUAL, numbers[column], back(_refuse(errno.EPERM)))
+            test(_EQUAL, numbers[column], back(_errno_action(errno.EPERM)))
     for name, numbers in (ABSENT | UNTRANSLATED if proot else ABSENT).items():
         if not (clone3 and name == "clone3"):
-            test(_EQUAL, numbers[column], back(_refuse(errno.ENOSYS)))
+            test(_EQUAL, numbers[column], back(_errno_action(errno.ENOSYS)))
     first, second = (_LOAD, 0, 0, _ARGUMENTS_AT), (_LOAD, 0, 0, _ARGUMENTS_AT + 8)
     test(
         _EQUAL,
         CHECKED["clone"][column],
-        [first, (_ANY_BIT, 0, 1, _NAMESPACES), *back(_refuse(errno.EPERM)), *back(_ALLOW)],
+        [first, (_ANY_BIT, 0, 1, _NAMESPACES), *back(_errno_action(errno.EPERM)), *back(_ALLOW)],
     )
     feeding = [(_EQUAL, len(_TERMINAL_INPUT) - i, 0, value) for i, value in enumerate(_TERMINAL_INPUT)]
-    test(_EQUAL, CHECKED["ioctl"][column], [second, *feeding, *back(_ALLOW), *back(_refuse(errno.EPERM))])
+    test(_EQUAL, CHECKED["ioctl"][column], [second, *feeding, *back(_ALLOW), *back(_errno_action(errno.EPERM))])
     families = [AF_INET, AF_INET6, AF_NETLINK] + ([AF_UNIX] if unix_sockets else [])
     allowed = [(_EQUAL, len(families) - i, 0, value) for i, value in enumerate(families)]
-    verdict = [*back(_refuse(errno.EAFNOSUPPORT)), *back(_ALLOW)]
+    verdict = [*back(_errno_action(errno.EAFNOSUPPORT)), *back(_ALLOW)]
     streams = []
     if unix_streams and not unix_sockets:
         kinds = [(_EQUAL, len(_STREAMS) - i, 0, value) for i, value in enumerate(_STREAMS)]
@@ -189,8 +190,8 @@ def program(
 
 
 def broker_fields(arch: str, calls: Iterable[str]) -> dict[str, str | int | list[str]]:
-    """The fields of a launch record that hand these calls to the broker. Files are opened often, so only the flags of
-    shm_open(3), sem_open(3) and tmpfile(3) are handed over."""
+    """Returns the fields of a launch record that hand these calls to the broker. Files are opened often, so only the
+    flags of shm_open(3), sem_open(3) and tmpfile(3) are handed over."""
     column = _ORDER.index(arch)
     numbers = {name: BROKERED[name][column] for name in calls if BROKERED[name][column] >= 0}
     notify, allow = (_RETURN, 0, 0, _NOTIFY), (_RETURN, 0, 0, _ALLOW)
@@ -198,7 +199,7 @@ def broker_fields(arch: str, calls: Iterable[str]) -> dict[str, str | int | list
     for name, number in numbers.items():
         then = [notify]
         if name.startswith("open"):
-            flags = (_LOAD, 0, 0, _ARGUMENTS_AT + 8 * (1 + name.endswith("at")))
+            flags = (_LOAD, 0, 0, _ARGUMENTS_AT + (16 if name.endswith("at") else 8))
             then = [flags, (_ANY_BIT, 0, 1, os.O_NOFOLLOW | os.O_EXCL), notify, allow]
         if name.endswith("at"):
             then = [(_LOAD, 0, 0, _ARGUMENTS_AT), (_EQUAL, 1, 0, _AT_FDCWD), allow, *then]

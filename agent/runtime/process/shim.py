@@ -37,7 +37,7 @@ def _now_ms() -> int:
 
 
 def _oom_kills(record: Record) -> int:
-    """The kernel's count of killed processes, from cgroup v1 `memory.oom_control` or v2 `memory.events`."""
+    """Returns the kernel's count of killed processes, from cgroup v1 `memory.oom_control` or v2 `memory.events`."""
     total = 0
     for path in record.get("oom_file", []):
         with open(path) as file:
@@ -46,6 +46,7 @@ def _oom_kills(record: Record) -> int:
 
 
 def _start(record: Record, output: int, error_write: int) -> int:
+    """Forks the confined program, serves as its broker if it needs one, and returns its pid."""
     ours = theirs = None
     if "broker_filter" in record:
         import _socket
@@ -69,7 +70,8 @@ def _start(record: Record, output: int, error_write: int) -> int:
 
 
 def _copy(pipe: int, log: int, copying: _thread.LockType) -> None:
-    """A program that opens /dev/stdout again may not open the log, and would truncate it. So it writes to a pipe."""
+    """Copies the output pipe to the log, then releases `copying`. The program writes to a pipe because one that opens
+    /dev/stdout again may not open the log, and would truncate it."""
     while data := os.read(pipe, 65_536):
         try:
             while data:
@@ -80,7 +82,7 @@ def _copy(pipe: int, log: int, copying: _thread.LockType) -> None:
 
 
 def _children() -> list[int]:
-    """This process's children. As a subreaper, it also inherits the children of dead descendants."""
+    """Returns this process's children. As a subreaper, it also inherits the children of dead descendants."""
     me = os.getpid()
     try:
         with open(f"/proc/{me}/task/{me}/children") as file:
@@ -89,7 +91,7 @@ def _children() -> list[int]:
         return [int(name) for name in os.listdir("/proc") if name.isdigit() and stat_fields(name)[1:2] == [b"%d" % me]]
 
 
-def _members(record: Record) -> list[int]:
+def _cgroup_members(record: Record) -> list[int]:
     found: set[int] = set()
     for path in record.get("cgroup", []):
         try:
@@ -103,7 +105,7 @@ def _members(record: Record) -> list[int]:
 def _kill_the_rest(record: Record) -> None:
     deadline = time.monotonic() + _CLEANUP_S
     while time.monotonic() < deadline:
-        members = _members(record)
+        members = _cgroup_members(record)
         for pid in (*_children(), *members):
             try:
                 os.kill(pid, 9)
@@ -137,6 +139,7 @@ def _detach() -> int:
 
 
 def _refuse(answer: int, why: bytes, reserved: list[str]) -> None:
+    """Deletes the reserved files, and writes the failure to the `answer` pipe."""
     for path in reserved:
         os.unlink(path)
     os.write(answer, why)
@@ -158,6 +161,7 @@ def main() -> None:
     sigterm_at_s = [-_SHUTDOWN_GRACE_S]
 
     def note(*_: object) -> None:
+        """Records the time of a SIGTERM."""
         sigterm_at_s[0] = time.monotonic()
 
     _signal.signal(_signal.SIGTERM, note)

@@ -46,7 +46,7 @@ class Attempt:
 
     @property
     def guest(self) -> Process:
-        """The process that takes signals other than SIGKILL; proot itself ignores them."""
+        """Returns the process that takes signals other than SIGKILL; proot itself ignores them."""
         if "guest_pid" not in self.status:
             return self.program
         return Process(records.number(self.status, "guest_pid"), records.number(self.status, "guest_start"))
@@ -59,7 +59,7 @@ class Attempt:
         return self.folder / f"{self.number}.{kind}"
 
     def supervised(self) -> bool:
-        """Whether a shim from this boot is alive and will record the attempt's exit."""
+        """Returns whether a shim from this boot is alive and will record the attempt's exit."""
         return records.one(self.status, "boot") == records.boot_id() and self.shim.alive()
 
     def spec(self) -> records.Record:
@@ -99,7 +99,7 @@ class Attempt:
 
 
 class ReplicaDirectory:
-    """Raises InvalidArgument for a name that would leave the directory."""
+    """Manages one replica's directory. Raises InvalidArgument for a name that would leave the directory."""
 
     def __init__(self, root: Path, replica_id: str) -> None:
         self.replica_id = _checked(replica_id)
@@ -113,18 +113,20 @@ class ReplicaDirectory:
         return self.path / "logs" / f"{_checked(container)}.log"
 
     def run(self, container: str) -> Path:
+        """Returns the directory that holds the files of a container's attempts."""
         return self.path / "run" / _checked(container)
 
     def create(self, sandbox: Sandbox, *, user: int | None, address: str = ADDRESS) -> None:
-        """`address`: the address of its ports. `user`: its containers' default user; None: the agent's."""
+        """Creates the directories and the sandbox record. `address`: that of its ports. `user`: its containers' default
+        user; None: the agent's."""
         for folder in (self.path / "run", self.path / "logs", self.work):
             folder.mkdir(mode=0o700, parents=True, exist_ok=True)
         if user is not None:
             self.work.chmod(0o1777)  # like /tmp, for containers with different users; the parents keep others out
         ports = [
-            f"{p.container_port}:{p.protocol or Protocol.TCP}:{p.name}"
+            f"{port.container_port}:{port.protocol or Protocol.TCP}:{port.name}"
             for container in running_containers(sandbox.spec)
-            for p in container.ports
+            for port in container.ports
         ]
         fields: dict[str, str | int] = {
             "namespace": sandbox.namespace,
@@ -154,7 +156,7 @@ class ReplicaDirectory:
 
     @property
     def user(self) -> int | None:
-        """The replica's own user; None if it has none yet."""
+        """Returns the replica's own user; None if it has none yet."""
         return records.number(records.read(self.path / "sandbox") or {}, "user") or None
 
     def hand_over(self, user: int) -> None:
@@ -164,7 +166,7 @@ class ReplicaDirectory:
         self._write({**(records.read(self.path / "sandbox") or {}), "user": user})
 
     def _write(self, fields: Mapping[str, str | int | Sequence[str]]) -> None:
-        """Writes durably, because the record must last for the replica's life, even through a power cut."""
+        """Writes the sandbox record durably, because it must last for the replica's life, even through a power cut."""
         write_private(self.path / "sandbox", records.encode(fields))
 
     def containers(self) -> list[str]:
@@ -174,7 +176,7 @@ class ReplicaDirectory:
             return []
 
     def attempt(self, container: str) -> Attempt | None:
-        """The latest attempt that was started; None when there is none."""
+        """Returns the latest attempt that was started; None when there is none."""
         folder = self.run(container)
         try:
             names = os.listdir(folder)
@@ -201,12 +203,12 @@ class ReplicaDirectory:
 
 
 def seed_marker(volume: Path) -> Path:
-    """As in `ReplicaVolume`."""
+    """Returns the path of the file that marks a volume as filled from its image, as in `ReplicaVolume`."""
     return volume.with_name(f"{volume.name}@seeded")
 
 
 def _volumes(spec: records.Record, key: str) -> Iterator[ReplicaVolume]:
-    for directory, _, path in (each.partition(":") for each in spec.get(key, [])):
+    for directory, _, path in (entry.partition(":") for entry in spec.get(key, [])):
         yield ReplicaVolume(path, Path(directory), seed_marker(Path(directory)), of_image=key == "image_volume")
 
 
@@ -236,7 +238,7 @@ def replicas(root: Path) -> Iterator[ReplicaDirectory]:
 
 
 def trash_in(root: Path) -> Path:
-    """A new name that the next start of the runtime deletes."""
+    """Returns a new path under `root` that the next start of the runtime deletes."""
     return root / f".trash-{uuid.uuid4().hex}"
 
 

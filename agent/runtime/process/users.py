@@ -18,7 +18,7 @@ _TABLES: Final = Path("/proc/self")
 
 
 def is_root() -> bool:
-    """Whether the process is really root. `proot -0` only emulates root, and cannot isolate users."""
+    """Returns whether the process is really root. `proot -0` only emulates root, and cannot isolate users."""
     if os.geteuid() != 0:
         return False
     try:
@@ -29,11 +29,11 @@ def is_root() -> bool:
 
 
 def ids_available(wanted: range) -> bool:
-    """Whether this device has all of these user and group ids."""
-    return all(_has(_TABLES / name, wanted) for name in ("uid_map", "gid_map"))
+    """Returns whether this machine has all of these user and group ids."""
+    return all(_maps_range(_TABLES / name, wanted) for name in ("uid_map", "gid_map"))
 
 
-def _has(table: Path, wanted: range) -> bool:
+def _maps_range(table: Path, wanted: range) -> bool:
     try:
         rows = [tuple(map(int, line.split())) for line in table.read_text().splitlines()]
     except OSError:  # a kernel without user namespaces
@@ -47,10 +47,10 @@ def hand_over(tree: Path, user: int) -> None:
     for _, folders, files, here in os.fwalk(tree, follow_symlinks=False):
         for name in (*folders, *files):
             status = os.stat(name, dir_fd=here, follow_symlinks=False)
-            uid, gid = (user if _ours(each) else -1 for each in (status.st_uid, status.st_gid))
+            uid, gid = (user if _is_replica_user(owner) else -1 for owner in (status.st_uid, status.st_gid))
             if (uid, gid) != (-1, -1):
                 os.chown(name, uid, gid, dir_fd=here, follow_symlinks=False)
 
 
-def _ours(number: int) -> bool:
+def _is_replica_user(number: int) -> bool:
     return number == SHARED or number in ids.ALL

@@ -1,4 +1,4 @@
-"""The volumes of a replica that has no mounts: a process finds them below a directory, and proot binds them.
+"""Provides the volumes of a replica that has no mounts: a process finds them below a directory, and proot binds them.
 
 MEMORY/trees/<container>.<index>/   the files of a mount of a config map, a secret or a projected volume
 MEMORY/volumes/<container>/         for a process: a link at each mount path
@@ -46,7 +46,7 @@ class _Trees:
 def file_mounts(
     sandbox: Sandbox, container: Container, facts: ReplicaFacts, *, in_memory: Path, secrets: Mapping[str, bytes]
 ) -> FileMounts:
-    """The container's file volumes, laid out and updated as a container's are."""
+    """Returns the FileMounts that lay out and update the container's file volumes, as under containerd."""
     from cloudless.agent.runtime.containerd.file_mounts import FileMounts  # few processes need that package
 
     context = sandbox.spec.security_context
@@ -55,9 +55,11 @@ def file_mounts(
 
 
 def without_secret_volumes(sandbox: Sandbox, container: Container) -> Container:
-    """`ReplicaSecrets` writes those of a process."""
+    """Returns the container without its mounts of secret volumes, which `ReplicaSecrets` writes for a process."""
     secret = {volume.name for volume in sandbox.spec.volumes if volume.secret is not None}
-    return replace(container, volume_mounts=tuple(each for each in container.volume_mounts if each.name not in secret))
+    return replace(
+        container, volume_mounts=tuple(mount for mount in container.volume_mounts if mount.name not in secret)
+    )
 
 
 def links_directory(in_memory: Path | str, container: str) -> Path:
@@ -67,7 +69,8 @@ def links_directory(in_memory: Path | str, container: str) -> Path:
 def link_for_process(
     sandbox: Sandbox, container: Container, facts: ReplicaFacts, *, in_memory: Path, seen_at: str, work: Path, home: str
 ) -> None:
-    """The process sees `in_memory` at `seen_at`, and `work` at `home`. Blocks. Raises OSError, FailedPrecondition."""
+    """Creates a process's volumes, and a link to each at its mount path below `links_directory`. The process sees
+    `in_memory` at `seen_at`, and `work` at `home`. Blocks. Raises OSError, FailedPrecondition."""
     volumes = {volume.name: volume for volume in sandbox.spec.volumes}
     plain = without_secret_volumes(sandbox, container)
     targets = {}
@@ -88,12 +91,12 @@ def link_for_process(
             continue  # only a secret volume can be within another, whose directory has it
         root.joinpath(*parts).parent.mkdir(parents=True, exist_ok=True)
         root.joinpath(*parts).symlink_to(target)
-    for directory in (str(root.parent), *(each for each, _, _ in os.walk(root))):
+    for directory in (str(root.parent), *(parent for parent, _, _ in os.walk(root))):
         os.chmod(directory, 0o755)  # noqa: S103 (it holds only links)
 
 
 def _make_shared(path: Path, mode: int) -> None:
-    """Follows no link, because the replica can write beside it."""
+    """Creates a directory with this mode unless it exists. Follows no link, because the replica can write beside it."""
     with contextlib.suppress(FileExistsError):
         path.mkdir()
         made = os.open(path, os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC)

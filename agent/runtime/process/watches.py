@@ -34,12 +34,14 @@ class _Watch:
 
 
 def group_of(replica_id: str, container: str) -> str:
+    """Returns the name of a container's cgroup."""
     return f"{replica_id}.{container}"
 
 
 @dataclass(eq=False)
 class ExitWatcher:
-    """`close_sessions` is awaited when a container has ended, before its exit is published."""
+    """Watches containers for their exit. `close_sessions` is awaited when one has ended, before its exit is
+    published."""
 
     directory: Path
     clock: Clock
@@ -68,8 +70,8 @@ class ExitWatcher:
         self._unwritten.pop(key, None)
 
     def settled(self, folder: state.ReplicaDirectory, container: str) -> state.Attempt | None:
-        """The latest attempt. If its shim is gone without an exit record (killed, or the device rebooted), the attempt
-        cannot have survived, and is recorded as killed."""
+        """Returns the latest attempt. If its shim is gone without an exit record (killed, or the machine rebooted), the
+        attempt cannot have survived, and is recorded as killed."""
         attempt = folder.attempt(container)
         if attempt is None or attempt.exit is not None or attempt.supervised():
             return attempt
@@ -106,6 +108,8 @@ class ExitWatcher:
             raise Unavailable(f"the supervisor of {attempt.folder} did not exit", reason="StopTimedOut") from None
 
     async def stop(self, key: Key, attempt: state.Attempt, *, grace_ms: int, first: int) -> None:
+        """Sends the signal `first`, kills the program after the grace period, and waits for its exit. Raises
+        Unavailable."""
         replica_id, container = key
         if attempt.exit is not None:
             return
@@ -128,6 +132,7 @@ class ExitWatcher:
         return watch
 
     async def _follow(self, key: Key, attempt: state.Attempt, watch: _Watch) -> None:
+        """Waits for an attempt to end, then closes its execs and publishes the exit."""
         replica_id, container = key
         folder = state.ReplicaDirectory(self.directory, replica_id)
         try:
@@ -146,7 +151,8 @@ class ExitWatcher:
         self.hub.publish(RuntimeEvent(replica_id, container, "exit"))
 
     async def _guard_memory(self) -> None:
-        """The fallback without a memory cgroup: kills containers over their limit, and records an OOM kill."""
+        """Kills containers over their memory limit, and records an OOM kill. It is the fallback without a memory
+        cgroup."""
         while True:
             await asyncio.sleep(_GUARD_INTERVAL_S)
             for key in list(self._watches):

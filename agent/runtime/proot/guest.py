@@ -39,7 +39,7 @@ def volume_of(folder: ReplicaDirectory, name: str) -> Path:
 
 
 def read_text(root: Path, path: str) -> str:
-    """A small file of the image; empty if there is none."""
+    """Reads a small text file of the image; empty if there is none."""
     found = inside(root, path)
     if not found.is_file():
         return ""
@@ -50,8 +50,8 @@ def read_text(root: Path, path: str) -> str:
 def directories(
     sandbox: Sandbox, container: Container, config: Mapping[str, object], *, folder: ReplicaDirectory, root: Path
 ) -> dict[str, Path]:
-    """The container's ephemeral volumes and its image's VOLUMEs, by mount path. Creates those that are new."""
-    ephemeral = {each.name: each.ephemeral for each in sandbox.spec.volumes if each.ephemeral is not None}
+    """Returns the container's ephemeral volumes and its image's VOLUMEs, by mount path. Creates those that are new."""
+    ephemeral = {listed.name: listed.ephemeral for listed in sandbox.spec.volumes if listed.ephemeral is not None}
     found = {}
     for mount in container.volume_mounts:
         if (volume := ephemeral.get(mount.name)) is not None:
@@ -65,6 +65,7 @@ def directories(
 
 
 def _create(path: Path, *, seed: Path | None, mode: int) -> None:
+    """Creates a volume's directory unless it exists, by moving `seed` there if that is a directory."""
     if path.exists():
         return
     if seed is not None and seed.is_dir():
@@ -84,7 +85,7 @@ def complete(root: Path, binds: Mapping[str, Path], *, hostname: str, working_di
     """Adds what a container runtime provides, and the mount points, for which proot would otherwise write to /tmp."""
     for name, descriptor in _LINKS.items():
         _replaced(root, f"/dev/{name}").symlink_to(f"/proc/self/fd{descriptor}")
-    resolvers = next((Path(each).read_text() for each in _RESOLVERS if os.access(each, os.R_OK)), "")
+    resolvers = next((Path(path).read_text() for path in _RESOLVERS if os.access(path, os.R_OK)), "")
     hosts = f"127.0.0.1 localhost {hostname} {os.uname().nodename}\n::1 localhost\n"
     for name, text in (("resolv.conf", resolvers), ("hosts", hosts), ("hostname", f"{hostname}\n")):
         _replaced(root, f"/etc/{name}").write_text(text)
@@ -99,6 +100,7 @@ def complete(root: Path, binds: Mapping[str, Path], *, hostname: str, working_di
 
 
 def _replaced(root: Path, path: str) -> Path:
+    """Removes whatever is at `path` in the root, creates its parents, and returns its host path."""
     entry = entry_at(root, path)
     entry.parent.mkdir(parents=True, exist_ok=True)
     remove(entry)

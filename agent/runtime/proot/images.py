@@ -45,7 +45,8 @@ class Unpacked:
 
 
 class Images:
-    """Event loop only. `directory` holds the store, and `spool` the archives of built-in images while they are made."""
+    """Pulls and unpacks images. Event loop only. `directory` holds the store, and `spool` the archives of built-in
+    images while they are made."""
 
     def __init__(
         self,
@@ -69,10 +70,10 @@ class Images:
         self.pins = Pins(store, self.manager, MissedImports(store, pulls, neighbours))
         architecture = this_platform().architecture
         self._builtin = {
-            each.image: BuiltinImage(
-                each, spool, architecture=architecture, import_archive=store.import_archive, target=store.target
+            program.image: BuiltinImage(
+                program, spool, architecture=architecture, import_archive=store.import_archive, target=store.target
             )
-            for each in PROGRAMS
+            for program in PROGRAMS
         }
         self._unpacking = asyncio.Lock()  # it holds the interpreter's lock, so several would only stall the agent
 
@@ -83,7 +84,8 @@ class Images:
         await self.manager.close()
 
     async def prepare(self, sandbox: Sandbox, container: Container, *, tell: Tell, ran: str = "") -> str:
-        """As `Pins.prepare`."""
+        """Makes the container's image available, building it if it is built in. Returns the result of
+        `Pins.prepare`."""
         if builtin := self._builtin.get(container.image):
             await builtin.ensure(tell)
         digest, secrets = (
@@ -99,13 +101,14 @@ class Images:
         return await self.pins.local_name(container, sandbox.image_digests.get(container.image, ""))
 
     async def unpack(self, sandbox: Sandbox, container: Container, root: Path) -> Unpacked:
-        """Call right after `prepare`, so that the verified image is the one that runs. Raises as `unpack.unpack` does,
-        and FailedPrecondition (ImageMissing)."""
+        """Unpacks the container's image into `root`. Call right after `prepare`, so that the verified image is the one
+        that runs. Raises as `unpack.unpack` does, and FailedPrecondition (ImageMissing)."""
         name = await self.local_name(sandbox, container)
         image, abandoned = self.store.get(name), threading.Event()
         reported = await self.pins.to_report(name, image.target, sandbox.image_digests.get(container.image, ""))
 
         def work() -> Mapping[str, Any]:
+            """Unpacks the layers, and returns the image's config. Deletes the result if the caller was cancelled."""
             try:
                 config, layers = self.store.contents(image)
             except (OSError, BadDocument) as error:

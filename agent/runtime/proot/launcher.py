@@ -41,7 +41,8 @@ for addresses, *_, path in (line.rstrip("\\n").split(maxsplit=5) for line in ope
 
 @dataclass(frozen=True, slots=True)
 class Launcher:
-    """`binds`: the device's paths that `guest_init.py` needs, by their paths in the guest."""
+    """Describes a working proot. `binds`: the machine's paths that `guest_init.py` needs, by their paths in the
+    guest."""
 
     program: str
     version: str
@@ -51,20 +52,21 @@ class Launcher:
 
     @property
     def loses_heap(self) -> bool:
-        """Whether proot forgets a process's heap when a child from clone(CLONE_VM) executes, which crashes the parent
-        after system(3) or popen(3). glibc 2.34 and later avoid that through clone3, if it is allowed."""
+        """Returns whether proot forgets a process's heap when a child from clone(CLONE_VM) executes, which crashes the
+        parent after system(3) or popen(3). glibc 2.34 and later avoid that through clone3, if it is allowed."""
         return self.version == "5.1.0"
 
     @property
     def python_variables(self) -> dict[str, str]:
-        """The variables that `PYTHON` needs in a guest."""
+        """Returns the variables that `PYTHON` needs in a guest."""
         libraries = ":".join(path for path in self.binds if path.startswith(f"{OWN}/lib"))
         return {"PYTHONHOME": f"{OWN}/home", "PYTHONUTF8": "1", "LD_LIBRARY_PATH": libraries}
 
     def fields(
         self, root: Path, binds: Mapping[str, Path], *, uid: int, gid: int, scratch: Path
     ) -> dict[str, str | int | list[str]]:
-        """`binds` includes the launcher's own. `scratch`: a directory for proot's temporary files."""
+        """Returns the launch record's fields with proot's command and environment. `binds` includes the launcher's own.
+        `scratch`: a directory for proot's temporary files."""
         return {
             "proot": [
                 *(self.program, *self.options, f"--rootfs={root}", "--cwd=/", f"--change-id={uid}:{gid}"),
@@ -81,7 +83,8 @@ class Launcher:
     def confined(
         self, confinement: Confinement, *, writable: Sequence[Path], readable: Sequence[Path], address: str
     ) -> dict[str, str | int | list[str]]:
-        """The restrictions that this device can put around proot. `address`: the replica's."""
+        """Returns the launch record's fields for the restrictions that this node can put around proot. `address`: the
+        replica's."""
         fields: dict[str, str | int | list[str]] = {}
         if confinement.confines_reads and (abi := confinement.landlock_abi):
             needed = (self.program, self.loader, *self.binds.values(), *readable)
@@ -110,11 +113,11 @@ def find(directory: Path) -> Launcher:
     """Tries proot, and keeps its loader in `directory`. Blocks. Raises FailedPrecondition with the cause."""
     program = shutil.which("proot") or shutil.which("proot", path=_TERMUX_BIN)
     if program is None:
-        raise _unusable(
+        raise _unusable_error(
             "proot is not installed; run `pkg install proot` in Termux, or `apt-get install proot`, and wait a minute"
         )
     if ":" in str(directory):
-        raise _unusable(f"proot cannot use a directory with a colon in its name, as {directory} has")
+        raise _unusable_error(f"proot cannot use a directory with a colon in its name, as {directory} has")
     loader, python = directory / "loader", Path(sys.executable).resolve()
     fresh = loader.with_suffix(".new")
     try:
@@ -125,18 +128,18 @@ def find(directory: Path) -> Launcher:
         fresh.rename(loader)
     except (OSError, subprocess.SubprocessError) as error:
         said = (getattr(error, "stderr", "") or str(error)).strip().splitlines()
-        raise _unusable(f"proot does not work on this device: {said[0] if said else 'it failed'}") from None
-    dynamic = next((each for each in sorted(mapped) if _DYNAMIC_LOADER.fullmatch(os.path.basename(each))), None)
+        raise _unusable_error(f"proot does not work on this device: {said[0] if said else 'it failed'}") from None
+    dynamic = next((path for path in sorted(mapped) if _DYNAMIC_LOADER.fullmatch(os.path.basename(path))), None)
     if dynamic is None:
-        raise _unusable("the agent's Python is linked statically")
+        raise _unusable_error("the agent's Python is linked statically")
     stdlib = Path(sysconfig.get_path("stdlib")).resolve()
-    libraries = sorted({Path(each).parent for each in mapped if ".so" in os.path.basename(each)})
+    libraries = sorted({Path(path).parent for path in mapped if ".so" in os.path.basename(path)})
     binds = {
         f"{OWN}/ld": Path(dynamic),
         f"{OWN}/python": python,
         f"{OWN}/scripts": _SCRIPTS,
         f"{OWN}/home/{sys.platlibdir}/{stdlib.name}": stdlib,
-        **{f"{OWN}/lib{number}": each for number, each in enumerate(libraries)},
+        **{f"{OWN}/lib{number}": library for number, library in enumerate(libraries)},
     }
     return Launcher(os.path.realpath(program), version[0] if version else "", loader, binds, options)
 
@@ -153,7 +156,8 @@ def _can_link(file: Path) -> bool:
 
 
 def _emulating_links(program: str, directory: Path) -> tuple[str, ...]:
-    """Android denies hard links, which dpkg, git and others need. Termux's proot can emulate them; Debian's cannot."""
+    """Returns proot's option that emulates hard links, if it has one: Termux's does, Debian's does not. Android denies
+    hard links, which dpkg, git and others need."""
     return (_LINK_OPTION,) if _LINK_OPTION in _output([program, "--help"], directory) else ()
 
 
@@ -163,5 +167,5 @@ def _output(command: Sequence[str], directory: Path) -> str:
     return str(subprocess.run(command, check=True, text=True, **options).stdout)  # type: ignore[call-overload]
 
 
-def _unusable(cause: str) -> FailedPrecondition:
+def _unusable_error(cause: str) -> FailedPrecondition:
     return FailedPrecondition(cause, reason="FeatureMissing")

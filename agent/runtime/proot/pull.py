@@ -28,7 +28,7 @@ _SPACE_BYTES: Final = 16 * 2**20  # free space is checked this often
 
 
 class Puller:
-    """Event loop only."""
+    """Pulls images into the store. Event loop only."""
 
     def __init__(self, store: ImageStore, sources: Sources) -> None:
         self._store = store
@@ -36,18 +36,19 @@ class Puller:
         self._writers: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()  # by digest
 
     async def pull(self, reference: Reference, progress: Progress) -> Image:
-        """Names the image only when it is complete. Raises FailedPrecondition (ImageNotFound, RegistryUnauthorized,
-        DigestMismatch, PlatformMissing, BadManifest), Unavailable (RegistryUnavailable), ResourceExhausted."""
+        """Pulls an image, and names it only when it is complete. Raises FailedPrecondition (ImageNotFound,
+        RegistryUnauthorized, DigestMismatch, PlatformMissing, BadManifest), Unavailable (RegistryUnavailable),
+        ResourceExhausted."""
         try:
             top = await self._sources.manifest(reference, reference.digest, progress)
             documents, config, layers = await self._resolve((top,), reference, progress)
         except BadDocument as error:
             raise FailedPrecondition(f"{reference} cannot be used: {error}", reason="BadManifest") from None
-        sizes = [int(each["size"]) for each in layers]
-        digests = tuple(str(each["digest"]) for each in layers)
+        sizes = [int(layer["size"]) for layer in layers]
+        digests = tuple(str(layer["digest"]) for layer in layers)
         size = len(config.data) + sum(sizes)
         image = StoredImage(
-            tuple(each.digest for each in documents), config.digest, digests, size, Origin.of(reference)
+            tuple(document.digest for document in documents), config.digest, digests, size, Origin.of(reference)
         )
         progress.begin(sizes)
         with self._store.holding(image.blobs), full_disks():
@@ -55,16 +56,17 @@ class Puller:
                 async with self._writers.setdefault(digest, asyncio.Lock()):
                     await self._layer(reference, digest, size_bytes, progress)
                 progress.layers_done += 1
-            for each in (*documents, config):
-                async with self._writers.setdefault(each.digest, asyncio.Lock()):
-                    await asyncio.to_thread(write_private, self._store.path(each.digest), each.data)
+            for document in (*documents, config):
+                async with self._writers.setdefault(document.digest, asyncio.Lock()):
+                    await asyncio.to_thread(write_private, self._store.path(document.digest), document.data)
             await self._store.name({reference.stored_name: image})
         return Image(reference.stored_name, image.manifest, size, from_nodes=tuple(sorted(progress.from_nodes)))
 
     async def _resolve(
         self, chain: tuple[Document, ...], reference: Reference, progress: Progress
     ) -> tuple[tuple[Document, ...], Document, tuple[Mapping[str, Any], ...]]:
-        """The documents down to this platform's manifest, its config and its layers."""
+        """Fetches and returns the documents down to this platform's manifest, its config, and its layers'
+        descriptors."""
         document, platform = parse_document(chain[-1].data), this_platform()
         if "manifests" not in document:
             config, layers = parse_manifest(document)
@@ -89,6 +91,7 @@ class Puller:
         raise refused[0]
 
     async def _layer(self, reference: Reference, digest: str, size: int, progress: Progress) -> None:
+        """Downloads a missing layer from the first source that serves it correctly."""
         path = self._store.path(digest)
         if path.exists():
             progress.received(size)

@@ -49,8 +49,8 @@ _OWN_PIDS: Final = 2
 
 
 class ProotRuntime(ProcessRuntime):
-    """`directory` is laid out like the process runtime's, but is separate. `allowed`: whether the owner agrees
-    now. The other arguments are the process runtime's."""
+    """Runs images under proot. `directory` is laid out like the process runtime's, but is separate. `allowed`: whether
+    the owner agrees now. The other arguments are the process runtime's."""
 
     name = unsandboxed.RUNTIME
     secrets_in_files = False
@@ -71,7 +71,8 @@ class ProotRuntime(ProcessRuntime):
         await super().close()
 
     async def _found(self) -> launcher.Launcher:
-        """Raises FailedPrecondition with the reason why no image can run."""
+        """Returns the launcher, finding proot at first use. Raises FailedPrecondition with the reason why no image can
+        run."""
         if not self._allowed():
             raise FailedPrecondition(unsandboxed.OWNER_REFUSES, reason="FeatureMissing")
         async with self._lock("/launcher"):
@@ -86,16 +87,17 @@ class ProotRuntime(ProcessRuntime):
             return RuntimeInfo(self.name, "", False, error.message), ()
         features = await asyncio.to_thread(_features, self._ready())
         flaw = "; this version can crash programs that start others, if their glibc is older than 2.34"
-        detail = "no sandbox: see proot.sandbox" + flaw * found.loses_heap
+        detail = "no sandbox: see proot.sandbox" + (flaw if found.loses_heap else "")
         return RuntimeInfo(self.name, found.version, True, detail), features
 
     def _address_for(self, replica_id: str) -> str:
         if not self._ready().brokered:
             return self._address
-        return loopback.address_for(replica_id, taken={each.address for each in state.replicas(self._directory)})
+        return loopback.address_for(replica_id, taken={folder.address for folder in state.replicas(self._directory)})
 
     async def _check(self, sandbox: Sandbox) -> None:
-        """The scheduler checks the same, but a node's runtimes and the policies may have changed since."""
+        """Raises FailedPrecondition unless the replica may and can run under proot. The scheduler checks the same, but
+        a node's runtimes and the policies may have changed since."""
         await self._found()
         if not unsandboxed.is_allowed(sandbox.spec, by_policy=sandbox.unsandboxed):
             raise FailedPrecondition(unsandboxed.WORKLOAD_REFUSES, reason="FeatureMissing")
@@ -108,7 +110,7 @@ class ProotRuntime(ProcessRuntime):
         await super().remove_sandbox(replica_id)
 
     async def prepare_image(self, sandbox: Sandbox, container: Container, *, tell: Tell) -> str:
-        """Also unpacks the image, which may take longer than a start may."""
+        """Pulls and also unpacks the container's image, which may take longer than a start may."""
         await self._check(sandbox)
         await super().prepare_image(sandbox, container, tell=tell)
         attempt = state.ReplicaDirectory(self._directory, sandbox.replica_id).attempt(container.name)
@@ -141,7 +143,7 @@ class ProotRuntime(ProcessRuntime):
         return CONTAINER_PATH
 
     def _program(self, container: Container, folder: state.ReplicaDirectory) -> Container:
-        """The limits include proot and the guest's first process."""
+        """Returns the container with its memory and pids limits raised for proot and the guest's first process."""
         limits = container.resources.limits
         limits = dataclasses.replace(
             limits,
@@ -153,6 +155,7 @@ class ProotRuntime(ProcessRuntime):
     def _record(
         self, sandbox: Sandbox, container: Container, folder: state.ReplicaDirectory, group: str
     ) -> dict[str, object]:
+        """Moves the unpacked image into place, lays out its mounts, and returns the launch record that runs proot."""
         confinement, found, image = self._ready(), self._launcher, self._unpacked[sandbox.replica_id, container.name]
         assert found is not None
         root, context = guest.root_of(folder, container.name), confine.merged(sandbox, container)
@@ -171,7 +174,7 @@ class ProotRuntime(ProcessRuntime):
         )
         working_dir = oci.checked_directory(container.working_dir or str(image.config.get("WorkingDir") or "/"))
         directories = guest.directories(sandbox, container, image.config, folder=folder, root=root)
-        mounted = {mount_target(each.mount_path) for each in container.volume_mounts}
+        mounted = {mount_target(mount.mount_path) for mount in container.volume_mounts}
         writable, readable = self._mounts(sandbox, container, folder, directories)
         binds = {**writable, **readable, **guest.device_files(), **found.binds}
         guest.complete(root, binds, hostname=hostname(sandbox), working_dir=working_dir)
@@ -182,8 +185,8 @@ class ProotRuntime(ProcessRuntime):
             "home": str(folder.work),
             "working_dir": working_dir,
             "ulimit": [
-                f"{getattr(resource, f'RLIMIT_{each.name.upper()}')}:{each.soft}:{each.hard}"
-                for each in container.ulimits
+                f"{getattr(resource, f'RLIMIT_{limit.name.upper()}')}:{limit.soft}:{limit.hard}"
+                for limit in container.ulimits
             ],
             **confine.limits(container, folder=folder, group=group, confinement=confinement, uid=os.geteuid()),
             **found.fields(root, binds, uid=user.uid, gid=user.gid, scratch=folder.work),
@@ -205,8 +208,9 @@ class ProotRuntime(ProcessRuntime):
         folder: state.ReplicaDirectory,
         directories: Mapping[str, Path],
     ) -> tuple[dict[str, Path], dict[str, Path]]:
-        """The writable and the read-only ones, by mount path."""
-        mounted = {mount_target(each.mount_path): each for each in container.volume_mounts}
+        """Creates the container's file volumes, and returns the sources of its writable and its read-only mounts, by
+        mount path."""
+        mounted = {mount_target(mount.mount_path): mount for mount in container.volume_mounts}
         readable = {at: path for at, path in directories.items() if at in mounted and mounted[at].read_only}
         writable = {"/dev/shm": memory.shared(folder.path)}  # noqa: S108 (in the guest)
         writable |= {at: path for at, path in directories.items() if at not in readable}
@@ -227,9 +231,9 @@ class ProotRuntime(ProcessRuntime):
         home: str,
     ) -> list[str]:
         stated = config.get("Env")
-        of_image = [each for each in stated if isinstance(each, str)] if isinstance(stated, list) else []
+        of_image = [entry for entry in stated if isinstance(entry, str)] if isinstance(stated, list) else []
         found = {"PATH": oci.DEFAULT_PATH, "HOME": home, "HOSTNAME": hostname(sandbox)}
-        found |= {name: value for name, _, value in (each.partition("=") for each in of_image) if name}
+        found |= {name: value for name, _, value in (entry.partition("=") for entry in of_image) if name}
         found |= {**self._variables(sandbox, folder), **variables.values_of(container, {})}
         return [f"{name}={value}" for name, value in found.items()]
 
@@ -276,8 +280,8 @@ class ProotRuntime(ProcessRuntime):
     async def prune_images(
         self, keep: frozenset[str], *, unused_for_ms: int, enough: Callable[[], bool] | None = None
     ) -> Sequence[Image]:
-        attempts = (each.attempt(name) for each in state.replicas(self._directory) for name in each.containers())
-        used = {records.one(each.spec(), "image") for each in attempts if each is not None}
+        attempts = (folder.attempt(name) for folder in state.replicas(self._directory) for name in folder.containers())
+        used = {records.one(attempt.spec(), "image") for attempt in attempts if attempt is not None}
         return await self._images.store.prune(keep | used, unused_for_ms=unused_for_ms, enough=enough)
 
     async def images(self) -> Sequence[Image]:
@@ -296,7 +300,7 @@ def proot_runtime(
     ask_secrets: AskSecrets | None = None,
     **others: object,
 ) -> ProotRuntime:
-    """The runtime in an agent's data directory. `others` are the process runtime's arguments."""
+    """Creates the runtime in an agent's data directory. `others` are the process runtime's arguments."""
     directory = config.data_dir / unsandboxed.RUNTIME
     images = Images(
         directory / ".images",  # no replica has such a name
@@ -311,7 +315,7 @@ def proot_runtime(
 
 
 def _about(image: Unpacked, container: Container) -> dict[str, str | int]:
-    """The fields of a launch record that `Attempt` reports."""
+    """Returns the fields of a launch record that describe the image, which `Attempt` reports."""
     fields: dict[str, str | int] = {
         "image": image.name,
         "image_digest": image.digest,
@@ -335,8 +339,8 @@ def _why_no_ports(confinement: confine.Confinement) -> str:
 
 
 def _features(confinement: confine.Confinement) -> tuple[Feature, ...]:
-    """Blocks."""
-    of_processes = {each.name: each for each in confinement.features()}
+    """Returns the features of the proot runtime on this node. Blocks."""
+    of_processes = {feature.name: feature for feature in confinement.features()}
     files, no_memory = of_processes["process.files"], memory.problem()
     exposed = (
         "it can read and change every file of the agent's user, such as the node's key and other replicas' secrets"
@@ -345,7 +349,7 @@ def _features(confinement: confine.Confinement) -> tuple[Feature, ...]:
         exposed = "Landlock hides the node's key and other replicas' files"
         exposed += "" if confinement.landlock_abi >= 6 else ", but it can kill that user's processes"
     ports = _why_no_ports(confinement) or "listeners stay on a loopback address, and ports below 1024 work"
-    programs = {each.feature: builtin_images.why_unavailable(each) for each in builtin_images.PROGRAMS}
+    programs = {program.feature: builtin_images.why_unavailable(program) for program in builtin_images.PROGRAMS}
     return (
         Feature("proot.sandbox", False, f"a replica runs as the agent's user, on the device's network; {exposed}"),
         Feature(unsandboxed.PORTS_FEATURE, confinement.brokered, ports),

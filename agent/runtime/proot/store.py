@@ -1,4 +1,4 @@
-"""The images of a node without containerd. They stay packed; each container unpacks its own copy.
+"""Stores the images of a node without containerd. They stay packed; each container unpacks its own copy.
 
 ROOT/index.json           the names (see `FORMAT`)
 ROOT/blobs/<hex>          manifests, configs and layers, verified when they arrive; `<hex>.part` is still arriving
@@ -47,7 +47,8 @@ _BUILT_IN: Final = "builtin.cloudless.invalid/"
 
 @dataclass(frozen=True, slots=True)
 class StoredImage:
-    """`documents`: the digests from the name's target, an index or a manifest, down to this platform's manifest."""
+    """Describes a stored image. `documents`: the digests from the name's target, an index or a manifest, down to this
+    platform's manifest."""
 
     documents: tuple[str, ...]
     config: str
@@ -80,7 +81,8 @@ class ImageStore:
         self._saving = asyncio.Lock()
 
     def load(self) -> None:
-        """Blocks. Raises FailedPrecondition for the index of a newer release."""
+        """Creates the directories and reads the index. Blocks. Raises FailedPrecondition for the index of a newer
+        release."""
         for name in ("blobs", "signatures"):
             (self.root / name).mkdir(mode=0o700, parents=True, exist_ok=True)
         for leftover in self.root.glob("trial-*"):
@@ -90,8 +92,8 @@ class ImageStore:
             if index["format"] != FORMAT:
                 raise FailedPrecondition(f"{self.root} was written by a newer agent", remedy="upgrade the agent")
             self._images = {
-                name: StoredImage(**each | {key: tuple(each[key]) for key in ("documents", "layers")})
-                for name, each in index["images"].items()
+                name: StoredImage(**entry | {key: tuple(entry[key]) for key in ("documents", "layers")})
+                for name, entry in index["images"].items()
             }
         except FileNotFoundError:
             return
@@ -112,31 +114,32 @@ class ImageStore:
             self._held -= held
 
     def find(self, reference: str) -> tuple[str, StoredImage] | None:
-        """The stored name and its image. As in Docker, NAME@DIGEST also finds an image that is stored under a tag."""
+        """Returns the stored name and its image, or None. As in Docker, NAME@DIGEST also finds an image stored under a
+        tag."""
         names = reference_candidates(reference)
-        if name := next((each for each in names if each in self._images), ""):
+        if name := next((candidate for candidate in names if candidate in self._images), ""):
             return name, self._images[name]
         digest = reference.partition("@")[2]
-        same = ((name, each) for name, each in self._images.items() if digest in (each.target, each.manifest))
-        return next((each for each in same if _repository(each[0]) == _repository(reference)), None)
+        same = ((name, image) for name, image in self._images.items() if digest in (image.target, image.manifest))
+        return next((pair for pair in same if _repository(pair[0]) == _repository(reference)), None)
 
     def get(self, reference: str) -> StoredImage:
-        """Raises FailedPrecondition (ImageMissing)."""
+        """Returns the stored image. Raises FailedPrecondition (ImageMissing)."""
         if (found := self.find(reference)) is None:
             remedy = f"run `cloudlessctl image pull {reference}`, or import an archive with `cloudlessctl image import`"
             raise FailedPrecondition(f"the image {reference} is not on this node", reason="ImageMissing", remedy=remedy)
         return found[1]
 
     def contents(self, image: StoredImage) -> tuple[Mapping[str, Any], list[Layer]]:
-        """The `config` object of the image's config, and its layers. Blocks. Raises OSError, BadDocument."""
+        """Returns the `config` object of the image's config, and its layers. Blocks. Raises OSError, BadDocument."""
         parsed = parse_config(self.path(image.config).read_bytes())
         settings = parsed.config.get("config")
-        layers = [Layer(self.path(each), diff) for each, diff in zip(image.layers, parsed.diff_ids, strict=True)]
+        layers = [Layer(self.path(digest), diff) for digest, diff in zip(image.layers, parsed.diff_ids, strict=True)]
         return settings if isinstance(settings, dict) else {}, layers
 
     async def present(self, reference: str) -> bool:
         found = self.find(reference)
-        return found is not None and all(self.path(each).exists() for each in found[1].blobs)
+        return found is not None and all(self.path(digest).exists() for digest in found[1].blobs)
 
     async def target(self, reference: str) -> str:
         return found[1].target if (found := self.find(reference)) else ""
@@ -158,6 +161,7 @@ class ImageStore:
             return ()
 
     async def keep(self, digest: str, signatures: Sequence[Signed]) -> None:
+        """Stores the signatures of a manifest or index, if that is in the store."""
         if self.path(digest).exists():
             await asyncio.to_thread(write_private, self._signatures(digest), encode(signatures))
 
@@ -165,7 +169,7 @@ class ImageStore:
         return self.root / "signatures" / self.path(digest).name
 
     def images(self) -> list[Image]:
-        return [_described(name, each) for name, each in sorted(self._images.items())]
+        return [_described(name, image) for name, image in sorted(self._images.items())]
 
     async def name(self, images: Mapping[str, StoredImage]) -> None:
         """Names images whose blobs are stored. An image that loses its tag keeps its digest as a name, because a
@@ -189,9 +193,9 @@ class ImageStore:
 
     async def prune(self, keep: Iterable[str], *, unused_for_ms: int, enough: Callable[[], bool] | None) -> list[Image]:
         """Removes unused images, the longest unused first, until there is `enough` space."""
-        kept = {found[0] for each in keep if (found := self.find(each))}
+        kept = {found[0] for reference in keep if (found := self.find(reference))}
         removed = []
-        for name, image in sorted(self._images.items(), key=lambda each: each[1].used_at_ms):
+        for name, image in sorted(self._images.items(), key=lambda item: item[1].used_at_ms):
             if name in kept or image.used_at_ms > self._now_ms() - unused_for_ms or (enough and enough()):
                 continue
             removed.append(_described(name, self._images.pop(name)))
@@ -203,8 +207,8 @@ class ImageStore:
 
     def sweep(self) -> None:
         """Deletes the blobs and signatures of no image, and downloads that were given up."""
-        used = {self.path(each).name for image in self._images.values() for each in image.blobs}
-        used |= {self.path(each).name for each in self._held}
+        used = {self.path(digest).name for image in self._images.values() for digest in image.blobs}
+        used |= {self.path(digest).name for digest in self._held}
         for path in (*(self.root / "blobs").iterdir(), *(self.root / "signatures").iterdir()):
             with contextlib.suppress(FileNotFoundError):
                 recent = path.suffix == ".part" and path.stat().st_mtime > self._now_ms() / 1000 - _PARTIAL_KEPT_S
@@ -213,33 +217,38 @@ class ImageStore:
 
     async def _save(self) -> None:
         async with self._saving:
-            index = {"format": FORMAT, "images": {n: dataclasses.asdict(e) for n, e in sorted(self._images.items())}}
+            index = {
+                "format": FORMAT,
+                "images": {n: dataclasses.asdict(image) for n, image in sorted(self._images.items())},
+            }
             with full_disks():
                 await asyncio.to_thread(write_private, self.root / "index.json", json.dumps(index).encode())
 
     async def import_archive(self, path: Path, *, reference: str = "") -> list[Image]:
-        """Idempotent. Raises InvalidArgument for a bad archive, of which nothing is kept, and ResourceExhausted."""
+        """Imports and returns the images of an archive. Idempotent. Raises InvalidArgument for a bad archive, of which
+        nothing is kept, and ResourceExhausted."""
         found = await asyncio.to_thread(archive.read_archive, path, platform=this_platform(), reference=reference)
         named: dict[str, StoredImage] = {}
         try:
             with contextlib.ExitStack() as held, full_disks():
-                for each in found:
-                    documents = tuple(blob.digest for blob in (*each.indexes, each.manifest))
-                    layers = tuple(blob.digest for blob in each.layers)
-                    image = StoredImage(documents, each.config.digest, layers, each.size_bytes, Origin.IMPORTED)
+                for archived in found:
+                    documents = tuple(blob.digest for blob in (*archived.indexes, archived.manifest))
+                    layers = tuple(blob.digest for blob in archived.layers)
+                    image = StoredImage(documents, archived.config.digest, layers, archived.size_bytes, Origin.IMPORTED)
                     held.enter_context(self.holding(image.blobs))
-                    await asyncio.to_thread(self._copy, path, each)
-                    if not any(name.startswith(_BUILT_IN) for name in each.names):
+                    await asyncio.to_thread(self._copy, path, archived)
+                    if not any(name.startswith(_BUILT_IN) for name in archived.names):
                         await asyncio.to_thread(self._try_unpacking, image)
-                    if each.signatures:
-                        await self.keep(image.target, (*each.signatures, *await self.signatures(image.target)))
-                    named |= dict.fromkeys(each.names, image)
+                    if archived.signatures:
+                        await self.keep(image.target, (*archived.signatures, *await self.signatures(image.target)))
+                    named |= dict.fromkeys(archived.names, image)
                 await self.name(named)
         finally:
             self.sweep()
         return [_described(name, image) for name, image in named.items()]
 
     def _copy(self, path: Path, image: archive.ArchivedImage) -> None:
+        """Copies an archived image's blobs into the store, and verifies their digests."""
         with path.open("rb") as source:
             for blob in (*image.indexes, image.manifest, image.config, *image.layers):
                 check_space(self.root, needed=blob.size)
@@ -257,15 +266,16 @@ class ImageStore:
                     partial.unlink(missing_ok=True)
 
     def _try_unpacking(self, image: StoredImage) -> None:
-        """So that a bad archive never replaces an image that works."""
+        """Unpacks an image once and deletes the result, so that a bad archive never replaces an image that works."""
         trial = self.root / f"trial-{uuid.uuid4().hex}"
         unpack(self.contents(image)[1], trial)
         delete(trial)
 
     def blob(self, repository: str, digest: str) -> ImageBlob:
-        """For other nodes: only a blob of an image of that repository. Raises NotFound (BlobNotFound)."""
+        """Returns a blob for other nodes, only if it belongs to an image of that repository. Raises NotFound
+        (BlobNotFound)."""
         wanted = _repository(repository)
-        known = any(digest in each.blobs and _repository(name) == wanted for name, each in self._images.items())
+        known = any(digest in image.blobs and _repository(name) == wanted for name, image in self._images.items())
         if not known or not self.path(digest).exists():
             raise NotFound(f"no image of {repository} on this node has {digest}", reason=BLOB_NOT_FOUND)
 
@@ -280,6 +290,7 @@ class ImageStore:
 
 @contextlib.contextmanager
 def full_disks() -> Iterator[None]:
+    """Converts any OSError in the block to ResourceExhausted (DiskFull)."""
     try:
         yield
     except OSError as error:
@@ -291,6 +302,7 @@ def _described(name: str, image: StoredImage) -> Image:
 
 
 def _repository(name: str) -> object:
+    """Returns a key that is equal for names of the same registry and repository."""
     try:
         reference = references.parse(name)
     except InvalidArgument:

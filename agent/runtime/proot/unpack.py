@@ -54,8 +54,8 @@ class Abandoned(Exception):
 
 
 def unpack(layers: Sequence[Layer], root: Path, *, wanted: Callable[[], bool] = lambda: True) -> None:
-    """Creates `root`, and removes it after a failure. Raises InvalidArgument (BadArchive), ResourceExhausted
-    (DiskFull), and Abandoned once `wanted` is false."""
+    """Unpacks the layers into the new directory `root`, and removes it after a failure. Raises InvalidArgument
+    (BadArchive), ResourceExhausted (DiskFull), and Abandoned once `wanted` is false."""
     try:
         root.mkdir(mode=0o755)
         unpacker = _Unpacker(root, wanted)
@@ -72,8 +72,8 @@ def unpack(layers: Sequence[Layer], root: Path, *, wanted: Callable[[], bool] = 
 
 
 def inside(root: Path, path: str) -> Path:
-    """Where a container with this root finds `path`. The result has no symbolic link, and need not exist. Raises
-    OSError for a loop of links."""
+    """Returns the host path at which a container with this root finds `path`. The result has no symbolic link, and need
+    not exist. Raises OSError for a loop of links."""
     trail: list[str] = []
     pending, followed = path.split("/")[::-1], 0
     while pending:
@@ -96,7 +96,7 @@ def inside(root: Path, path: str) -> Path:
 
 
 def entry_at(root: Path, path: str) -> Path:
-    """As `inside`, but the last component is not followed."""
+    """Works like `inside`, but does not follow the last component."""
     parent, name = os.path.split(path.rstrip("/"))
     return inside(root, path) if name in ("", ".", "..") else inside(root, parent) / name
 
@@ -110,7 +110,7 @@ def remove(path: Path) -> None:
 
 
 class _Hashed:
-    """A layer's uncompressed bytes."""
+    """Hashes and limits a layer's uncompressed bytes as they are read."""
 
     def __init__(self, source: IO[bytes]) -> None:
         self._source = source
@@ -136,7 +136,7 @@ class _Header(tarfile.TarInfo):
 
 
 @contextmanager
-def _opened(path: Path) -> Iterator[Any]:
+def _open_decompressed(path: Path) -> Iterator[Any]:
     with path.open("rb") as file:
         magic = file.peek(4)[:4]
         if magic.startswith(b"\x1f\x8b"):
@@ -156,7 +156,7 @@ class _Unpacker:
 
     def apply(self, layer: Layer) -> None:
         self._written = set()
-        with _opened(layer.path) as source:
+        with _open_decompressed(layer.path) as source:
             stream: Any = _Hashed(source)
             with tarfile.open(fileobj=stream, mode="r|", tarinfo=_Header) as archive:
                 while (member := archive.next()) is not None:
@@ -183,6 +183,7 @@ class _Unpacker:
             self._create(archive, member, path)
 
     def _count(self, size: int) -> None:
+        """Counts one entry, and raises if the caller has given up, a limit is exceeded, or the disk is nearly full."""
         if not self._wanted():
             raise Abandoned
         self._entries, self._bytes = self._entries + 1, self._bytes + max(size, 0) + _ENTRY_BYTES
@@ -193,6 +194,7 @@ class _Unpacker:
             self._checked_bytes = self._bytes + _CHECK_BYTES
 
     def _note(self, path: Path) -> None:
+        """Creates the path's parents, and records it and them as written by the current layer."""
         if str(path.parent) not in self._written:
             path.parent.mkdir(mode=0o755, parents=True, exist_ok=True)
         while path != self._root and str(path) not in self._written:
@@ -200,6 +202,7 @@ class _Unpacker:
             path = path.parent
 
     def _remove_lower(self, path: Path, *, itself: bool) -> None:
+        """Applies a whiteout: removes what lower layers put below `path`, and with `itself` the path too."""
         if itself and str(path) not in self._written:
             if os.path.lexists(path):
                 remove(path)

@@ -1,4 +1,4 @@
-"""The WebAssembly runtime, for devices that cannot run containers.
+"""Implements the WebAssembly runtime, for nodes that cannot run containers.
 
 `host.py` (wasmtime) runs each module in its own process, with the shim, cgroups, Landlock rules and seccomp filter of
 the process runtime. A module therefore survives the agent and is adopted after a restart, and an engine vulnerability

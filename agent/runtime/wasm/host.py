@@ -59,14 +59,14 @@ def _complain(text: str) -> None:
 
 
 def check(path: str) -> int:
-    """Whether `run` can start this module."""
+    """Returns the exit status 0 if `run` can start this module, and NOT_A_MODULE otherwise."""
     import wasmtime
 
     return NOT_A_MODULE if _compiled(wasmtime.Engine(), path) is None else 0
 
 
 def _compiled(engine: Engine, path: str) -> Module | None:
-    """The compiled module, or `PROBE` without a path. If it cannot be run, prints the reason and returns None."""
+    """Compiles the module, or `PROBE` without a path. If it cannot be run, prints the reason and returns None."""
     import wasmtime
 
     try:
@@ -112,6 +112,7 @@ def run(options: argparse.Namespace) -> int:
     stopped = threading.Event()
 
     def listen() -> None:
+        """Waits for SIGTERM or SIGINT, then interrupts the module."""
         signal.sigwait({signal.SIGTERM, signal.SIGINT})
         stopped.set()
         engine.increment_epoch()
@@ -135,7 +136,8 @@ def run(options: argparse.Namespace) -> int:
 
 
 def _survive_traps() -> None:
-    """The engine tries openat2 and statx, and does without them after ENOSYS."""
+    """Makes system calls that raise SIGSYS return ENOSYS. The engine tries openat2 and statx, and then does without
+    them."""
     spec = importlib.util.spec_from_file_location("sigsys", SIGSYS)
     assert spec is not None
     assert spec.loader is not None

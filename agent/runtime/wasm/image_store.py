@@ -21,7 +21,8 @@ class ModuleStore:
         return bool(await self.target(reference))
 
     async def target(self, reference: str) -> str:
-        """For an imported module, this is the file's own digest."""
+        """Returns the digest that the name points to; empty if it is not stored. For an imported module, that is the
+        file's."""
         try:
             return (await asyncio.to_thread(self._modules.find, reference))[1].identity
         except FailedPrecondition:

@@ -40,8 +40,8 @@ _TOUCH_INTERVAL_MS: Final = 5 * 60_000
 
 @dataclass(frozen=True, slots=True)
 class Module:
-    """`digest` is the file's digest. `manifest` is the digest that the registry resolved the name to; empty if
-    imported."""
+    """Describes a stored module. `digest` is the file's digest. `manifest` is the digest that the registry resolved the
+    name to; empty if imported."""
 
     digest: str
     manifest: str = ""
@@ -49,18 +49,19 @@ class Module:
 
     @property
     def identity(self) -> str:
-        """The digest that users and signatures refer to."""
+        """Returns the digest that users and signatures refer to."""
         return self.manifest or self.digest
 
 
 def is_module(path: Path) -> bool:
-    """Whether the file begins as a binary module does."""
+    """Returns whether the file begins as a binary module does."""
     with path.open("rb") as file:
         return file.read(len(MAGIC)) == MAGIC
 
 
 class Modules:
-    """`root` is created with the first module. Every method blocks, and may be called from any thread."""
+    """Stores modules in `root`, which is created with the first one. Every method blocks, and may be called from any
+    thread."""
 
     def __init__(self, root: Path) -> None:
         self._root = root
@@ -75,7 +76,7 @@ class Modules:
         ]
 
     def find(self, reference: str) -> tuple[Path, Module]:
-        """The module's file and its record. Raises FailedPrecondition (ImageMissing)."""
+        """Returns the module's file and its record. Raises FailedPrecondition (ImageMissing)."""
         known = self._read()
         module = known.get(_spelled(reference, known))
         if module is None or not (path := self._path(module.digest)).exists():
@@ -99,8 +100,8 @@ class Modules:
         return self._store(file, reference, "", 0)
 
     def add_pulled(self, file: Path, reference: str, *, manifest: str, now_ms: int) -> Image:
-        """Like `add`, for a module from a registry. It is not compiled here, but only in the confined engine process.
-        Raises InvalidArgument if the file is not a module."""
+        """Works like `add`, for a module from a registry. It is not compiled here, but only in the confined engine
+        process. Raises InvalidArgument if the file is not a module."""
         if not is_module(file):
             raise InvalidArgument("the file contains no WebAssembly module", reason="BadImage")
         return self._store(file, reference, manifest, now_ms, put=_link)
@@ -127,7 +128,7 @@ class Modules:
                 put(file, temporary)
                 temporary.chmod(0o444)
                 put_in_place(temporary, path)
-            others = {name: each for name, each in self._read().items() if full_name(name) != full_name(reference)}
+            others = {name: other for name, other in self._read().items() if full_name(name) != full_name(reference)}
             self._write({**others, reference: module})
         log.info("module.stored", reference=reference, digest=module.identity)
         return Image(reference, module.identity, path.stat().st_size, used_at_ms=now_ms)
@@ -151,7 +152,7 @@ class Modules:
     ) -> Sequence[Image]:
         """Removes pulled modules, least recently used first. Imported modules are kept, as they cannot be fetched
         again. A running module has its own hard link. `keep` has names as in specs; `now_ms` is the wall clock."""
-        kept = {full_name(each) for each in keep}
+        kept = {full_name(reference) for reference in keep}
         removed = []
         with self._changing:
             known = self._read()
@@ -174,16 +175,17 @@ class Modules:
         return removed
 
     def signatures(self, digest: str) -> Path:
-        """Where the signatures of a manifest are kept."""
+        """Returns the path of the file with a manifest's signatures."""
         return self._root / "signatures" / f"{digest.removeprefix('sha256:')}.json"
 
     def has_manifest(self, digest: str) -> bool:
-        """Whether a stored module was pulled through this manifest or index."""
+        """Returns whether a stored module was pulled through this manifest or index."""
         return any(module.manifest == digest for module in self._read().values())
 
     @contextlib.contextmanager
     def partial(self, digest: str) -> Iterator[Path]:
-        """The file that a layer is pulled into. If the block fails, it is kept for the next attempt."""
+        """Yields the file that a layer is pulled into, and deletes it afterwards. If the block fails, it is kept for a
+        retry."""
         path = self._root / "partial" / digest.removeprefix("sha256:")
         path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
         self._root.chmod(0o711)
@@ -207,11 +209,13 @@ class Modules:
             return {}
 
     def _write(self, names: Mapping[str, Module]) -> None:
-        write_private(self._names, json.dumps({name: asdict(m) for name, m in names.items()}, indent=1).encode())
+        write_private(
+            self._names, json.dumps({name: asdict(module) for name, module in names.items()}, indent=1).encode()
+        )
 
 
 def _spelled(reference: str, known: Collection[str]) -> str:
-    """The spelling of this name in `known`; the reference itself if it is not there."""
+    """Returns the spelling of this name in `known`; the reference itself if it is not there."""
     if reference in known:
         return reference
     full = full_name(reference)
@@ -219,7 +223,7 @@ def _spelled(reference: str, known: Collection[str]) -> str:
 
 
 def full_name(reference: str) -> str:
-    """The canonical form of a name: with its tag if it names a registry, else without `:latest`."""
+    """Returns the canonical form of a name: with its tag if it names a registry, else without `:latest`."""
     if not references.names_registry(reference):
         return reference.removesuffix(":latest")
     try:

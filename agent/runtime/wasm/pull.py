@@ -45,7 +45,7 @@ _CHECK_EVERY: Final = 16  # free space is checked after this many pieces
 
 
 class ModulePuller:
-    """Event loop only. `now_ms` is the wall clock."""
+    """Pulls modules. Event loop only. `now_ms` is the wall clock."""
 
     def __init__(self, modules: Modules, registry: Registry, *, now_ms: Callable[[], int]) -> None:
         self._modules = modules
@@ -72,7 +72,8 @@ class ModulePuller:
             raise FailedPrecondition(f"{reference} is not a module: {error.message}", reason="BadManifest") from None
 
     async def _below(self, document: Document, reference: Reference, *, depth: int) -> Mapping[str, Any]:
-        """The module's layer: from this manifest, or from an index's entry for this runtime."""
+        """Returns the descriptor of the module's layer: from this manifest, or from an index's entry for this
+        runtime."""
         content = parse_document(document.data)
         if "manifests" not in content:
             return await self._only_layer(content, reference)
@@ -141,7 +142,7 @@ class ModulePuller:
             raise mismatch(f"the layer {digest} of {reference} does not match its digest")
 
     def _take(self, layer_file: Path, layer: Mapping[str, object], name: str, target: str) -> Image:
-        """Blocks."""
+        """Adds the module in a downloaded layer to the store, unpacking it if needed. Blocks."""
         if layer.get("mediaType") in MODULE_TYPES:
             return self._modules.add_pulled(layer_file, name, manifest=target, now_ms=self._now_ms())
         unpacked = layer_file.with_suffix(".wasm")
@@ -153,8 +154,8 @@ class ModulePuller:
 
 
 def _fitting(manifests: object, name: str) -> Sequence[Mapping[str, object]]:
-    """The candidate descriptors for this runtime: first with a matching platform, then without a platform. Never empty.
-    Raises BadDocument, or FailedPrecondition(PlatformMissing)."""
+    """Returns the candidate descriptors for this runtime: first with a matching platform, then without a platform. The
+    result is never empty. Raises BadDocument, or FailedPrecondition(PlatformMissing)."""
     stated = [
         descriptor
         for platform in _PLATFORMS
@@ -163,12 +164,12 @@ def _fitting(manifests: object, name: str) -> Sequence[Mapping[str, object]]:
     ]
     if not stated:
         return candidates(manifests, _PLATFORMS[0], name=name)
-    silent = [each for each in choose_platform(manifests, _PLATFORMS[0]) if each not in stated]
+    silent = [entry for entry in choose_platform(manifests, _PLATFORMS[0]) if entry not in stated]
     return [*stated, *silent][:TRIED_MAX]
 
 
 def _begun(path: Path, digest: str, size: int) -> tuple[Any, int]:
-    """The hash and size of the partial file. Discards a file that cannot be part of the layer. Blocks."""
+    """Returns the hash and size of the partial file. Discards a file that cannot be part of the layer. Blocks."""
     hasher, have = hashlib.sha256(), 0
     with contextlib.suppress(FileNotFoundError), path.open("rb") as file:
         hasher, have = hashlib.file_digest(file, "sha256"), file.tell()

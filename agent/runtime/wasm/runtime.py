@@ -53,7 +53,8 @@ _PARTIAL_KEPT_S: Final = 24 * 3600.0
 
 
 class WasmRuntime(ProcessRuntime):
-    """`directory` is laid out like the process runtime's, but is separate. Modules are stored under it."""
+    """Runs WebAssembly modules. `directory` is laid out like the process runtime's, but is separate, and stores the
+    modules."""
 
     name = "wasm"
     runs_programs = False
@@ -108,7 +109,7 @@ class WasmRuntime(ProcessRuntime):
         await super().close()
 
     async def purge(self) -> None:
-        """Also removes the modules."""
+        """Removes all sandboxes and state, as the process runtime does, and also the modules."""
         await super().purge()
         await asyncio.to_thread(state.delete, self._top)
 
@@ -143,7 +144,7 @@ class WasmRuntime(ProcessRuntime):
         self, sandbox: Sandbox, container: Container, folder: state.ReplicaDirectory, attempt: int
     ) -> ContainerView:
         found = await asyncio.to_thread(self._modules.find, container.module)
-        demands = _demanded(sandbox, container)
+        demands = _signature_demands(sandbox, container)
         # A module that already ran here is exempt from later policy changes. Any other module is verified again, as it
         # may have changed since `prepare_image`.
         if demands and self._ran(sandbox, container) != found[1].identity:
@@ -157,7 +158,7 @@ class WasmRuntime(ProcessRuntime):
             del self._found[key]
 
     def _ran(self, sandbox: Sandbox, container: Container) -> str:
-        """The identity of the module that this container last ran; empty if it never started."""
+        """Returns the identity of the module that this container last ran; empty if it never started."""
         attempt = state.ReplicaDirectory(self._directory, sandbox.replica_id).attempt(container.name)
         return records.one(attempt.spec(), _IDENTITY) if attempt is not None else ""
 
@@ -168,6 +169,7 @@ class WasmRuntime(ProcessRuntime):
         return False
 
     def _program(self, container: Container, folder: state.ReplicaDirectory) -> Container:
+        """Links the module into the replica's directory, and returns the container with `host.py` as its process."""
         path, _ = self._found[folder.replica_id, container.name]
         # Link the module into the replica's directory, as the sandbox can see no other file of the agent.
         link = folder.work / MODULE
@@ -182,7 +184,10 @@ class WasmRuntime(ProcessRuntime):
             argv.append(f"--memory={limits.memory_bytes}")
         argv += [f"--env={variable.name}" for variable in container.env]
         for files in _secret_files(container, folder):
-            argv += [f"--files={files}", *(f"--mount={mount_target(m.mount_path)}" for m in container.volume_mounts)]
+            argv += [
+                f"--files={files}",
+                *(f"--mount={mount_target(mount.mount_path)}" for mount in container.volume_mounts),
+            ]
         argv += ["--data=.", *(f"--argument={argument}" for argument in container.args)]
         resources = replace(
             container.resources,
@@ -230,12 +235,13 @@ class WasmRuntime(ProcessRuntime):
         return self._manager
 
     async def prepare_image(self, sandbox: Sandbox, container: Container, *, tell: Callable[[str, str], None]) -> str:
-        """A module whose name includes a registry is pulled like an image; others must have been imported."""
+        """Fetches the engine and the secrets, and pulls a module whose name includes a registry; others must have been
+        imported."""
         if not container.module:
             return ""
         await parts.OWN.ensure(WASM, tell=tell)
         await self._fetch_secrets(sandbox, container)
-        demands, manager = _demanded(sandbox, container), self._images()
+        demands, manager = _signature_demands(sandbox, container), self._images()
         ran = self._ran(sandbox, container) if demands else ""
         if names_registry(container.module):
             secrets = PullSecrets.of(sandbox.namespace, sandbox.spec)
@@ -275,29 +281,30 @@ class WasmRuntime(ProcessRuntime):
 
 
 def _secret_files(container: Container, folder: state.ReplicaDirectory) -> list[str]:
-    """The directory with the container's secret volumes, if it has any."""
+    """Returns a list with the directory of the container's secret volumes; empty if it has none."""
     in_memory = memory.find(folder.path) if container.volume_mounts else None
     return [] if in_memory is None else [str(files_directory(in_memory, container.name))]
 
 
-def _demanded(sandbox: Sandbox, container: Container) -> list[SignatureDemand]:
+def _signature_demands(sandbox: Sandbox, container: Container) -> list[SignatureDemand]:
     return [demand for demand in sandbox.signatures if demand.reference == container.module]
 
 
 def _missing() -> str:
-    """Why modules cannot run here, or "". An engine that is a part of the release is fetched for the first module."""
+    """Returns why modules cannot run here, or "". An engine that is a part of the release is fetched for the first
+    module."""
     return "" if parts.OWN.missing([WASM]) or importlib.util.find_spec("wasmtime") else "wasmtime is not installed"
 
 
 def _interpreter() -> list[str]:
-    """The paths that the host process reads: Python, its packages, the engine and `host.py`."""
+    """Returns the paths that the host process reads: Python, its packages, the engine and `host.py`."""
     spec = importlib.util.find_spec("wasmtime")
     engine = [str(Path(spec.origin).parent.parent)] if spec is not None and spec.origin else []
     return sorted({sys.prefix, sys.base_prefix, *engine, str(HOST), SIGSYS})
 
 
 def _everyone_reaches() -> bool:
-    """Whether other users can traverse all directories above the interpreter and `host.py`."""
+    """Returns whether other users can traverse all directories above the interpreter and `host.py`."""
     places = [Path(os.path.realpath(sys.executable)), Path(sys.prefix), *map(Path, _interpreter())]
     return all(parent.stat().st_mode & stat.S_IXOTH for place in places for parent in place.parents)
 

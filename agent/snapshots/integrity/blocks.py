@@ -1,4 +1,4 @@
-"""The digests of the blocks of a file, which compare it with its copy and with its earlier self.
+"""Computes the digests of a file's blocks, which compare it with its copy and with its earlier self.
 
 A block is that of the file systems, so that a copy has the same holes and fits wherever the original did. A digest is
 compared only with the earlier one of the same block, so 64 bits miss one change in 2^64. The seed is random, which
@@ -24,15 +24,16 @@ UNKNOWN: Final = b"\xff" * DIGEST_BYTES
 
 
 def whole_file(descriptor: int, size: int) -> list[Segment]:
+    """Returns the segments of a file's data, without its holes."""
     return [Segment(start, end, descriptor, start) for start, end in data_ranges(descriptor, size)]
 
 
 def without(segments: Sequence[Segment], removed: list[Range]) -> list[Segment]:
-    """`removed` must be sorted and free of overlaps."""
+    """Returns the segments without the `removed` ranges, which must be sorted and free of overlaps."""
     if not removed:
         return list(segments)
     left, index = [], 0
-    for start, end in tree.without([each[:2] for each in segments], removed):
+    for start, end in tree.without([segment[:2] for segment in segments], removed):
         while segments[index].end < end:
             index += 1
         whole = segments[index]
@@ -41,7 +42,8 @@ def without(segments: Sequence[Segment], removed: list[Range]) -> list[Segment]:
 
 
 def pieces(segments: Sequence[Segment]) -> Iterator[tuple[int, bytes]]:
-    """The offset and the bytes of the data, in pieces that end with their group at the latest. Raises OSError."""
+    """Yields the offset and the bytes of the data, in pieces that end with their group at the latest. Raises
+    OSError."""
     for run in staging.runs(segments):
         offset, parts = run[0].start, list[Segment]()
         for start, end, source, source_offset in run:
@@ -60,12 +62,12 @@ def digests(data: bytes | memoryview, seed: int) -> bytes:
 
 
 def span(start: int, end: int) -> Range:
-    """The numbers of the blocks that these bytes touch."""
+    """Returns the range of block numbers that these bytes touch."""
     return start // BLOCK_BYTES, -(-end // BLOCK_BYTES)
 
 
 def merged(ranges: list[Range]) -> list[Range]:
-    """Joins those that touch. They must be sorted."""
+    """Joins the ranges that touch or overlap. They must be sorted."""
     joined = ranges[:1]
     for start, end in ranges[1:]:
         if start <= joined[-1][1]:
@@ -76,6 +78,7 @@ def merged(ranges: list[Range]) -> list[Range]:
 
 
 def by_group(ranges: Iterable[Range]) -> Iterator[Range]:
+    """Splits the ranges at the boundaries of groups."""
     for first, end in ranges:
         start = first
         while start < end:

@@ -1,4 +1,4 @@
-"""The digests of the blocks of one copy's files, and the blocks that no longer have them, in `UID/checksums.db`.
+"""Stores the block digests of one copy's files, and the blocks that no longer have them, in `UID/checksums.db`.
 
 Whoever reads a whole file of a volume records it, with the size and times that it had. The target of a round records
 what it receives. The database is only a witness: if it is lost, or the disk has no room for it, files are recorded
@@ -56,7 +56,7 @@ class BadBlock(NamedTuple):
 
 
 class Finding(NamedTuple):
-    """A damaged file, with the size and mtime at which it was found."""
+    """Describes a damaged file, with the size and mtime at which it was found."""
 
     path: Parents
     size: int
@@ -66,8 +66,9 @@ class Finding(NamedTuple):
 
 
 class Checksums:
-    """`volume`: the copy's directory on the node's own disk. Several processes may use it at once. Methods block, and
-    raise nothing: `failed` tells that something was not stored. Changes take effect with `flush` or `close`."""
+    """Reads and writes the checksum database of one copy. `volume`: the copy's directory on the node's own disk.
+    Several processes may use it at once. Methods block, and raise nothing: `failed` tells that something was not
+    stored. Changes take effect with `flush` or `close`."""
 
     def __init__(self, volume: Path) -> None:
         self.failed, self.boot = False, boot_id()
@@ -91,7 +92,8 @@ class Checksums:
             discard(self._volume)
 
     def flush(self) -> None:
-        """After a failure nothing more is stored, because it could name digests that were not."""
+        """Writes the buffered statements. After a failure nothing more is stored, because it could name digests that
+        were not."""
         buffered, self._buffered = self._buffered, []
         try:
             with self._database:
@@ -108,11 +110,12 @@ class Checksums:
         self.write("REPLACE INTO notes VALUES (?, ?)", name, value)
 
     def holds_for(self, token: str) -> bool:
-        """Whether they are those of a copy that has had the round with this token."""
+        """Returns whether the checksums are those of a copy that has had the round with this token."""
         return bool(token) and self.note("round") == token
 
     def vouch(self, token: str) -> None:
-        """An empty token: the copy is damaged, or its checksums are."""
+        """Records the round that the checksums belong to. An empty token means that the copy is damaged, or they
+        are."""
         self.set_note("round", token)
         self.flush()
 
@@ -123,11 +126,11 @@ class Checksums:
         )
 
     def parts(self, version: int) -> list[int]:
-        """The numbers of the groups outside which the file has only holes."""
+        """Returns the numbers of the groups outside which the file has only holes."""
         return [part for (part,) in self.read("SELECT part FROM digests WHERE version = ? ORDER BY part", version)]
 
     def group(self, version: int, part: int) -> bytes | None:
-        """None if the database has none, or is damaged there itself."""
+        """Returns the digests of one group of a file, or None if the database has none, or is damaged there itself."""
         rows = self.read("SELECT digests, crc FROM digests WHERE version = ? AND part = ?", version, part)
         return rows[0][0] if rows and type(rows[0][0]) is bytes and zlib.crc32(rows[0][0]) == rows[0][1] else None
 
@@ -135,7 +138,7 @@ class Checksums:
         self.write("REPLACE INTO digests VALUES (?, ?, ?, ?)", version, part, found, zlib.crc32(found))
 
     def put(self, status: os.stat_result, version: int) -> None:
-        """From now on, the file must have these digests for as long as it has this size and these times."""
+        """Records that the file must have this version's digests for as long as it has this size and these times."""
         earlier = "DELETE FROM digests WHERE version IN (SELECT version FROM files WHERE inode = ? AND version != ?)"
         self.write(earlier, _key(status.st_ino), version)
         stamp = status.st_size, str(status.st_mtime_ns), status.st_ctime_ns, self.boot  # an mtime can exceed 64 bits
@@ -152,11 +155,12 @@ class Checksums:
         return [inode % 2**64 for (inode,) in self.read("SELECT inode FROM files")]
 
     def lost(self) -> list[list[Any]]:
-        """The missing entries that `lost_files` has named."""
+        """Returns the missing entries that `lost_files` has named."""
         return list(json.loads(self.note("lost") or "[]")) if self.note("missing") else []
 
     def set_finding(self, inode: int, finding: Finding | None) -> None:
-        """Takes effect at once, and is reported after `publish` or `close`."""
+        """Stores a file's damage, or clears it for None. It takes effect at once, and is reported after `publish` or
+        `close`."""
         if self.findings.get(inode) == finding:
             return
         self.write("DELETE FROM damaged WHERE inode = ?", _key(inode))
@@ -169,7 +173,7 @@ class Checksums:
             self.write(
                 "INSERT INTO damaged VALUES (?, ?, ?, ?, ?)", _key(inode), b"/".join(path), size, str(mtime_ns), certain
             )
-            self._buffered += [("INSERT INTO blocks VALUES (?, ?, ?, ?)", (_key(inode), *each)) for each in blocks]
+            self._buffered += [("INSERT INTO blocks VALUES (?, ?, ?, ?)", (_key(inode), *block)) for block in blocks]
         self._is_published = False
         self.flush()
 
@@ -182,8 +186,11 @@ class Checksums:
                 self.findings = self._findings()
             elif not self.findings:
                 return  # they may only be unreadable
-            files = [(each.path, len(each.blocks) * BLOCK_BYTES, not each.certain) for each in self.findings.values()]
-            lost = [tuple(each[0].encode("latin-1").split(b"/")) for each in self.lost()]
+            files = [
+                (finding.path, len(finding.blocks) * BLOCK_BYTES, not finding.certain)
+                for finding in self.findings.values()
+            ]
+            lost = [tuple(entry[0].encode("latin-1").split(b"/")) for entry in self.lost()]
             damage.write(self._volume, damage.report(files, missing=self.note("missing") or 0, lost=lost))
 
     def read(self, query: str, *values: object) -> list[Any]:
@@ -220,7 +227,8 @@ class Recording:
         self._is_aligned = True
 
     def add(self, offset: int, data: bytes | memoryview, found: bytes | None = None) -> None:
-        """`data` ends with its group at the latest. `found`: its digests, if the caller has them."""
+        """Adds the digests of data that ends with its group at the latest. `found`: those digests, if the caller has
+        them."""
         end = offset + len(data)
         self._is_aligned &= offset % BLOCK_BYTES == 0 and (end % BLOCK_BYTES == 0 or end == self._status.st_size)
         part, block = divmod(offset // BLOCK_BYTES, GROUP_BYTES // BLOCK_BYTES)
@@ -261,7 +269,8 @@ def discard(volume: Path) -> None:
 
 
 def _connect(path: Path | str) -> sqlite3.Connection:
-    """Opening an existing database writes nothing, so it works on a full disk."""
+    """Opens the database, and creates its schema if it is new. Opening an existing one writes nothing, as for a full
+    disk."""
     database = sqlite3.connect(path, timeout=_WAIT_S)
     try:
         if not (found := database.execute("PRAGMA user_version").fetchone()[0]):
@@ -275,4 +284,5 @@ def _connect(path: Path | str) -> sqlite3.Connection:
 
 
 def _key(inode: int) -> int:
+    """Returns the inode number as the signed 64-bit integer that SQLite stores."""
     return inode - 2**64 if inode >= 2**63 else inode

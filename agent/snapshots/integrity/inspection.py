@@ -62,7 +62,7 @@ class Disk:
         fcntl.fcntl(self._file, fcntl.F_SETFL, self._flags)
 
     def read(self, offset: int, length: int) -> bytes | None:
-        """At most a group. None if the disk cannot."""
+        """Reads at most a group. Returns None if the disk cannot read it."""
         try:
             if self._buffer is None:
                 return os.pread(self._file, length, offset)
@@ -75,7 +75,7 @@ class Disk:
             return None
 
     def blocks(self, offset: int, length: int) -> Iterator[bytes | None]:
-        """Each block, or None."""
+        """Yields each block of the range, or None for an unreadable one."""
         whole, failures = self.read(offset, length), 0
         for at in range(0, length, BLOCK_BYTES):
             if whole is not None:
@@ -87,7 +87,8 @@ class Disk:
 
 
 def read_from_disk(file: int, size: int) -> Iterator[tuple[int, bytes | None]]:
-    """The file's data and its offsets, in pieces that end with their group at the latest. None: an unreadable block."""
+    """Yields the file's data with its offsets, in pieces that end with their group at the latest; None for an
+    unreadable block."""
     ranges = data_ranges(file, size)
     with contextlib.closing(Disk(file)) as disk:
         if ranges and not disk.is_direct:
@@ -104,8 +105,8 @@ def is_unmodified(status: os.stat_result, known: Recorded | Finding) -> bool:
 
 
 def may_have_flipped(size: int, mtime_ns: int) -> bool:
-    """Whether single bits that differ under the same mtime are more likely damage than an edit. A small file seldom
-    rots, but its version number goes from 2 to 3. Reproducible builds date every version in 1970 or 1980."""
+    """Returns whether single bits that differ under the same mtime are more likely damage than an edit. A small file
+    seldom rots, but its version number goes from 2 to 3. Reproducible builds date every version in 1970 or 1980."""
     return size > BLOCK_BYTES and mtime_ns > 11 * 365 * 86_400 * 10**9
 
 
@@ -118,12 +119,12 @@ def has_same_stamp(one: os.stat_result, other: os.stat_result) -> bool:
 
 
 def is_good(block: bytes, digest: bytes, seed: int) -> bool:
-    """A range that was only allocated is a hole, or zeros, depending on the page cache."""
+    """Returns whether the block has this digest. Zeros match a hole, as an allocated range may be read as either."""
     return xxh3_64_digest(block, seed) == digest or (digest == HOLE and not block.strip(b"\0"))
 
 
 def differing(checksums: Checksums, disk: Disk, known: Recorded, part: int) -> list[BadBlock]:
-    """The blocks of one group that are not as recorded."""
+    """Returns the blocks of one group that are not as recorded."""
     expected, start = checksums.group(known.version, part), part * GROUP_BYTES
     if expected is None or start >= known.size:
         return []
@@ -154,16 +155,16 @@ def judge(
         if not has_same_stamp(os.fstat(file), status):  # a write sets the times before it changes any byte
             return False
         touched = status.st_ctime_ns != known.ctime_ns
-        readable = [each for each in found if each.bad]
+        readable = [block for block in found if block.bad]
         if touched and readable and not may_have_flipped(status.st_size, status.st_mtime_ns):
             return False
         if touched and not (
-            len(readable) <= FLIPS_MAX and all(_is_flipped(disk, each, checksums.seed) for each in readable)
+            len(readable) <= FLIPS_MAX and all(_is_flipped(disk, block, checksums.seed) for block in readable)
         ):
             return False
     if found:
         earlier = checksums.findings.get(status.st_ino)
-        blocks = {each.offset: each for each in (*(earlier.blocks if earlier else ()), *found)}
+        blocks = {block.offset: block for block in (*(earlier.blocks if earlier else ()), *found)}
         certain = not readable or (not touched and known.boot == checksums.boot) or bool(earlier and earlier.certain)
         checksums.set_finding(
             status.st_ino, Finding(path, known.size, known.mtime_ns, certain, sorted(blocks.values()))
@@ -172,7 +173,7 @@ def judge(
 
 
 def blame(checksums: Checksums, file: int, path: Parents, status: os.stat_result, offset: int, good: bytes) -> bool:
-    """An unmodified file should have `good` at `offset`, as its snapshot has. Records the damage, and returns True,
+    """Records the damage of an unmodified file that lacks `good` at `offset`, which its snapshot has. Returns True,
     unless the file's own checksums show that it is intact."""
     first = offset // BLOCK_BYTES * BLOCK_BYTES
     if (known := checksums.recorded(status.st_ino)) is not None and is_unmodified(status, known):
@@ -233,7 +234,8 @@ class Inspector:
         self._is_empty = not checksums.count() and not checksums.findings
 
     def examine(self, path: Parents, status: os.stat_result) -> Finding | None:
-        """Reads the file only if it looks unmodified, which is rare for a file that is about to be copied."""
+        """Returns the file's damage, or None. It reads the file only if that is known as damaged or looks unmodified,
+        which is rare for one that is about to be copied."""
         checksums, inode = self.checksums, status.st_ino
         if not self._is_empty and (inode not in self._seen or not has_same_stamp(self._seen[inode], status)):
             self._seen[inode], self._intact[inode] = status, False
@@ -248,8 +250,9 @@ class Inspector:
 
     @contextlib.contextmanager
     def recording(self, status: os.stat_result, *, whole: bool) -> Iterator[Recording | None]:
-        """Call `examine` first. `whole`: all data will be read, and any write since a freeze has changed the ctime. The
-        digests of a damaged file stay those of its good version."""
+        """Yields a Recording for the file's digests, or None if they should not be recorded. Call `examine` first.
+        `whole`: all data will be read, and any write since a freeze has changed the ctime. The digests of a damaged
+        file stay those of its good version."""
         if not whole or self._intact.get(status.st_ino) or status.st_ino in self.checksums.findings:
             yield None
             return
@@ -262,7 +265,7 @@ class Inspector:
 
 
 def refusal(checksums: Checksums, finding: Finding) -> FailedPrecondition:
-    """For a copy that could displace the good version."""
+    """Returns the error that refuses to copy a damaged file, because the copy could displace the good version."""
     space = "free space on the node's disk, and run `cloudlessctl volume scrub`"
     cause = (
         "is damaged, and the new copy would be too" if finding.certain else "may be damaged, or may have been edited"
@@ -275,15 +278,16 @@ def refusal(checksums: Checksums, finding: Finding) -> FailedPrecondition:
 
 
 def ranges_of(blocks: Iterable[BadBlock]) -> list[Range]:
-    return merged([(each.offset, each.offset + BLOCK_BYTES) for each in blocks])
+    return merged([(block.offset, block.offset + BLOCK_BYTES) for block in blocks])
 
 
 def unreadable(finding: Finding | None) -> list[Range]:
-    return ranges_of(each for each in finding.blocks if not each.bad) if finding else []
+    return ranges_of(block for block in finding.blocks if not block.bad) if finding else []
 
 
 def _compare(checksums: Checksums, file: int, path: Parents, status: os.stat_result, known: Recorded) -> bool:
-    """Reads through the page cache, as a copy does. Returns whether the recorded digests remain those of the file."""
+    """Compares the file with its recorded digests, and records any damage. Reads through the page cache, as a copy
+    does. Returns whether those digests remain the file's."""
     suspects = list[BadBlock]()
     with contextlib.closing(Disk(file, direct=False)) as disk:
         for part in checksums.parts(known.version):
@@ -300,20 +304,21 @@ def _compare(checksums: Checksums, file: int, path: Parents, status: os.stat_res
 def _still_bad(
     checksums: Checksums, disk: Disk, size: int, blocks: Iterable[BadBlock], *, any_change: bool
 ) -> Sequence[BadBlock]:
-    """`any_change`: otherwise a block that has yet another digest was rewritten, and is not bad."""
+    """Rereads the blocks, and returns those that are still bad. Unless `any_change`, one with yet another digest counts
+    as rewritten."""
     found = []
-    for each in blocks:
-        if each.offset >= size:
+    for suspect in blocks:
+        if suspect.offset >= size:
             continue
-        block = disk.read(each.offset, min(BLOCK_BYTES, size - each.offset))
+        block = disk.read(suspect.offset, min(BLOCK_BYTES, size - suspect.offset))
         bad = b"" if block is None else xxh3_64_digest(block, checksums.seed)
-        if block is None or bad == each.bad or (any_change and not is_good(block, each.good, checksums.seed)):
-            found.append(each._replace(bad=bad))
+        if block is None or bad == suspect.bad or (any_change and not is_good(block, suspect.good, checksums.seed)):
+            found.append(suspect._replace(bad=bad))
     return found
 
 
 def _is_flipped(disk: Disk, block: BadBlock, seed: int) -> bool:
-    """Whether changing one bit gives the block its recorded digest."""
+    """Returns whether changing one bit gives the block its recorded digest."""
     data = bytearray(disk.read(block.offset, BLOCK_BYTES) or b"")
     for index in range(len(data)):
         byte = data[index]

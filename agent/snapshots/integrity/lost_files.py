@@ -27,7 +27,7 @@ _TABLE: Final = "CREATE TABLE IF NOT EXISTS paths (path BLOB PRIMARY KEY, versio
 
 
 def record(checksums: Checksums, removed: Sequence[Parents], entries: Sequence[Entry]) -> None:
-    """Follows the plan of a round."""
+    """Updates the standby's list of paths by the plan of a round."""
     checksums.write(_TABLE)
     for path in map(b"/".join, removed):
         checksums.write("DELETE FROM paths WHERE path = ? OR (path > ? AND path < ?)", path, path + b"/", path + b"0")
@@ -42,7 +42,8 @@ def forget(checksums: Checksums) -> None:
 
 
 def find(checksums: Checksums, tree: Tree) -> None:
-    """Call it for a standby that is known to lack something."""
+    """Records which received entries are missing or of another type or size. Call it for a standby that lacks
+    something."""
     lost = []
     for path, version in checksums.read("SELECT * FROM paths ORDER BY path") if checksums.note("paths") else ():
         kind, size, _ = map(int, version.split())
@@ -53,11 +54,12 @@ def find(checksums: Checksums, tree: Tree) -> None:
 
 
 def bring_back(checksums: Checksums, tree: Tree, repository: Repository, snapshot: Reference) -> None:
-    """An entry that the application has written since counts as replaced, and stays."""
+    """Restores the lost entries from the snapshot. One that the application has written since counts as replaced, and
+    stays."""
     if not (lost := checksums.lost()):
         return
     entries, left = repository.entries(root := repository.root(snapshot)), []
-    by_path = {each.path: each for each in entries}
+    by_path = {entry.path: entry for entry in entries}
     for text, version, found_mtime_ns in lost:
         path = tuple(text.encode("latin-1").split(b"/"))
         if (status := _status(tree, path)) is not None and status.st_mtime_ns != found_mtime_ns:
@@ -73,7 +75,8 @@ def bring_back(checksums: Checksums, tree: Tree, repository: Repository, snapsho
 
 
 def _create(tree: Tree, entry: Entry, repository: Repository, root: Root, *, replacing: bool) -> bool:
-    """Returns False if the snapshot is damaged there. The application never sees a part of a file."""
+    """Creates the entry from the snapshot, and returns False if that is damaged there. No partial file is ever
+    visible."""
     if not stat.S_ISREG(entry.mode):
         restore.make(tree, tree, entry, ())
         restore.set_metadata(tree, entry)

@@ -33,15 +33,20 @@ Source = Callable[[int, Finding, Range], Iterable[bytes]]
 
 
 def repair(checksums: Checksums, tree: Tree, source: Source) -> None:
-    """Raises FailedPrecondition (FileInUse), after it has repaired the other files."""
+    """Rewrites the damaged blocks of which `source` has a good version. Raises FailedPrecondition (FileInUse), after it
+    has repaired the other files."""
     in_use = []
     for inode, finding, file in _damaged_files(checksums, tree):
         good: dict[int, bytes] = {}
-        digests = {each.offset: each.good for each in finding.blocks}
+        digests = {block.offset: block.good for block in finding.blocks}
         for start, end in by_group(inspection.ranges_of(finding.blocks)):
             for data in source(inode, finding, (start, end)):
                 blocks = ((at, data[at - start : at - start + BLOCK_BYTES]) for at in range(start, end, BLOCK_BYTES))
-                good |= {at: one for at, one in blocks if one and inspection.is_good(one, digests[at], checksums.seed)}
+                good |= {
+                    at: block
+                    for at, block in blocks
+                    if block and inspection.is_good(block, digests[at], checksums.seed)
+                }
         if good and _has_writer(file):
             in_use.append(damage.shown(finding.path))
         elif good:
@@ -58,7 +63,9 @@ def accept(checksums: Checksums, tree: Tree) -> None:
     """Takes the damaged files as they are, with zeros for unreadable blocks. Snapshots and the standby then follow."""
     for inode, finding, file in _damaged_files(checksums, tree):
         size = os.fstat(file).st_size
-        zeros = {each.offset: bytes(min(BLOCK_BYTES, size - each.offset)) for each in finding.blocks if not each.bad}
+        zeros = {
+            block.offset: bytes(min(BLOCK_BYTES, size - block.offset)) for block in finding.blocks if not block.bad
+        }
         checksums.forget(inode)
         _write(checksums, finding, file, zeros, unshare=True)
         checksums.set_finding(inode, None)
@@ -70,14 +77,19 @@ def accept(checksums: Checksums, tree: Tree) -> None:
 def from_snapshot(repository: Repository, snapshot: Reference) -> Source:
     root = repository.root(snapshot)
     entries = repository.entries(root)
-    by_path: dict[Parents, Entry] = {each.path: each if each.link is None else entries[each.link] for each in entries}
-    by_stamp = {(each.size, each.mtime_ns): each for each in entries if each.pieces}  # finds a file that was renamed
+    by_path: dict[Parents, Entry] = {
+        entry.path: entry if entry.link is None else entries[entry.link] for entry in entries
+    }
+    by_stamp = {
+        (entry.size, entry.mtime_ns): entry for entry in entries if entry.pieces
+    }  # finds a file that was renamed
 
     def read(inode: int, finding: Finding, wanted: Range) -> Iterator[bytes]:
+        """Yields the snapshot's versions of a damaged file's range, found by size and mtime and by path."""
         start, end = wanted
         for entry in filter(None, (by_stamp.get((finding.size, finding.mtime_ns)), by_path.get(finding.path))):
             data = bytearray(max(0, min(end, entry.size) - start))
-            pieces = [each for each in entry.pieces if each.offset < end and each.offset + each.size > start]
+            pieces = [piece for piece in entry.pieces if piece.offset < end and piece.offset + piece.size > start]
             for piece, chunk in zip(pieces, repository.contents(iter(pieces), root.locations), strict=True):
                 first, last = max(start, piece.offset), min(end, piece.offset + piece.size)
                 if chunk is not None:
@@ -88,7 +100,7 @@ def from_snapshot(repository: Repository, snapshot: Reference) -> Source:
 
 
 def _damaged_files(checksums: Checksums, tree: Tree) -> Iterator[tuple[int, Finding, int]]:
-    """Each inode with its present finding, and a descriptor for reading."""
+    """Yields each damaged inode with its present finding, and a descriptor for reading."""
     with contextlib.closing(Listing(tree, watch=False)) as listing:
         listing.refresh()
         inspection.forget_absent(checksums, listing)
@@ -100,7 +112,7 @@ def _damaged_files(checksums: Checksums, tree: Tree) -> Iterator[tuple[int, Find
 
 
 def _has_writer(file: int) -> bool:
-    """The kernel refuses a read lease while any process can write the file."""
+    """Returns whether any process has the file open for writing, in which case the kernel refuses a read lease."""
     try:
         fcntl.fcntl(file, fcntl.F_SETSIG, signal.SIGURG)  # for a broken lease; by default, that signal is ignored
         fcntl.fcntl(file, fcntl.F_SETLEASE, fcntl.F_RDLCK)
@@ -113,12 +125,13 @@ def _has_writer(file: int) -> bool:
 def _write(
     checksums: Checksums, finding: Finding, file: int, blocks: dict[int, bytes], *, unshare: bool = False
 ) -> None:
-    """The file keeps its mtime. Its ctime changes, so the other copies compare it again. `unshare`: also moves the
-    other damaged blocks, because a round skips those that a file still shares with its held clone."""
+    """Writes these blocks into a damaged file, where they are still damaged. The file keeps its mtime. Its ctime
+    changes, so the other copies compare it again. `unshare`: also moves the other damaged blocks, because a round skips
+    those that a file still shares with its held clone."""
     before = os.fstat(file)
     # Reading the source took time, in which the application may have rewritten a block.
     present = inspection.review(checksums, file, finding.path, before)
-    offsets = {each.offset for each in present.blocks} if present else set()
+    offsets = {block.offset for block in present.blocks} if present else set()
     with open(f"/proc/self/fd/{file}", "r+b", buffering=0) as opened:
         writable = opened.fileno()
         capabilities = os.getxattr(writable, _CAPABILITIES) if _CAPABILITIES in os.listxattr(writable) else None

@@ -30,7 +30,7 @@ SETTLED_NS: Final = 5 * 10**9  # a write that set a file's times this long ago h
 
 
 class Received(NamedTuple):
-    """Of a copy that only rounds write, while none runs: the token of the last, and the entries that it left."""
+    """Holds the token of a copy's last round, and the number of entries that it left. Only rounds write such a copy."""
 
     token: str
     files: int
@@ -56,7 +56,8 @@ class Scrub:
     settled_ns: int = SETTLED_NS
 
     def run(self, scrub_id: int, *, is_over: Callable[[], bool] = lambda: False) -> bool:
-        """Returns whether the scrub is finished. It reads at least one group before it asks `is_over`."""
+        """Continues the scrub until `is_over`, and returns whether it is finished. It reads at least one group before
+        it asks."""
         at = _Position(*json.loads(self.checksums.note("scrub") or "[]"))
         if self.copy and not self._has_checksums():
             return True  # its next round reads all of it
@@ -113,7 +114,8 @@ class Scrub:
         return self.copy is not None and self.checksums.holds_for(self.copy.token)
 
     def _survey(self, *, strict: bool) -> int:
-        """Returns the bytes of all files. Of a copy, it counts the entries; `strict` also compares the times."""
+        """Walks the files, records what a copy lacks, and returns the bytes of all. `strict` also compares sizes and
+        times."""
         count, total_bytes, foreign = -1, 0, 0
         for parents, name, status in self.tree.walk(live=True):
             count += 1
@@ -134,11 +136,13 @@ class Scrub:
             lost_files.find(self.checksums, self.tree)
 
     def _lacks(self, files: int) -> None:
+        """Records that the copy lacks this many files, and that its checksums no longer hold."""
         self.checksums.vouch("")
         self.checksums.set_note("missing", max(files, self.checksums.note("missing") or 0))
         self.checksums.publish()
 
     def _continue(self, at: _Position, is_over: Callable[[], bool]) -> bool:
+        """Checks the files from the saved position on. Returns False if `is_over` ended that early."""
         start, linked = tuple(at.path.encode("latin-1").split(b"/")), set[int]()
         for parents, name, status in self.tree.walk(live=True, start=start):
             path = (*parents, name)
@@ -162,7 +166,8 @@ class Scrub:
         return True
 
     def _check(self, path: Parents, status: os.stat_result, parts: list[int], *, is_last: bool) -> bool:
-        """Returns whether the file's other groups are still to be compared."""
+        """Compares these groups of a file with its checksums, or records new ones. Returns whether its other groups are
+        still to be compared."""
         if self.copy:
             return self._check_copy(path, status, parts)
         checksums, known = self.checksums, self.checksums.recorded(status.st_ino)
@@ -180,6 +185,8 @@ class Scrub:
         return False
 
     def _check_copy(self, path: Parents, status: os.stat_result, parts: Iterable[int]) -> bool:
+        """Compares these groups of a copy's file, and records any damage. Returns False if it is unknown or of another
+        size."""
         known = self.checksums.recorded(status.st_ino)
         if known is None or known.size != status.st_size:
             self._lacks(1)
@@ -189,7 +196,7 @@ class Scrub:
                 self.checksums.vouch("")
                 earlier = self.checksums.findings.get(status.st_ino)
                 merged = sorted({*blocks, *(earlier.blocks if earlier else ())})
-                unique = list({each.offset: each for each in merged}.values())
+                unique = list({block.offset: block for block in merged}.values())
                 self.checksums.set_finding(status.st_ino, Finding(path, known.size, status.st_mtime_ns, True, unique))
         return True
 

@@ -29,8 +29,8 @@ _GONE: Final = (errno.ENOENT, errno.ENOTDIR, errno.ELOOP)
 
 
 def fits(top: int, plan: Plan) -> bool:
-    """Whether the copy has the entries that the plan builds on."""
-    kept = [(each.path, stat.S_IFMT(each.mode)) for each in plan.entries if each.path not in plan.created]
+    """Returns whether the copy has the entries that the plan builds on."""
+    kept = [(entry.path, stat.S_IFMT(entry.mode)) for entry in plan.entries if entry.path not in plan.created]
     with contextlib.closing(Tree(top)) as tree:
         try:
             wanted = (*kept, *((path, stat.S_IFREG) for path in plan.moved.values()))
@@ -44,7 +44,8 @@ def fits(top: int, plan: Plan) -> bool:
 def apply(
     top: int, volume: Path, plan: Plan, records: Iterable[Record], checksums: Checksums, *, done: Callable[[], None]
 ) -> None:
-    """`done` is called when everything is synced. It must make sure that the plan is not applied again."""
+    """Applies the plan and its blocks to the copy's files, and calls `done` when everything is synced. That must make
+    sure that the plan is not applied again."""
     with contextlib.closing(Tree(top)) as tree, contextlib.closing(Tree(top)) as second, reserve.lent(top, volume):
         for file, path in plan.moved.items():
             if not _exists(tree, _spare(file)):
@@ -58,7 +59,9 @@ def apply(
         for entry in plan.entries:
             if entry.path in plan.created:
                 _create(tree, second, plan, entry)
-        files = {plan.files[each.path]: each for each in plan.entries if stat.S_ISREG(each.mode) and each.link is None}
+        files = {
+            plan.files[entry.path]: entry for entry in plan.entries if stat.S_ISREG(entry.mode) and entry.link is None
+        }
         for entry in files.values():  # before any write, because the copy may lack space for both
             with restore.opened(tree, entry) as file:
                 os.ftruncate(file, entry.size)
@@ -93,7 +96,7 @@ def _exists(tree: Tree, name: bytes) -> bool:
 
 
 def _remove(tree: Tree, path: Parents) -> None:
-    """With everything below it, if it exists."""
+    """Deletes the entry with everything below it, if it exists."""
     pending = [path]
     while pending:
         *parents, name = current = pending[-1]
@@ -120,7 +123,8 @@ def _create(tree: Tree, second: Tree, plan: Plan, entry: Entry) -> None:
 
 
 def _write(tree: Tree, files: dict[int, Entry], records: Iterable[Record]) -> None:
-    """The blocks may include earlier states of a file, and files that have been deleted since."""
+    """Writes the records' blocks and holes into the files. Those of deleted files, or beyond a file's end, are
+    skipped."""
     with contextlib.ExitStack() as stack:
         current, descriptor = None, -1
         for record in records:

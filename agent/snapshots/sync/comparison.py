@@ -35,7 +35,7 @@ class Comparison:
     def rebuild(self, tree: Tree, seed: int) -> None:
         """Builds the index from the copy. Each of its files is the base for the one that it was sent from, which may
         have another name by now, or else for the one that has its path here."""
-        index, sent = self._index, {path: each.inode for path, each in self._index.listing.items() if each.is_file}
+        index, sent = self._index, {path: known.inode for path, known in self._index.listing.items() if known.is_file}
         index.clear(seed)
         self._link.say(step="describe", seed=index.seed)
         records, later = self._told(), list[Record]()
@@ -80,7 +80,7 @@ class Comparison:
         """Sends the blocks in which the file differs from its copy, and returns their bytes. `segments`: all its data.
         `kept`: whole blocks that are not read, and stay as the copy has them."""
         index, changed_bytes = self._index, 0
-        covered = [_rounded(each.start, each.end) for each in segments] + [(_rounded(0, size)[1], 2**63)]
+        covered = [_rounded(segment.start, segment.end) for segment in segments] + [(_rounded(0, size)[1], 2**63)]
         for start, end in without(list(index.groups(file)), blocks.merged(sorted(covered + kept))):
             self._compare(file, start, None, blocks.HOLE * ((end - start) // blocks.BLOCK_BYTES))
         pieces = blocks.pieces(blocks.without(segments, kept))
@@ -95,7 +95,7 @@ class Comparison:
         return changed_bytes
 
     def read(self, path: Parents, start: int, end: int) -> bytes:
-        """What the copy has there, in one group."""
+        """Returns what the copy has in this range of a file, which lies in one group."""
         self._link.say(step="read", path=joined(path).decode("latin-1"), offset=start, length=end - start)
         return b"".join(bytes(record.data) for record in self._told())
 
@@ -103,6 +103,7 @@ class Comparison:
         self._batch.flush()
 
     def _compare(self, file: int, offset: int, data: bytes | None, new: bytes) -> int:
+        """Sends the blocks whose digests differ from the index's, updates the index, and returns the bytes sent."""
         changed_bytes = 0
         if (old := self._index.exchange(file, offset, new)) != new:
             self.written.add(file)
@@ -116,10 +117,12 @@ class Comparison:
         self._progress.transferred_bytes += len(frame.body)
 
     def _told(self) -> Iterator[Record]:
+        """Yields the records of the target's answer."""
         while (frame := self._link.receive()).kind == FrameKind.CONTENTS:
             yield from frame.records()
 
     def _learn(self, file: int, record: Record) -> None:
+        """Stores the digests that the target has reported in the index."""
         count, rest = divmod(len(record.data), blocks.DIGEST_BYTES)
         if rest or record.offset % blocks.GROUP_BYTES + count * blocks.BLOCK_BYTES > blocks.GROUP_BYTES:
             raise wire.malformed()

@@ -27,7 +27,7 @@ PAUSE_MS_PER_EXTENT: Final = 0.01  # about three times what listing one takes
 
 
 class EarlierClones:
-    """`agent`: has the clones of the last round, and gets those of this one. Call `close`."""
+    """Holds the clones of the last round, which `agent` lends, and returns those of this one to it. Call `close`."""
 
     def __init__(self, top: int, agent: socket.socket) -> None:
         held = held_clones.receive(agent)
@@ -41,12 +41,13 @@ class EarlierClones:
         self._clones.close()
 
     def require(self, token: str) -> None:
-        """They are of use only if the copy is still that of their round."""
+        """Releases all clones unless the copy is still that of their round, which `token` names."""
         for inode in self._clones.descriptors() if token != self._token else ():
             self._clones.release(inode)
 
     def wants(self, status: os.stat_result, copied: Container[int]) -> bool:
-        """Whether a changed file should be read from a clone. `copied`: the inodes that the copy has a version of."""
+        """Returns whether a changed file should be read from a clone. `copied`: the inodes that the copy has a version
+        of."""
         return status.st_ino in copied and allocated(status) >= FILE_BYTES_MIN
 
     def take(self, inode: int) -> int | None:
@@ -56,7 +57,8 @@ class EarlierClones:
         self._clones.release(inode)
 
     def keep(self, status: os.stat_result, clone: int | None, segments: Sequence[Segment], changed_bytes: int) -> None:
-        """Call when a file has been sent from these segments."""
+        """Keeps the clone of a large file for the next round. Call it when the file has been sent from these
+        segments."""
         if clone is None or allocated(status) < FILE_BYTES_MIN:
             return
         if self.was_busy and changed_bytes > _CALM_SHARE_MAX * allocated(status):
@@ -72,18 +74,18 @@ class EarlierClones:
             return  # the next round reads the whole file
 
     def commit(self, token: str, listing: Listing) -> None:
-        """Without it, the next round has none."""
-        present = [each for each in self._clones.descriptors().items() if listing.paths_of(each[0])]
+        """Hands the kept clones to the agent for the next round, which otherwise has none."""
+        present = [pair for pair in self._clones.descriptors().items() if listing.paths_of(pair[0])]
         held_clones.send(self._agent, held_clones.Held(token, dict(present[-held_clones.FILES_MAX :]), self._is_busy))
 
 
 def may_fragment(clones: reflinks.Clones, pause_ms_max: int) -> bool:
-    """Whether the longest permitted pause has room for more extents of these files."""
+    """Returns whether the longest permitted pause has room for more extents of these files."""
     return clones.extent_count() * PAUSE_MS_PER_EXTENT <= pause_ms_max
 
 
 def unchanged(clones: reflinks.Clones, inode: int, segments: Sequence[Segment]) -> list[Range]:
-    """The whole blocks of `segments` that are as in the last round."""
+    """Returns the whole blocks of `segments` that are as in the last round."""
     if (clone := clones.get(inode)) is None or not (kept := clones.kept[inode]):
         return []
     os.posix_fadvise(clone, 0, 0, os.POSIX_FADV_RANDOM)  # or the kernel would read the others ahead
@@ -91,6 +93,6 @@ def unchanged(clones: reflinks.Clones, inode: int, segments: Sequence[Segment]) 
 
 
 def _cloned(clone: int, segments: Sequence[Segment]) -> list[Range]:
-    """The whole blocks that are read from the clone."""
-    ranges = merged([each[:2] for each in segments if each.source == clone])
+    """Returns the ranges of whole blocks that are read from the clone."""
+    ranges = merged([segment[:2] for segment in segments if segment.source == clone])
     return [(start, end // BLOCK_BYTES * BLOCK_BYTES) for start, end in ranges if end - start >= BLOCK_BYTES]

@@ -1,4 +1,4 @@
-"""The source's record of what a copy holds: its paths, and the digests of each file's blocks, in SQLite.
+"""Keeps the source's record of what a copy holds: its paths, and the digests of each file's blocks, in SQLite.
 
 It counts only while its token equals the copy's. Otherwise the target describes the copy again, so losing the index
 costs only time. It takes 0.2 % of the volume's data.
@@ -31,10 +31,10 @@ CREATE TABLE IF NOT EXISTS digests (file INTEGER, part INTEGER, digests BLOB, UN
 
 @contextlib.contextmanager
 def opened(volume: Path, to_uid: str, *, used_bytes: int) -> Iterator[Index]:
-    """`volume`: its directory on the node's disk. On a full disk the index is in memory, so that the node can still be
-    drained. Raises OSError."""
+    """Opens the index of one copy, and deletes surplus ones of others. `volume`: its directory on the node's disk. On a
+    full disk the index is in memory, so that the node can still be drained. Raises OSError."""
     path, disk = volume / f"sent-{to_uid}.db", os.statvfs(volume)
-    others = sorted(set(volume.glob("sent-*.db")) - {path}, key=lambda each: -each.stat().st_mtime)
+    others = sorted(set(volume.glob("sent-*.db")) - {path}, key=lambda file: -file.stat().st_mtime)
     for other in others[_COPIES_MAX - 1 :]:
         _delete(other)
     fits = disk.f_bavail * disk.f_frsize > _SPARE_BYTES + used_bytes // 128
@@ -47,12 +47,12 @@ def opened(volume: Path, to_uid: str, *, used_bytes: int) -> Iterator[Index]:
 
 
 def _delete(path: Path) -> None:
-    for each in (path, path.with_name(f"{path.name}-journal")):
-        each.unlink(missing_ok=True)
+    for file in (path, path.with_name(f"{path.name}-journal")):
+        file.unlink(missing_ok=True)
 
 
 class Index:
-    """Changes take effect for later rounds with `commit`."""
+    """Records the paths and block digests of one copy. Changes take effect for later rounds with `commit`."""
 
     def __init__(self, database: sqlite3.Connection) -> None:
         self._database = database
@@ -108,17 +108,17 @@ class Index:
         return self._group(file, part)[block * DIGEST_BYTES : (block + 1) * DIGEST_BYTES] or HOLE
 
     def digests(self, file: int) -> Iterable[tuple[int, bytes]]:
-        """Those of each group, with its number."""
+        """Returns the digests of each group of the file, with its number."""
         return self._database.execute("SELECT part, digests FROM digests WHERE file = ? ORDER BY part", [file])
 
     def groups(self, file: int) -> Iterable[tuple[int, int]]:
-        """The ranges outside which the file has only holes."""
+        """Returns the ranges outside which the file has only holes."""
         rows = self._database.execute("SELECT part FROM digests WHERE file = ? ORDER BY part", [file])
         return [(part * GROUP_BYTES, (part + 1) * GROUP_BYTES) for (part,) in rows]
 
     def truncate(self, sizes: Mapping[int, int], *, unread: Iterable[int] = ()) -> None:
-        """Follows the target, which cuts each file of a plan to its size. That also changes the last block of the files
-        that were not compared at this size."""
+        """Cuts each file's digests to its size, as the target cuts the files of a plan. The last block of the `unread`
+        files, which were not compared at this size, becomes unknown."""
         for file, size in sizes.items():
             part, blocks = divmod(-(-size // BLOCK_BYTES), _BLOCKS)
             self._database.execute("DELETE FROM digests WHERE file = ? AND part > ?", [file, part])

@@ -24,8 +24,8 @@ from cloudless.host.files import make_private_directory, sync_directory, write_p
 
 
 class Journal:
-    """`top`: a descriptor of the copy's file system. `volume`: its directory. `spare_bytes`: what the node's disk can
-    spare for the journal."""
+    """Stores the blocks and the plan of a round until it is applied. `top`: a descriptor of the copy's file system.
+    `volume`: its directory. `spare_bytes`: what the node's disk can spare for the journal."""
 
     def __init__(self, top: int, volume: Path, *, spare_bytes: int) -> None:
         self._top, self._volume, self._spare_bytes = top, volume, spare_bytes
@@ -44,7 +44,7 @@ class Journal:
             sync_directory(self._directory)
 
     def resume(self) -> Iterator[Record]:
-        """The blocks of interrupted rounds. It drops what a power cut has damaged."""
+        """Yields the block records of interrupted rounds, and drops what a power cut has damaged."""
         if not self._blocks.exists():
             return
         good_bytes = 0
@@ -55,7 +55,8 @@ class Journal:
         os.truncate(self._blocks, good_bytes)
 
     def append(self, frame: Frame) -> None:
-        """Also raises FailedPrecondition (NodeDiskFull)."""
+        """Appends a frame of blocks. Raises FailedPrecondition (NodeDiskFull), and discards the blocks, if it has no
+        space."""
         self._spare_bytes -= len(frame.body)
         if self._spare_bytes < 0:
             self.discard()
@@ -71,7 +72,7 @@ class Journal:
         with self._blocks.open("ab") as file:
             os.fsync(file.fileno())
         sync_directory(self._directory)
-        write_private(self._plan, b"".join(each.encoded() for each in (wire.message(**asdict(after)), *planned)))
+        write_private(self._plan, b"".join(frame.encoded() for frame in (wire.message(**asdict(after)), *planned)))
 
     def settle(self, applied: Callable[[int], None] = lambda _: None) -> None:
         """Applies the committed round, if there is one. `applied` gets the size of each frame. Also raises Corrupt."""
@@ -84,7 +85,7 @@ class Journal:
         if self._plan.exists():
             first, *planned = _frames(self._plan)
             if (after := CopyState(**first.message())) != state.read(self._volume):
-                self._apply(plan.decode(one for each in planned for one in each.records()), records(), after)
+                self._apply(plan.decode(record for frame in planned for record in frame.records()), records(), after)
             apply.remove_spares(self._top)
             self.discard()
             self._plan.unlink()
@@ -92,7 +93,7 @@ class Journal:
 
     def _apply(self, planned: plan.Plan, records: Iterator[Record], after: CopyState) -> None:
         with checksums.opened(self._volume) as known:
-            valid = any(known.holds_for(each.token) for each in (state.read(self._volume), after))
+            valid = any(known.holds_for(held.token) for held in (state.read(self._volume), after))
 
             def done() -> None:
                 if valid:
@@ -104,7 +105,7 @@ class Journal:
 
 
 def _frames(path: Path) -> Iterator[Frame]:
-    """Raises Corrupt."""
+    """Yields the frames stored in the file. Raises Corrupt."""
     with path.open("rb") as file:
         while header := file.read(wire.FRAME.size):
             kind, length = wire.FRAME.unpack(header.ljust(wire.FRAME.size, b"\xff"))

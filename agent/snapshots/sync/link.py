@@ -1,4 +1,4 @@
-"""The TLS 1.3 connection between two workers. Every function blocks.
+"""Makes the TLS 1.3 connection between two workers. Every function blocks.
 
 It begins with a stream through a coordinator, which has authenticated both nodes. On it the target offers addresses,
 the hash of a certificate and a token, all for this connection only. The source tries the addresses, and otherwise
@@ -29,7 +29,7 @@ _WELCOME: Final = b"\x01"
 
 
 class Link:
-    """Every method raises Unavailable (PeerUnreachable)."""
+    """Sends and receives frames over a connection. Every method raises Unavailable (PeerUnreachable)."""
 
     def __init__(self, connection: socket.socket, *, direct: bool = False) -> None:
         self.direct = direct
@@ -45,7 +45,7 @@ class Link:
         self.sent_bytes += len(frame.body)
 
     def receive(self) -> Frame:
-        """Also raises Corrupt."""
+        """Reads the next frame. Also raises Corrupt."""
         with _peer_errors():
             kind, length = wire.FRAME.unpack(pinned.read(self._connection, wire.FRAME.size))
             if length > wire.FRAME_BYTES_MAX:
@@ -61,7 +61,7 @@ class Link:
 
 
 def dial(relay: socket.socket, *, direct: bool = True) -> Link:
-    """The source's side. Raises Unavailable (PeerUnreachable), Corrupt."""
+    """Connects the source to the target, directly or over the relay. Raises Unavailable (PeerUnreachable), Corrupt."""
     relay.settimeout(_OFFER_S)
     offer = Link(relay).hear(addresses=list, certificate=str, token=str)
 
@@ -74,7 +74,7 @@ def dial(relay: socket.socket, *, direct: bool = True) -> Link:
         return connection
 
     found = None
-    addresses = [sockets.split(str(each)) for each in offer["addresses"]] if direct else []
+    addresses = [sockets.split(str(address)) for address in offer["addresses"]] if direct else []
     with contextlib.closing(pinned.connections(addresses)) as connections:
         for plain in connections:
             with contextlib.suppress(OSError):
@@ -86,8 +86,9 @@ def dial(relay: socket.socket, *, direct: bool = True) -> Link:
 
 
 def accept(relay: socket.socket, *, host: str | None, names: Sequence[str]) -> Link:
-    """The target's side. It listens on `host`, unless that is None, and only until the source has chosen its path.
-    `names`: the hosts at which other nodes reach it. Raises Unavailable (PeerUnreachable), Corrupt."""
+    """Accepts the source's connection, directly or over the relay. It listens on `host`, unless that is None, and only
+    until the source has chosen its path. `names`: the hosts at which other nodes reach it. Raises Unavailable
+    (PeerUnreachable), Corrupt."""
     context, certificate = pinned.identity()
     token, arrived = secrets.token_hex(_TOKEN_BYTES // 2), list[socket.socket]()
 
@@ -128,7 +129,8 @@ def accept(relay: socket.socket, *, host: str | None, names: Sequence[str]) -> L
 
 
 def _established(connection: socket.socket, relay: socket.socket) -> Link:
-    """Either side may be busy with its disk for long, so only the kernel, or the agent's stream, detects silence."""
+    """Returns a Link on the connection, without a timeout: either side may be busy with its disk for long, so only the
+    kernel, or the agent's stream, detects silence."""
     connection.settimeout(None)
     if direct := connection.family != socket.AF_UNIX:
         relay.close()

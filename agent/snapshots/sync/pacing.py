@@ -20,7 +20,7 @@ _SLICE_S: Final = 0.02
 
 
 def is_node_busy() -> bool:
-    """Whether other threads are waiting for a core or for a disk."""
+    """Returns whether other threads are waiting for a core or for a disk."""
     try:
         counts = dict(re.findall(r"procs_(\w+) (\d+)", Path("/proc/stat").read_text()))
     except OSError:
@@ -39,7 +39,7 @@ class Pace:
         self._due_s: float | None = None
 
     def give_way(self) -> None:
-        """Call it often, and never in a pause. On a busy node, it rests for half of the time."""
+        """Sleeps for half of the time on a busy node, until its budget is used. Call it often, and never in a pause."""
         if self._due_s is None:
             self._due_s = self.clock() + _FIRST_S
         elif self.left_s > 0 and self.clock() >= self._due_s:

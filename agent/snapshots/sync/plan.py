@@ -1,4 +1,4 @@
-"""The changes of names and metadata in one round. Pure.
+"""Computes and encodes the changes of names and metadata in one round. Pure.
 
 A file is known by its inode on the source, so one that is renamed keeps its blocks on the target. Whenever the set of a
 file's names changes, all old names are removed and all new ones created. That makes a plan safe to apply repeatedly.
@@ -28,7 +28,7 @@ class Known(NamedTuple):
 
     @property
     def identity(self) -> tuple[int, int, bytes] | None:
-        """None for a directory, which is known by its path."""
+        """Returns the kind, inode and link target, or None for a directory, which is known by its path."""
         return None if self.kind == stat.S_IFDIR else self[:3]
 
 
@@ -46,7 +46,8 @@ class Plan:
 
 
 def compare(old: Listing, new: Listing, *, written: Collection[int] = ()) -> Plan:
-    """A plan without entries and notes. `written`: the files of which the target has received blocks."""
+    """Returns the plan from `old` to `new`, without entries and notes. `written`: the files with blocks at the
+    target."""
     differing = {path for path, known in new.items() if not known.stamp or old.get(path) != known}
     replaced = {
         path
@@ -76,7 +77,7 @@ def encode(plan: Plan) -> Iterator[Record]:
 
 
 def decode(records: Iterable[Record]) -> Plan:
-    """Raises Corrupt."""
+    """Builds a plan from its records. Raises Corrupt."""
     plan, listed, size_bytes = Plan(), list[Record](), 0
     for record in records:
         data = bytes(record.data)
@@ -110,6 +111,7 @@ def split(path: bytes) -> Parents:
 
 
 def checked(data: bytes) -> Parents:
+    """Splits a path from the peer. Raises Corrupt unless it lies below the volume's root."""
     path = split(data)
     if path[0] != manifest.ROOT or len(path) < 2 or b"\0" in data or {b"", b".", b".."} & set(path):
         raise malformed()

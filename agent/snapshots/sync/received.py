@@ -34,7 +34,7 @@ def clear(checksums: Checksums) -> None:
 
 
 def mended(checksums: Checksums) -> None:
-    """Call when a round has brought the whole copy up to date."""
+    """Clears the copy's known damage. Call it when a round has brought the whole copy up to date."""
     for inode in list(checksums.findings):
         checksums.set_finding(inode, None)
     if checksums.note("missing"):
@@ -44,10 +44,10 @@ def mended(checksums: Checksums) -> None:
 
 
 class Update:
-    """Follows one plan while it is applied. Like that, it can be repeated."""
+    """Updates a copy's checksums while one plan is applied. Like that, it can be repeated."""
 
     def __init__(self, checksums: Checksums, tree: Tree, plan: Plan) -> None:
-        """Call once the plan's files exist."""
+        """Records the plan's paths, and prepares the digests of its files. Call it once those files exist."""
         self._checksums, self._tree = checksums, tree
         self._files: dict[int, tuple[Entry, int, int]] = {}  # by the source's inode: with the copy's, and its version
         self._groups: dict[tuple[int, int], bytearray] = {}  # by the source's inode, and the group's number
@@ -61,6 +61,7 @@ class Update:
                     self._truncate(file, known.version, entry.size)
 
     def follow(self, records: Iterable[Record]) -> Iterator[Record]:
+        """Yields the records unchanged, and notes the digests of their blocks."""
         for record in records:
             if record.file in self._files and record.offset < (size := self._files[record.file][0].size):
                 data = record.data if record.kind == Kind.HOLE else record.data[: size - record.offset]
@@ -72,7 +73,7 @@ class Update:
             yield record
 
     def finish(self) -> None:
-        """Call when the files have their final times. May be called again."""
+        """Stores the digests with the files' final times. May be called again."""
         self._store()
         for entry, _, version in self._files.values():
             with contextlib.suppress(FileNotFoundError):

@@ -1,4 +1,5 @@
-"""The target's side of a round. It first applies a round that was interrupted after its commit. Then the source leads:
+"""Implements the target's side of a round. It first applies a round that was interrupted after its commit. Then the
+source leads:
 
 describe   the source has no index of the copy: send its entries and digests
 read       send a range of a file, for a repair
@@ -43,8 +44,8 @@ _STATE: Final = {field.name: type(field.default) for field in dataclasses.fields
 
 @dataclass(eq=False, repr=False)
 class Receiver:
-    """`top`: a descriptor of the copy's file system. `volume`: its directory. `growth_bytes`: by how much that file
-    system can grow."""
+    """Receives one round into a copy. `top`: a descriptor of the copy's file system. `volume`: its directory.
+    `growth_bytes`: by how much that file system can grow."""
 
     link: Link
     journal: Journal
@@ -59,7 +60,7 @@ class Receiver:
         self._is_described = False
 
     def run(self) -> None:
-        """Blocks. Raises CloudlessError, OSError."""
+        """Serves the source's steps until the round ends. Blocks. Raises CloudlessError, OSError."""
         self._settle(Pace(0))
         held, disk = state.read(self.volume), os.fstatvfs(self.top)
         if self.journal.size_bytes > 2 * (disk.f_blocks * disk.f_frsize + self.growth_bytes):
@@ -84,7 +85,7 @@ class Receiver:
                 case "resume":
                     seed = asked.message(seed=int)["seed"] % 2**63
                     found = self.journal.resume()
-                    self._tell(Record(Kind.DIGESTS, *each[1:3], digests_of(each, seed)) for each in found)
+                    self._tell(Record(Kind.DIGESTS, *record[1:3], digests_of(record, seed)) for record in found)
                 case "fill" if not held.whole:
                     self._fill()
                 case "update":
@@ -106,11 +107,12 @@ class Receiver:
         with contextlib.closing(Tree(self.top)) as tree, unless_changed(), tree.opened(path[:-1], path[-1]) as file:
             start, length = asked["offset"] % 2**62, min(asked["length"] % 2**62, blocks.GROUP_BYTES)
             with contextlib.closing(Disk(file, direct=False)) as disk:
-                found = [bytes(blocks.BLOCK_BYTES) if each is None else each for each in disk.blocks(start, length)]
+                found = [bytes(blocks.BLOCK_BYTES) if block is None else block for block in disk.blocks(start, length)]
             yield Record(Kind.DATA, data=b"".join(found))
 
     def _contents(self, known: Checksums, seed: int) -> Iterator[Record]:
-        """All entries, and then the digests of each by its position among them."""
+        """Yields all entries of the copy, and then the digests of each by its position among them. Records its
+        checksums anew."""
         received.clear(known)
         with contextlib.closing(Tree(self.top)) as tree:
             entries, firsts = list[Entry](), dict[int, int]()
@@ -142,7 +144,7 @@ class Receiver:
             state.write(self.volume, CopyState())
             self.journal.discard()
             apply.remove_spares(self.top)
-            records = (one for each in self._frames(FrameKind.BLOCKS) for one in each.records())
+            records = (record for frame in self._frames(FrameKind.BLOCKS) for record in frame.records())
             apply.apply(self.top, self.volume, planned, records, known, done=lambda: None)
             after = dataclasses.replace(self._state(), whole=False)
             if valid:
@@ -152,7 +154,8 @@ class Receiver:
         self.link.say()
 
     def _require_base(self, planned: plan.Plan) -> None:
-        """A round that is committed must be able to end, or the copy could never be used."""
+        """Raises FailedPrecondition unless the copy has what the plan builds on: a committed round must be able to
+        end."""
         if not apply.fits(self.top, planned):
             self._vouch("")
             raise FailedPrecondition(
@@ -176,6 +179,8 @@ class Receiver:
         self._settle(pace)
 
     def _settle(self, pace: Pace) -> None:
+        """Applies the committed round, if there is one, and reports the progress to the source."""
+
         def applied(size_bytes: int) -> None:
             self._mention(done_bytes=size_bytes)
             pace.give_way()
@@ -185,7 +190,7 @@ class Receiver:
         self.link.say(done_bytes=-1)
 
     def _mention(self, **fields: object) -> None:
-        """A committed round is applied, also if the source has gone."""
+        """Sends a message, and ignores a broken link: a committed round is applied also if the source has gone."""
         with contextlib.suppress(Unavailable):
             self.link.say(**fields)
 

@@ -1,4 +1,4 @@
-"""The records that carry the blocks of a round."""
+"""Builds and reads the records that carry the blocks of a round."""
 
 from __future__ import annotations
 
@@ -11,9 +11,10 @@ from cloudless.agent.snapshots.tree import Range
 
 
 def differences(file: int, offset: int, data: bytes | None, *, old: bytes, new: bytes) -> Iterator[Record]:
-    """The records that turn blocks with the digests `old` into `data`, or into a hole. Both begin at `offset`."""
+    """Yields the records that turn blocks with the digests `old` into `data`, or into a hole. Both begin at
+    `offset`."""
     pairs = zip(memoryview(old).cast("Q"), memoryview(new).cast("Q"), strict=True)
-    for first, end in _runs([index for index, (a, b) in enumerate(pairs) if a != b]):
+    for first, end in _runs([index for index, (before, after) in enumerate(pairs) if before != after]):
         start, stop = first * BLOCK_BYTES, end * BLOCK_BYTES
         if data is None:
             yield Record(Kind.HOLE, file, offset + start, (stop - start).to_bytes(4))
@@ -22,7 +23,7 @@ def differences(file: int, offset: int, data: bytes | None, *, old: bytes, new: 
 
 
 def length(record: Record) -> int:
-    """The bytes that a DATA or HOLE covers."""
+    """Returns the number of bytes that a DATA or HOLE record covers."""
     return min(GROUP_BYTES, int.from_bytes(record.data[:4])) if record.kind == Kind.HOLE else len(record.data)
 
 

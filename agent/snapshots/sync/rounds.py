@@ -31,13 +31,14 @@ _WORKER: Final = "cloudless.agent.snapshots.sync.worker"
 
 class Dial(Protocol):
     def __call__(self, task_id: str) -> contextlib.AbstractAsyncContextManager[socket.socket]:
-        """A socket that leads through a coordinator to the target of this task. Raises CloudlessError."""
+        """Opens a socket that leads through a coordinator to the target of this task. Raises CloudlessError."""
         ...
 
 
 @dataclass(eq=False, repr=False)
 class Rounds:
-    """Event loop only. `host`: where this node listens for a source; None: nowhere. `names`: its addresses."""
+    """Runs this node's side of rounds. Event loop only. `host`: where this node listens for a source; None: nowhere.
+    `names`: its addresses."""
 
     store: VolumeStore
     _: KW_ONLY
@@ -51,7 +52,7 @@ class Rounds:
         self.examining: dict[str, int] = {}  # by the copy's uid: the last round that it has read back
 
     async def send(self, task_id: str, task: SendTask, mount: Path, progress: Progress) -> None:
-        """Returns when the target has the round. Raises CloudlessError, OSError."""
+        """Sends a round with retries, and returns when the target has it. Raises CloudlessError, OSError."""
         loop, backoff = asyncio.get_running_loop(), Backoff(first_s=0.25, max_s=5.0)
         deadline_s, direct = loop.time() + PATIENCE_S, True
         while True:
@@ -88,8 +89,8 @@ class Rounds:
         self._waiting[uid, round_id].put_nowait(relay)
 
     async def receive(self, uid: str, task: ReceiveTask, progress: Progress) -> None:
-        """Returns when the copy has the round, or without a source its last whole one. Raises CloudlessError,
-        OSError."""
+        """Receives a round, and returns when the copy has it, or without a source its last whole one. Raises
+        CloudlessError, OSError."""
         store, mark = self.store, f"round {task.round}"
         volume = store.directory(uid)
         if mount := await run_to_completion(asyncio.to_thread(store.begin_restore, uid, mark, receiving=True)):
@@ -108,7 +109,8 @@ class Rounds:
         progress.size_bytes, progress.files, progress.pause_ms = held.size_bytes, held.files, held.pause_ms
 
     async def _await_round(self, uid: str, round_id: int, mount: Path, progress: Progress) -> None:
-        """A source dials again only if it has lost its connection, so a new stream replaces the worker's."""
+        """Runs a worker for each arriving stream until the copy has the round. A source dials again only if it has lost
+        its connection, so a new stream replaces the worker's."""
         volume, received_bytes = mount.parent, 0
         async with self._expecting(uid, round_id) as arrivals:
             arriving = asyncio.ensure_future(arrivals.get())

@@ -1,4 +1,4 @@
-"""The source's side of a round.
+"""Implements the source's side of a round.
 
 A copy that is not whole is first filled in place, while the workload runs. An update then brings it to one moment, in
 the steps of a snapshot (`capture`): send the files that hold still, freeze, set aside the rest, thaw, and send that.
@@ -45,7 +45,7 @@ _BUSY_NS: Final = 10 * 10**9  # a large file that changed this recently would ch
 
 @dataclass(eq=False, repr=False)
 class Sender:
-    """`volume`: the volume's directory on the node's own disk."""
+    """Sends one round of a volume to its copy. `volume`: the volume's directory on the node's own disk."""
 
     link: Link
     index: Index
@@ -66,7 +66,7 @@ class Sender:
         self._sent: dict[int, str] = {}  # by inode: the stamp at which the target has all blocks of a file
 
     def run(self) -> None:
-        """Returns when the target has applied the round. Blocks. Raises CloudlessError, OSError."""
+        """Sends the round, and returns when the target has applied it. Blocks. Raises CloudlessError, OSError."""
         self._follow_target(self.link.hear(total_bytes=int))
         copy = self.link.hear(format=int, token=str, whole=bool)
         if copy["format"] != wire.FORMAT:
@@ -86,6 +86,7 @@ class Sender:
         self.link.say(step="end")
 
     def _recall(self) -> None:
+        """Notes from the index at which stamp the target has all blocks of each file."""
         files = (known for known in self.index.listing.values() if known.is_file)
         self._sent = {known.inode: known.stamp for known in files if known.inode not in self._comparison.written}
 
@@ -136,7 +137,7 @@ class Sender:
         self._follow_target(committed)
 
     def _follow_target(self, journal: Mapping[str, int]) -> None:
-        """Returns when the target has applied its journal."""
+        """Reports the target's progress until it has applied its journal."""
         self.progress.begin("applying", journal["total_bytes"] % 2**63)
         while (done_bytes := self.link.hear(done_bytes=int)["done_bytes"]) >= 0:
             self.progress.done_bytes = min(self.progress.total_bytes, self.progress.done_bytes + done_bytes)
@@ -157,7 +158,7 @@ class Sender:
             self.listing.read_xattrs(self.listing.refresh())
 
     def _is_cloned(self, status: os.stat_result) -> bool:
-        """Whether a large file is being written, or is one that gets rewritten in parts."""
+        """Returns whether a large file is read from a clone, because it is being written or gets rewritten in parts."""
         if allocated(status) < reflinks.FILE_BYTES_MIN:
             return False
         return not is_before(status, file_clock_ns() - _BUSY_NS) or self.earlier.wants(status, self._sent)
@@ -167,7 +168,7 @@ class Sender:
         with moment.taken(
             self.listing, self.freezer, self.inspector, self.volume, self._lacks, earlier=self.earlier.take
         ) as taken:
-            self.progress.begin("sending", sum(part.end - part.start for one in taken.files for part in one.segments))
+            self.progress.begin("sending", sum(part.end - part.start for file in taken.files for part in file.segments))
             keeps = extents.may_fragment(taken.clones, self.task.max_pause_ms or PAUSE_MS_MAX)
             for path, status, segments in taken.files:
                 try:
@@ -190,7 +191,7 @@ class Sender:
         return moment.barrier(self.freezer, self._tree.top, self.volume)
 
     def _send_live(self, path: Parents, status: os.stat_result, barrier_ns: int) -> bool:
-        """Returns whether it could read the file, which may be in use."""
+        """Sends a file that may be in use, and returns whether it could read it."""
         self._sent.pop(status.st_ino, None)
         with unless_changed(), self._tree.opened(path[:-1], path[-1]) as file:
             if os.fstat(file).st_ino == status.st_ino:
@@ -203,11 +204,12 @@ class Sender:
     def _send_file(
         self, path: Parents, status: os.stat_result, segments: list[Segment], barrier_ns: int, *, same: list[Range]
     ) -> int:
-        """Where the file is damaged and the copy is not, the copy stays as it is. Returns the bytes that differed."""
+        """Sends a file's changed blocks, and returns their bytes. Where the file is damaged and the copy is not, the
+        copy stays."""
         self.earlier.release(status.st_ino)
         finding, kept = self.inspector.examine(path, status), same
         if finding is not None:
-            good = inspection.ranges_of(each for each in finding.blocks if self._copy_has(status.st_ino, each))
+            good = inspection.ranges_of(block for block in finding.blocks if self._copy_has(status.st_ino, block))
             kept, segments = (
                 blocks.merged(sorted(same + good)),
                 blocks.without(segments, inspection.unreadable(finding)),
@@ -225,11 +227,12 @@ class Sender:
 
     def _read_copy(self, inode: int, finding: Finding, wanted: Range) -> Iterator[bytes]:
         paths = [finding.path] if finding.path in self.index.listing else list(self.index.listing)
-        for path in (each for each in paths if self.index.listing[each].inode == inode or each == finding.path):
+        for path in (known for known in paths if self.index.listing[known].inode == inode or known == finding.path):
             yield self._comparison.read(path, *wanted)
 
     def _account_for_damage(self) -> None:
-        """A copy that is complete may take the place of the volume, or of an older standby with the good versions."""
+        """Publishes the volume's damage, and raises FailedPrecondition if that has changed or would displace a good
+        version: a complete copy may take the place of the volume, or of an older standby."""
         checksums = self._checksums
         inspection.forget_absent(checksums, self.listing)
         for finding in list(checksums.findings.values()):
@@ -240,7 +243,7 @@ class Sender:
         is_moving = self.task.moving or self.task.stopped
         for inode, finding in checksums.findings.items() if is_moving or checksums.failed else ():  # then unreported
             # A move to the good version must not undo what may be a write.
-            if not all(self._copy_has(inode, each) for each in finding.blocks) or (is_moving and not finding.certain):
+            if not all(self._copy_has(inode, block) for block in finding.blocks) or (is_moving and not finding.certain):
                 raise inspection.refusal(checksums, finding)
 
     def _known(self) -> dict[Parents, Known]:

@@ -1,4 +1,5 @@
-"""What a copy holds, in `UID/received/state.json`. The directory is deleted when the copy is opened or restored."""
+"""Stores what a copy holds in `UID/received/state.json`. The directory is deleted when the copy is opened or
+restored."""
 
 from __future__ import annotations
 
@@ -29,7 +30,8 @@ class CopyState:
 
 
 def read(volume: Path) -> CopyState:
-    """`volume`: its directory on the node's disk. Raises OSError."""
+    """Returns the state of the copy in the directory `volume`; an empty one if it has none that is valid. Raises
+    OSError."""
     with contextlib.suppress(FileNotFoundError, ValueError, TypeError, AttributeError, KeyError):
         fields = json.loads((volume / RECEIVED / _FILE).read_bytes())
         if fields.pop("format") == _FORMAT:
@@ -47,5 +49,5 @@ def write(volume: Path, state: CopyState) -> None:
 
 
 def is_unapplied(volume: Path) -> bool:
-    """Whether a committed round may not have reached the files yet."""
+    """Returns whether a committed round may not have reached the files yet."""
     return (volume / RECEIVED / PLAN).exists()

@@ -1,4 +1,4 @@
-"""The frames between two workers, format 1. A journal stores frames as they arrived.
+"""Defines the frames between two workers, format 1. A journal stores frames as they arrived.
 
     frame    kind (1 byte) | length (4) | zstd, with checksum, of records
     record   kind (1 byte) | file (8) | offset (8) | length (4) | data
@@ -66,7 +66,7 @@ class Frame(NamedTuple):
         return FRAME.pack(self.kind, len(self.body)) + self.body
 
     def records(self) -> Iterator[Record]:
-        """Raises Corrupt."""
+        """Decompresses the frame, and yields its records. Raises Corrupt."""
         try:
             reader = zstd.ZstdDecompressor()
             plain, at = memoryview(reader.decompress(self.body, FRAME_BYTES_MAX)), 0
@@ -82,7 +82,7 @@ class Frame(NamedTuple):
             raise malformed() from None
 
     def message(self, **types: type) -> dict[str, Any]:
-        """The frame's JSON object, which must have these keys. Raises Corrupt."""
+        """Returns the frame's JSON object, which must have these keys with these types. Raises Corrupt."""
         try:
             (record,) = self.records()
             found = json.loads(bytes(record.data))

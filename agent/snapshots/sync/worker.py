@@ -1,4 +1,4 @@
-"""The process that runs one side of a round, on one connection. See `snapshots.worker`."""
+"""Runs one side of a round on one connection, as a process of its own. See `snapshots.worker`."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ from cloudless.core.storage.volume_tasks import SendTask
 
 
 def run(job: dict[str, Any], progress: Progress) -> None:
-    """Raises CloudlessError, OSError."""
+    """Sends, receives or verifies a round, as the job specifies. Raises CloudlessError, OSError."""
     mount = Path(job["mount"])
     top = process.open_mount(mount)
     if "send" in job:
@@ -62,7 +62,7 @@ def examine(top: int, volume: Path, progress: Progress, *, move_id: int) -> None
 def send(
     connection: link.Link, top: int, volume: Path, task: SendTask, progress: Progress, *, clones: socket.socket
 ) -> None:
-    """`clones`: has those of the last round, and gets those of this one."""
+    """Sends one round over the connection. The socket `clones` has the last round's clones, and gets this one's."""
     usage, pause_ms_max = os.fstatvfs(top), 0 if task.stopped else task.max_pause_ms or PAUSE_MS_MAX
     progress.message = "" if connection.direct else "through a coordinator, because the nodes have no direct path"
     with (

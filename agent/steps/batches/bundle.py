@@ -1,4 +1,4 @@
-"""The files that a node has received for a batch or for one item, from which it fills views.
+"""Stores the files that a node has received for a batch or for one item, from which it fills views.
 
 A bundle is a directory with the content of each file under a number, and with an index. The functions block.
 """
@@ -28,7 +28,7 @@ _INDEX_BYTES_MAX: Final = 128 * 2**20
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Given:
-    """An entry of a view as the item gets it. `content` is the name of a file's content in its bundle."""
+    """Describes an entry of a view as the item gets it. `content` is the name of a file's content in its bundle."""
 
     path: str
     kind: Literal["directory", "file", "stand-in", "link"] = "directory"
@@ -50,7 +50,7 @@ def digest_of(file: int) -> str:
 
 def with_parents(entries: Iterable[Given]) -> list[Given]:
     """Returns the entries with the directories that they imply, each directory before its contents."""
-    found = {each.path: each for each in entries}
+    found = {entry.path: entry for entry in entries}
     for path in list(found):
         while (path := posixpath.dirname(path)) and path not in found:
             found[path] = Given(path)
@@ -61,16 +61,16 @@ def write_index(directory: int, entries: Iterable[Given]) -> None:
     with contextlib.suppress(FileNotFoundError):
         os.unlink(INDEX, dir_fd=directory)
     with open(os.open(INDEX, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600, dir_fd=directory), "w") as file:
-        file.write(json.dumps([dataclasses.astuple(each) for each in entries]))
+        file.write(json.dumps([dataclasses.astuple(entry) for entry in entries]))
 
 
 def read_index(directory: int) -> list[Given]:
-    """Raises OSError, and ValueError for an index that the replica has damaged."""
+    """Returns a bundle's entries. Raises OSError, and ValueError for an index that the replica has damaged."""
     with regular(directory, INDEX) as file:
         rows = json.loads(os.read(file, min(os.fstat(file).st_size, _INDEX_BYTES_MAX)))
     try:
         entries = [Given(*row) for row in rows]
-        if all("/".join(tarstream.parts(each.path)) == each.path and "/" not in each.content for each in entries):
+        if all("/".join(tarstream.parts(entry.path)) == entry.path and "/" not in entry.content for entry in entries):
             return entries
     except (TypeError, AttributeError, tarstream.BadArchive):
         pass
@@ -102,6 +102,7 @@ class Receiver:
             raise ValueError(str(error)) from None
 
     def finish(self) -> list[Given]:
+        """Writes the bundle's index, and returns its entries. Raises ValueError if the archive is incomplete."""
         if not self._decoder.ended:
             raise ValueError("the archive ended too early")
         write_index(self._directory, entries := with_parents(self._entries))
@@ -128,6 +129,7 @@ class Receiver:
                 self._entries[-1] = dataclasses.replace(self._entries[-1], digest=str(self._digest))
 
     def _begin(self, entry: tarstream.Entry) -> None:
+        """Records an archive entry, and opens the file for its content if the archive has that."""
         span = _span_in(entry)
         self._size_bytes += span.size if span else entry.size
         if self._size_bytes > _BYTES_MAX or len(self._entries) >= _ENTRIES_MAX:

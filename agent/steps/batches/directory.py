@@ -1,4 +1,4 @@
-"""The directory that the agent shares with a warm replica. Methods block, and raise OSError.
+"""Manages the directory that the agent shares with a warm replica. Methods block, and raise OSError.
 
     queue, done, user    the pipes of the shell loop, and its file
     project/             the bundle with the files that all items get
@@ -65,12 +65,12 @@ def name_of(task: Task) -> str:
 
 
 def is_agents(name: str) -> bool:
-    """Whether an entry of the batch's directory is an item's, or one that the agent keeps for items."""
+    """Returns whether an entry of the batch's directory is an item's, or one that the agent keeps for items."""
     return name in (PROJECT, _SPARES) or bool(_ITEM.fullmatch(name))
 
 
 def _read(parent: int, name: str, bytes_max: int) -> bytes:
-    """Empty if there is no such file."""
+    """Returns up to `bytes_max` bytes of a file, or no bytes if there is no such file."""
     with contextlib.suppress(FileNotFoundError), regular(parent, name) as file:
         return os.read(file, bytes_max)
     return b""
@@ -87,7 +87,8 @@ def _exists(parent: int, name: str) -> bool:
 
 
 class Directory:
-    """Only one thread at a time may call the methods that change the project or a view. `mask` is as in `Packing`."""
+    """Stages items, and reads their results. Only one thread at a time may call the methods that change the project or
+    a view. `mask` is as in `Packing`."""
 
     def __init__(
         self, path: Path, each: BatchCommand, environment: Environment, *, mask: Callable[[str], str] = str
@@ -107,24 +108,25 @@ class Directory:
         return batch_shell.open_pipe(self.root, name)
 
     def knows_user(self) -> bool:
-        """A batch that names no directory may be in a container of 0.3, whose loop never tells its user."""
+        """Returns whether the shell loop has reported its user, or need not: a batch that names no directory may be in
+        a container of 0.3, whose loop never does."""
         return not self._each.directory or _exists(self.root, batch_shell.USER)
 
     def has_project(self) -> bool:
         return _exists(self.root, PROJECT)
 
     def open_project(self) -> None:
-        """Raises ValueError too."""
+        """Loads the project from its bundle, and resets the spare directories. Raises OSError, ValueError."""
         each, entries, self._host = self._each, [], host_of(self.root)
         if each.files:
             with entered(self.root, PROJECT) as directory:
                 entries = bundle.read_index(directory)
         if not each.directory:
-            entries = [dataclasses.replace(one, mode=0o777) for one in entries]
+            entries = [dataclasses.replace(entry, mode=0o777) for entry in entries]
         places = [Given("/".join(tarstream.parts(path))) for path in (each.directory, each.home)]
         entries = bundle.with_parents([*places, *entries])
         # An attempt that runs at most once cannot be made void.
-        private = {one.path for one in entries} if each.at_most_once else self._private
+        private = {entry.path for entry in entries} if each.at_most_once else self._private
         self.project, self._spares = Project(self.root, entries, private), []
         if self.project.linked:
             self._give_linked()
@@ -134,7 +136,7 @@ class Directory:
                 pass
 
     def _give_linked(self) -> None:
-        """Only once for a bundle, because afterwards an item may have changed its files."""
+        """Gives the linked files to the replica's user, only once, because afterwards an item may have changed them."""
         with entered(self.root, PROJECT) as directory:
             for entry in () if _exists(directory, _GIVEN) else self.project.linked.values():
                 with opened(directory, entry.content) as file:
@@ -155,11 +157,11 @@ class Directory:
         return bool(damaged)
 
     def is_void(self, task: Task) -> bool:
-        """Whether the item had a link to a file that was damaged."""
+        """Returns whether the item had a link to a file that was damaged."""
         return self._views[name_of(task)].project is not self.project
 
     def recover(self) -> list[tuple[Task, bool, bool]]:
-        """Each item that was staged whole, whether it has started, and whether it has ended. Removes the others."""
+        """Returns each fully staged item, whether it has started, and whether it has ended. Removes the others."""
         found = []
         for name in sorted(filter(_ITEM.fullmatch, os.listdir(self.root))):
             try:
@@ -172,12 +174,13 @@ class Directory:
         return found
 
     def _given_before(self, item: int) -> Iterator[Given]:
+        """Yields the entries that a recovered item was given, from the project and from its own bundle."""
         if _exists(item, _TMP):
             yield from self.project.entries
         if _exists(item, OWN):
             with entered(item, OWN) as directory:
-                paths = {each.path for each in self.project.entries}
-                yield from (each for each in bundle.read_index(directory) if each.digest or each.path not in paths)
+                paths = {entry.path for entry in self.project.entries}
+                yield from (entry for entry in bundle.read_index(directory) if entry.digest or entry.path not in paths)
 
     def prepare(self, task: Task) -> bool:
         """Gives the item a directory with a view of the project. Returns whether it had to make files for that."""
@@ -233,18 +236,19 @@ class Directory:
         view.is_reusable = True
 
     def commit(self, task: Task) -> None:
-        """Writes the script, with which the item is staged. One that may run only once must be known after a crash."""
+        """Writes the item's script, which completes its staging. Syncs it if the item may run only once."""
         with entered(self.root, name_of(task)) as item, _create(item, "run", 0o644) as file:
             file.write(b"#" + msgspec.json.encode(task) + b"\n" + self._script(task).encode())
             file.flush()
-            for each in (file.fileno(), item, self.root) if self._each.at_most_once else ():
-                os.fsync(each)
+            for descriptor in (file.fileno(), item, self.root) if self._each.at_most_once else ():
+                os.fsync(descriptor)
 
     def _script(self, task: Task) -> str:
         each, root = self._each, f'"${batch_shell.DIRECTORY_VARIABLE}"'
         item = f"{root}/{name_of(task)}"
 
         def quoted(text: str) -> str:
+            """Quotes a word for the shell, with the slot and the view's root left to be expanded."""
             text = text.replace("'", "'\\''").replace(SLOT, "'\"$CLOUDLESS_SLOT\"'")
             return "'" + (text.replace(batch_files.VIEW_ROOT, f"'{item}/{WORK}/'") if each.directory else text) + "'"
 
@@ -257,14 +261,15 @@ class Directory:
         exports.append(f"CLOUDLESS_CHECKPOINT={item}/{CHECKPOINT}")
         lines = [f"cd {item}/{WORK}{quoted(each.directory)} || exit", f"export {' '.join(exports)}"]
         lines += self._environment.shell_lines()
-        lines += [f"exec <{item}/{STDIN}"] * bool(task.item.stdin)
+        if task.item.stdin:
+            lines.append(f"exec <{item}/{STDIN}")
         command = " ".join(map(quoted, arguments))
         if "/" in arguments[0] and not os.path.exists("/usr/bin/env"):
             return "\n".join([*lines, f"set -- {command}", _EXEC_WITH_INTERPRETER_FROM_PATH])
         return "\n".join([*lines, f"exec {command}\n"])
 
     def status(self, task: Task) -> int | None:
-        """None: the item was interrupted."""
+        """Returns the item's exit status, or None if it was interrupted."""
         with contextlib.suppress(OSError, ValueError), entered(self.root, name_of(task)) as item:
             return int(_read(item, "status", 16))
         return None
@@ -283,12 +288,14 @@ class Directory:
         return changes, self._packing.problem(changes)
 
     def result(self, task: Task, changes: Changes, *, succeeded: bool) -> Iterator[bytes]:
-        """The archive of the result. Of a failure, it has only the end of the output, and the smaller files."""
+        """Yields the archive of an item's result. Of a failure, it has only the end of the output, and smaller
+        files."""
         seen_at = f"{self._environment.seen_at}/{name_of(task)}/{WORK}"
         with entered(self.root, name_of(task)) as item:
             yield from self._packing.archive(item, seen_at, changes, succeeded=succeeded)
 
     def discard(self, tasks: Iterable[Task]) -> None:
+        """Restores the items' directories as spares where that is possible, and removes the others."""
         for name in map(name_of, tasks):
             view = self._views.pop(name, None)
             if view is not None and view.is_reusable and view.project is self.project:
@@ -303,7 +310,7 @@ class Directory:
             view.restore(item)
             for inner in (_TMP, CHECKPOINT):
                 empty_tree(inner, dir_fd=item)
-            for inner in (each for each in os.listdir(item) if each not in _KEPT):
+            for inner in (entry for entry in os.listdir(item) if entry not in _KEPT):
                 try:
                     os.unlink(inner, dir_fd=item)
                 except IsADirectoryError:
@@ -314,7 +321,7 @@ class Directory:
 
 
 def _leave_out_given_by_0_3(changes: Changes) -> None:
-    """An item may run across an upgrade of the agent. Release 0.3 gave it links and an input with a fixed time."""
+    """Removes from the changes the links and the input that release 0.3 gave an item that ran across an upgrade."""
     changes.written = {
         path: status
         for path, status in changes.written.items()

@@ -1,4 +1,4 @@
-"""The Python, the packages and the programs that a batch brings to a warm replica."""
+"""Installs the Python, the packages and the programs that a batch brings to a warm replica."""
 
 from __future__ import annotations
 
@@ -45,9 +45,9 @@ done"""
 
 
 class Environment:
-    """`platform` selects the packages and programs. `own_python`: the replica is a process, and gets the agent's
-    interpreter as `python`. `seen_at` is the path at which the replica sees the batch's directory. `kept` is
-    the cache of unpacked environments, with the batch's namespace."""
+    """Manages one replica's packages and programs. `platform` selects the packages and programs. `own_python`: the
+    replica is a process, and gets the agent's interpreter as `python`. `seen_at` is the path at which the replica sees
+    the batch's directory. `kept` is the cache of unpacked environments, with the batch's namespace."""
 
     def __init__(
         self,
@@ -76,7 +76,8 @@ class Environment:
         for name, spans in wanted.items():
             if not os.access(name, os.F_OK, dir_fd=root, follow_symlinks=False):
                 span, unfinished = Span.parse(spans[self._platform]), f"new-{name}"
-                key = hashlib.sha256(f"{span.digest} {self.seen_at * (name == PROGRAMS)}".encode()).hexdigest()[:32]
+                prefix = self.seen_at if name == PROGRAMS else ""
+                key = hashlib.sha256(f"{span.digest} {prefix}".encode()).hexdigest()[:32]
                 await blocking(remove, root, unfinished)
                 if not await blocking(self._take_kept, key, root, unfinished):
                     in_frames = name == PROGRAMS
@@ -87,9 +88,11 @@ class Environment:
             await blocking(_link_python, root)
 
     def _take_kept(self, key: str, root: int, name: str) -> bool:
+        """Moves an unpacked environment out of the cache, and returns whether the cache had it."""
         return self._kept is not None and self._kept[0].take_tree(self._kept[1], key, root, name)
 
     def _finish(self, root: int, unfinished: str, name: str) -> None:
+        """Replaces the prefix in unpacked programs, and makes the environment read-only."""
         with entered(root, unfinished) as top:
             if name == PROGRAMS:
                 _relocate(top, os.fsencode(f"{self.seen_at}/{PROGRAMS}"))
@@ -107,9 +110,9 @@ class Environment:
                     self._kept[0].keep_tree(self._kept[1], key, root, name, size_bytes=size_bytes)
 
     def shell_lines(self) -> list[str]:
-        """The lines with which an item's script enters the environment, after it has set the user's variables."""
+        """Returns the lines with which an item's script enters the environment, after the user's variables are set."""
         root = f'"${batch_shell.DIRECTORY_VARIABLE}"'
-        lines = [f'export PATH={root}/bin:"$PATH"'] * self._own_python
+        lines = [f'export PATH={root}/bin:"$PATH"'] if self._own_python else []
         if self._each.programs:
             lines += [f'export CONDA_PREFIX={root}/{PROGRAMS} PATH={root}/{PROGRAMS}/bin:"$PATH"', _LEAVE_IMAGE]
             lines.append(_activation(kept=self._each.env.keys() - {"PATH"}))
@@ -159,7 +162,7 @@ def _seal(top: int) -> None:
 
 
 def _put_in_place(root: int, unfinished: str, name: str) -> int:
-    """Returns the time of that change, by the clock of the file system."""
+    """Renames a finished environment into place, and returns the time of that by the file system's clock."""
     with entered(root, unfinished) as top:
         os.fchmod(top, 0o555)
         os.rename(unfinished, name, src_dir_fd=root, dst_dir_fd=root)
@@ -167,14 +170,15 @@ def _put_in_place(root: int, unfinished: str, name: str) -> int:
 
 
 def _size_if_unchanged(top: int, sealed_ns: int) -> int:
-    """Returns 0 if more than the caches has changed. Items may own the files, but cannot set a change's time back."""
+    """Returns an environment's size, or 0 if more than its caches has changed since it was sealed. Items may own the
+    files, but cannot set a change's time back."""
     size_bytes = 0
     for path, _, files, directory in os.fwalk(dir_fd=top):
         found = [os.fstat(directory), *(os.stat(name, dir_fd=directory, follow_symlinks=False) for name in files)]
         is_cache = path == _FONT_CACHE or path.endswith(f"/{_MODULE_CACHE}")
-        if not is_cache and any(each.st_ctime_ns > sealed_ns for each in found):
+        if not is_cache and any(status.st_ctime_ns > sealed_ns for status in found):
             return 0
-        size_bytes += sum(512 * each.st_blocks for each in found)
+        size_bytes += sum(512 * status.st_blocks for status in found)
     return size_bytes
 
 

@@ -15,7 +15,7 @@ _SAMPLES: Final = 9
 
 
 class Cost(NamedTuple):
-    """What the transfers of an item took, and how it ended."""
+    """Holds what the transfers of an item took, and how it ended."""
 
     seconds: float
     input_bytes: int
@@ -24,7 +24,7 @@ class Cost(NamedTuple):
 
 
 class Typical(NamedTuple):
-    """The figures by which a coordinator decides whether this node would finish a slow item sooner."""
+    """Holds the figures by which a coordinator decides whether this node would finish a slow item sooner."""
 
     duration_ms: int
     transfer_ms: int
@@ -32,7 +32,7 @@ class Typical(NamedTuple):
 
 
 class Estimates:
-    """Add an item's duration when it ends, and its cost when its result is delivered."""
+    """Keeps recent samples. Add an item's duration when it ends, and its cost when its result is delivered."""
 
     def __init__(self) -> None:
         self._durations_s: deque[float] = deque(maxlen=_SAMPLES)
@@ -46,17 +46,17 @@ class Estimates:
 
     @property
     def awaits_first_cost(self) -> bool:
-        """Whether an item has ended, but no result is delivered yet."""
+        """Returns whether an item has ended, but no result is delivered yet."""
         return bool(self._durations_s) and not self._costs
 
     def typical(self) -> Typical | None:
-        """Returns None until a result is delivered."""
+        """Returns an item's typical duration, transfer time and input size, or None until a result is delivered."""
         if not self._costs:
             return None
         return Typical(
             max(1, round(statistics.median(self._durations_s) * 1000)),
-            round(statistics.fmean(each.seconds for each in self._costs) * 1000),
-            round(statistics.fmean(each.input_bytes for each in self._costs)),
+            round(statistics.fmean(cost.seconds for cost in self._costs) * 1000),
+            round(statistics.fmean(cost.input_bytes for cost in self._costs)),
         )
 
     def gathering_s(self, *, waiting: int, slots: int) -> float:
@@ -72,7 +72,7 @@ class Estimates:
         if typical_s > STALL_S / 2:  # they would be returned
             return 0
         # A broken node fails quickly, and would use up a retry of each item that it has fetched.
-        lead_s = AHEAD_S if any(each.has_succeeded for each in self._costs) else AHEAD_S / 4
+        lead_s = AHEAD_S if any(cost.has_succeeded for cost in self._costs) else AHEAD_S / 4
         lead_s += min(self._costs[-1].seconds, typical_s)
-        size_bytes = max(each.input_bytes + each.result_bytes for each in self._costs)
+        size_bytes = max(cost.input_bytes + cost.result_bytes for cost in self._costs)
         return min(int(slots * lead_s / typical_s), slots * _AHEAD_ITEMS_MAX, slots * AHEAD_BYTES // (size_bytes + 1))

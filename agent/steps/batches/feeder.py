@@ -33,7 +33,7 @@ _REMEMBERED_MAX: Final = 4096
 
 
 class Task(msgspec.Struct, frozen=True):
-    """An item as the node got it."""
+    """Describes an item as the node got it."""
 
     run: int
     token: int
@@ -54,7 +54,7 @@ class Collected(NamedTuple):
 
 
 class Excess(NamedTuple):
-    """An item has used more than it may. `clean_up` is awaited once it has ended, before its output is stored."""
+    """Says how an item has used more than it may. `clean_up` is awaited after it ends, before its output is stored."""
 
     code: str
     message: str
@@ -62,23 +62,23 @@ class Excess(NamedTuple):
 
 
 class Runner(Protocol):
-    """Its methods retry what may pass. `problem` says meanwhile why one makes no progress."""
+    """Runs items. Its methods retry what may pass, and `problem` says meanwhile why one makes no progress."""
 
     @property
     def problem(self) -> str: ...
 
     @property
     def ahead_max(self) -> int:
-        """How many items may be staged before a slot is free for them."""
+        """Returns how many items may be staged before a slot is free for them."""
 
     async def open(self) -> Sequence[tuple[Task, bool]]:
-        """The items that the replica has already, and whether each has started."""
+        """Prepares the replica, and returns the items that it has already, and whether each has started."""
 
     def listen(self, on_end: Callable[[Task], None]) -> None:
-        """`on_end` is called for each item that has ended, or ends."""
+        """Arranges for `on_end` to be called for each item that has ended, or ends."""
 
     async def stage(self, tasks: Sequence[Task]) -> None:
-        """Raises InvalidArgument if they cannot run."""
+        """Prepares the items' files, so that they can start. Raises InvalidArgument if they cannot run."""
 
     def start(self, task: Task, slot: int) -> None: ...
 
@@ -87,7 +87,7 @@ class Runner(Protocol):
     async def collect(self, tasks: Sequence[Task]) -> list[Collected]: ...
 
     async def save_checkpoint(self, task: Task) -> str:
-        """Empty if it has not changed."""
+        """Stores the item's checkpoint and returns its span, or an empty string if it has not changed."""
 
     async def discard(self, tasks: Sequence[Task]) -> None: ...
 
@@ -112,8 +112,8 @@ class _Held:
 
 @dataclass(eq=False)
 class Feeder:
-    """Event loop only. `is_active`: the replica runs and is not frozen; `shortage`: why the node takes no items for
-    now, or nothing. Call `changed` when either changes."""
+    """Fetches, starts and reports one replica's items. Event loop only. `is_active`: the replica runs and is not
+    frozen; `shortage`: why the node takes no items for now, or nothing. Call `changed` when either changes."""
 
     replica_id: str
     each: BatchCommand
@@ -144,12 +144,13 @@ class Feeder:
 
     @property
     def is_busy(self) -> bool:
-        """Whether it runs an item that is no copy. Copies take nothing from another batch's share of the node."""
+        """Returns whether it runs an item that is no copy. Copies take nothing from another batch's share of the
+        node."""
         return any(not held.speculative for held in self._running.values())
 
     @property
     def has_items(self) -> bool:
-        """Whether an item is being fetched, runs, or has a result to deliver."""
+        """Returns whether an item is being fetched, runs, or has a result to deliver."""
         return bool(self._held)
 
     @property
@@ -158,11 +159,11 @@ class Feeder:
 
     @property
     def is_clearing(self) -> bool:
-        """Whether an item that was stopped for its excess may still hold what it took."""
+        """Returns whether an item that was stopped for its excess may still hold what it took."""
         return any(held.excess is not None for held in self._held.values())
 
     def task_of(self, *, run: int, token: int) -> Task | None:
-        """The item, unless it has ended or is not here."""
+        """Returns the item with this run and token, or None if it has ended or is not here."""
         held = self._held.get((run, token))
         return held.task if held is not None and (not held.slot or self._running.get(held.slot) is held) else None
 
@@ -174,7 +175,7 @@ class Feeder:
                 self.runner.stop(task)
 
     async def run(self) -> None:
-        """Runs until cancelled."""
+        """Takes over the replica's items, and then fetches, starts and reports items until cancelled."""
         async with self._tasks as tasks:
             opening = tasks.create_task(self.runner.open())
             while not (await asyncio.wait([opening], timeout=RENEW_S))[0]:
@@ -198,11 +199,13 @@ class Feeder:
             await self.exchange(pb.ExchangeItemsRequest(replica_id=self.replica_id, unfit=unfit))
 
     def changed(self) -> None:
+        """Starts or returns items, and renews the leases, after the replica's activity or shortage has changed."""
         self._renew_s = 0.0
         self._fill()
 
     async def drain(self) -> None:
-        """Call when the container has ended for good. Returns once the coordinators have all results."""
+        """Ends the running items, and waits until the coordinators have all results. Call it when the container has
+        ended permanently."""
         for held in list(self._running.values()):
             self._on_end(held.task)
         while self._held:
@@ -215,11 +218,13 @@ class Feeder:
         return held
 
     def _ahead(self) -> int:
+        """Returns how many items to hold beyond those that run."""
         if self.each.at_most_once or self._is_stalled():
             return 0
         return min(self._estimates.items_ahead(self.slots()), self.runner.ahead_max)
 
     def _is_stalled(self) -> bool:
+        """Returns whether every slot has had an item, and no copy, for at least STALL_S."""
         running = self._running.values()
         return all(held.ran_s >= STALL_S and not held.speculative for held in running) and len(running) >= self.slots()
 
@@ -236,12 +241,12 @@ class Feeder:
         return max(0, min(self._lacking(), batches.EXCHANGE_MAX, batches.HELD_MAX - len(self._held) - self._asked))
 
     def _copies(self) -> list[_Held]:
-        """The speculative copies that have a slot, the oldest first."""
+        """Returns the speculative copies that have a slot, the oldest first."""
         return [held for held in self._running.values() if held.speculative]
 
     def _give_way(self) -> None:
         """Frees a slot for each item that waits, as far as copies have them. A copy waits for no slot itself."""
-        for held in [each for each in self._ready if each.speculative]:
+        for held in [waiting for waiting in self._ready if waiting.speculative]:
             self._drop(held)
         ending = sum(held.unwanted for held in self._running.values())
         copies = [held for held in reversed(self._copies()) if not held.unwanted]
@@ -249,10 +254,12 @@ class Feeder:
             self._drop(held)
 
     def _occupy(self, held: _Held) -> None:
+        """Gives the item the lowest free slot, and records it as running."""
         held.slot = next(slot for slot in itertools.count(1) if slot not in self._running)
         held.started_s, self._running[held.slot] = self._now_s(), held
 
     def _fill(self) -> None:
+        """Starts ready items in the free slots, or returns them if the replica is inactive, and wakes the exchange."""
         is_active, slots = self.is_active(), self.slots()
         while self._ready and is_active and len(self._running) < slots:
             self._occupy(held := self._ready.popleft())
@@ -267,15 +274,18 @@ class Feeder:
             self._to_poll.set()
 
     def _accept(self, items: Sequence[pb.BatchItem]) -> None:
+        """Holds the new items from a response, and starts to stage them."""
         plain = []
-        for each in items:
-            key = each.id.run, each.id.token
-            if key in self._held or self._settled.get(key, 0) >= each.id.attempt:
+        for offered in items:
+            key = offered.id.run, offered.id.token
+            if key in self._held or self._settled.get(key, 0) >= offered.id.attempt:
                 continue
-            item = batches.item_of(each.item_json)
-            held = self._hold(Task(*key, each.id.attempt, item, each.group, each.checkpoint, each.speculative))
+            item = batches.item_of(offered.item_json)
+            held = self._hold(
+                Task(*key, offered.id.attempt, item, offered.group, offered.checkpoint, offered.speculative)
+            )
             self._staging += 1
-            if item.has_files or each.checkpoint:  # a download must not delay the others
+            if item.has_files or offered.checkpoint:  # a download must not delay the others
                 self._tasks.create_task(self._stage([held]))
             else:
                 plain.append(held)
@@ -285,15 +295,15 @@ class Feeder:
     async def _stage(self, helds: Sequence[_Held]) -> None:
         began_s = self._now_s()
         try:
-            await self.runner.stage([each.task for each in helds])
+            await self.runner.stage([held.task for held in helds])
         except InvalidArgument as error:
             for held in helds:
                 self._finish(held, pb.ITEM_OUTCOME_FAILED, code=error.reason, message=error.message)
         else:
             for held in helds:
                 held.transfer_s = self._now_s() - began_s
-            self._ready += (each for each in helds if not each.unwanted)
-            self._forget([each for each in helds if each.unwanted])
+            self._ready += (held for held in helds if not held.unwanted)
+            self._forget([held for held in helds if held.unwanted])
         self._staging -= len(helds)
         self._fill()
 
@@ -312,6 +322,7 @@ class Feeder:
         self._fill()
 
     async def _collecting(self) -> None:
+        """Collects the results of ended items in groups, and queues them for the coordinators, until cancelled."""
         while True:
             await self._to_collect.wait()
             if self._ready:
@@ -321,7 +332,7 @@ class Feeder:
             for held in helds:
                 if held.excess is not None and held.excess.clean_up is not None:
                     await held.excess.clean_up()
-            for held, found in zip(helds, await self.runner.collect([each.task for each in helds]), strict=True):
+            for held, found in zip(helds, await self.runner.collect([held.task for held in helds]), strict=True):
                 held.transfer_s += self._now_s() - began_s
                 result_bytes = Span.parse(found.artifact).size if found.artifact else 0
                 self._estimates.add_cost(Cost(held.transfer_s, held.task.item.size, result_bytes, found.status == 0))
@@ -349,6 +360,7 @@ class Feeder:
         return pb.ITEM_OUTCOME_FAILED, code, f"it exited with status {found.status}{cause}"
 
     def _finish(self, held: _Held, outcome: pb.ItemOutcome, **fields: str) -> None:
+        """Queues an item's outcome for the coordinators, or forgets the item if it is unwanted or a failed copy."""
         if held.unwanted or (held.speculative and outcome != pb.ITEM_OUTCOME_SUCCEEDED):
             self._forget([held])
             return
@@ -367,6 +379,7 @@ class Feeder:
         self._to_exchange.set()
 
     def _forget(self, helds: Sequence[_Held]) -> None:
+        """Stops holding the items, remembers their attempts as settled, and discards their files."""
         for held in helds:
             key = held.task.run, held.task.token
             del self._held[key]
@@ -374,10 +387,10 @@ class Feeder:
         while len(self._settled) > _REMEMBERED_MAX:
             self._settled.popitem(last=False)
         if helds:
-            self._tasks.create_task(self.runner.discard([each.task for each in helds]))
+            self._tasks.create_task(self.runner.discard([held.task for held in helds]))
 
     def _drop(self, held: _Held) -> None:
-        """Another attempt has the result, or a copy gives way. An item that is in transfer is dropped afterwards."""
+        """Marks an item as unwanted, and stops or forgets it. An item that is in transfer is dropped afterwards."""
         held.unwanted = True
         if self._running.get(held.slot) is held:
             self.runner.stop(held.task)
@@ -386,7 +399,7 @@ class Feeder:
             self._forget([held])
 
     def _due_s(self) -> float:
-        """When the next exchange is needed. Leases of frozen items are not renewed, so others take them over."""
+        """Returns when the next exchange is due. Leases of frozen items are not renewed, so others take them over."""
         is_low = len(self._ready) <= self._ahead() // 2
         if self._must_renew or (is_low and not self._starved and self._wanted()) or (self._results and not self._ready):
             return 0.0
@@ -413,6 +426,7 @@ class Feeder:
                 backoff.reset()
 
     async def _exchange_once(self) -> None:
+        """Sends results and lease renewals to a coordinator, and takes the new, adopted and unwanted items."""
         sent, limit = self._results[: batches.EXCHANGE_MAX], self._wanted()
         request = pb.ExchangeItemsRequest(replica_id=self.replica_id, limit=limit)
         for held in sent:
@@ -421,7 +435,7 @@ class Feeder:
         if self._must_renew or (self.is_active() and self._now_s() >= self._renew_s):
             request.renew, request.unfit, reported = True, self.runner.problem or self.shortage(), set(sent)
             self._must_renew, self._renew_s = False, self._now_s() + RENEW_S
-            for held in (each for each in self._held.values() if each not in reported and not each.unwanted):
+            for held in (other for other in self._held.values() if other not in reported and not other.unwanted):
                 request.held.add(id=held.id, speculative=held.speculative, checkpoint=held.checkpoint)
         self._asked += limit
         try:
@@ -430,12 +444,12 @@ class Feeder:
             self._asked -= limit
         del self._results[: len(sent)]
         self._forget(sent)
-        for each in response.adopted:
+        for item_id in response.adopted:
             # A copy that has given way meanwhile keeps its number, so that the item is accepted when it comes again.
-            if (known := self._held.get((each.run, each.token))) is not None and not known.unwanted:
-                known.id.attempt, known.speculative = each.attempt, False
-        for each in response.unwanted:
-            if (known := self._held.get((each.run, each.token))) is not None:
+            if (known := self._held.get((item_id.run, item_id.token))) is not None and not known.unwanted:
+                known.id.attempt, known.speculative = item_id.attempt, False
+        for item_id in response.unwanted:
+            if (known := self._held.get((item_id.run, item_id.token))) is not None:
                 self._drop(known)
         self._accept(response.items)
         self._starved = len(response.items) < limit if limit else self._starved
@@ -467,7 +481,8 @@ class Feeder:
             self._fill()
 
     async def _timing(self) -> None:
-        """Counts ticks, because not every clock stands still while a device sleeps."""
+        """Tracks how long items run, stops those that time out, and returns waiting ones when all slots stall. It
+        counts ticks, because not every clock stops while a device sleeps."""
         while True:
             before_s = self._now_s()
             await asyncio.sleep(TICK_S)
@@ -480,7 +495,8 @@ class Feeder:
                 self._finish(self._ready.pop(), pb.ITEM_OUTCOME_RETURNED, message="its node had no free slot")
 
     async def _checkpointing(self) -> None:
-        """Also once when the replica is frozen, as another node is about to take its items."""
+        """Saves the running items' checkpoints periodically, and once when the replica is frozen, as another node is
+        about to take its items."""
         while True:
             await asyncio.sleep(TICK_S)
             for held in list(self._running.values()):

@@ -40,7 +40,8 @@ _RESTART_S: Final = 5.0
 
 @dataclass(eq=False)
 class Feeders:
-    """Event loop only. `call` takes a service, a method and a request. `lent` is what the node lends now."""
+    """Holds the feeders of a node's warm replicas. Event loop only. `call` takes a service, a method and a request.
+    `lent` is what the node lends now."""
 
     runtime: Runtime
     _: KW_ONLY
@@ -60,11 +61,12 @@ class Feeders:
         self._drained: set[str] = set()
 
     async def evicting(self, replica_id: str, resource: Resource) -> None:
+        """Fails the item that has caused the replica's coming eviction, if one has."""
         if (watch := self._watches.get(replica_id)) is not None:
             await watch.evicting(resource)
 
     def output(self, assignment: Assignment, asked: ItemOutputOpen) -> AsyncGenerator[bytes, None]:
-        """The masked output of an item that has not ended. Raises NotFound (ItemNotRunning)."""
+        """Returns a stream of the masked output of an item that has not ended. Raises NotFound (ItemNotRunning)."""
         feeder = self._feeders.get(assignment.replica_id)
         if feeder is None or (task := feeder.task_of(run=asked.run, token=asked.token)) is None:
             raise NotFound("the item does not run on this node", reason="ItemNotRunning")
@@ -84,7 +86,8 @@ class Feeders:
             feeder.changed()
 
     async def drain(self, replica_id: str) -> None:
-        """Call when the replica's container has ended for good, and then cancel `feed`."""
+        """Waits up to DRAIN_S for a replica's last results. Call it once its container has ended, then cancel
+        `feed`."""
         if (feeder := self._feeders.get(replica_id)) is not None:
             self._drained.add(replica_id)
             with contextlib.suppress(TimeoutError):
@@ -92,7 +95,7 @@ class Feeders:
                     await feeder.drain()
 
     async def feed(self, assignment: Assignment, status: ReplicaStatus) -> None:
-        """Runs until cancelled. One batch must not crash the agent, as the crash would recur at each start."""
+        """Feeds a replica until cancelled. Logs any error and starts again, as a crash would recur at each start."""
         while True:
             try:
                 await self._feed(assignment, is_process=status.runtime == "process")
@@ -124,8 +127,8 @@ class Feeders:
         )
 
         def slots() -> int:
-            """Batches that run at once share the node."""
-            lent, others = self.lent(), sum(one.is_busy for key, one in self._feeders.items() if key != replica_id)
+            """Returns the batch's number of slots, on its share of the node among the batches that run at once."""
+            lent, others = self.lent(), sum(other.is_busy for key, other in self._feeders.items() if key != replica_id)
             share = 1 + others
             return batches.slots_of(each, cpu_millis=lent.cpu_millis // share, memory_bytes=lent.memory_bytes // share)
 
@@ -147,7 +150,7 @@ class Feeders:
         tasks = []
         try:
             await watch.check()  # before the first item is taken
-            tasks = [asyncio.create_task(each.run()) for each in (transfers, feeder, watch)]
+            tasks = [asyncio.create_task(part.run()) for part in (transfers, feeder, watch)]
             await asyncio.gather(*tasks)
         finally:
             del self._feeders[replica_id], self._watches[replica_id], self._directories[replica_id]

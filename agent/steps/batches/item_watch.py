@@ -28,7 +28,7 @@ _SHARE_OF_TIME: Final = 0.05  # the largest fraction of time spent measuring
 
 
 class Gauges(Protocol):
-    """The watch for node pressure. `read` blocks."""
+    """Gives the readings and limits of the watch for node pressure. `read` blocks."""
 
     def read(self) -> Reading: ...
 
@@ -37,8 +37,8 @@ class Gauges(Protocol):
 
 @dataclass(eq=False)
 class ItemWatch:
-    """Event loop only. `shortage` says why the node takes no items. `evict` evicts the replica for a given cause.
-    `reclaim` blocks, and frees the space that caches hold on a short disk."""
+    """Watches one replica's items. Event loop only. `shortage` says why the node takes no items. `evict` evicts the
+    replica for a given cause. `reclaim` blocks, and frees the space that caches hold on a short disk."""
 
     feeder: Feeder
     meter: Meter
@@ -55,12 +55,13 @@ class ItemWatch:
         self._has_checked_tmp = False  # during this shortage
 
     async def run(self) -> None:
-        """Runs until cancelled."""
+        """Checks the disks and the items every tick, until cancelled."""
         while True:
             await asyncio.sleep(TICK_S)
             await self.check()
 
     async def check(self) -> None:
+        """Updates `shortage`, and fails the items that exceed their scratch space or have filled a disk."""
         feeder, now_s = self.feeder, asyncio.get_running_loop().time
         known, was_short = set(self._before), bool(self.shortage)
         reading, limits = await self._read(), self.gauges.limits()
@@ -112,7 +113,7 @@ class ItemWatch:
     async def _blame_for_disk(self, shortage: Shortage) -> None:
         if not (tasks := list(self._before)) or self.feeder.is_clearing:
             return
-        volumes = (each for each in self._before[tasks[0]].volumes if each.device == shortage.volume.device)
+        volumes = (volume for volume in self._before[tasks[0]].volumes if volume.device == shortage.volume.device)
         before = next(volumes, shortage.volume)
         lost = (before.inodes_free if shortage.of_inodes else before.free_bytes) - shortage.free
         used = {task: _amount(shortage, scratch) for task, scratch in (await self.meter.scratch(tasks)).items()}
@@ -132,7 +133,7 @@ class ItemWatch:
         if not (tasks := list(self._before)):
             return
         lost = self._before[tasks[0]].memory_available_bytes - reading.memory_available_bytes
-        used = {task: each.memory_bytes for task, each in (await self.meter.activity(tasks)).items()}
+        used = {task: activity.memory_bytes for task, activity in (await self.meter.activity(tasks)).items()}
         if (task := pressure.culprit(used, lost=lost, least=_BLAMED_MEMORY_BYTES_MIN)) is not None:
             what = f"it used {_size(used[task])} of memory, which is more than its node can spare"
             remedy = f"{_fewer(tasks, '--memory')}free some memory there, or choose other nodes with -l"
@@ -147,10 +148,12 @@ def _amount(shortage: Shortage, scratch: Scratch) -> int:
 
 
 def _least(shortage: Shortage) -> int:
+    """Returns the least amount that an item must hold to be blamed for the shortage."""
     return max(1, shortage.threshold // _BLAMED_DIVISOR)
 
 
 def _fewer(tasks: list[Task], flag: str) -> str:
+    """Returns the advice to run fewer items at a time with this flag, or nothing if only one runs."""
     return f"run fewer items at a time with {flag}, " if len(tasks) > 1 else ""
 
 
@@ -161,6 +164,6 @@ def _described(shortage: Shortage) -> str:
 
 
 def _size(size_bytes: int) -> str:
-    """Rounded up, so that it never reads as within a limit that it exceeds."""
+    """Formats a size, rounded up, so that it never reads as within a limit that it exceeds."""
     unit = 2**20 if size_bytes >= 2**20 else 2**10
     return format_bytes(-(-size_bytes // unit) * unit)

@@ -22,7 +22,7 @@ _TAIL_BYTES_MAX: Final = 2**20
 
 
 class _Stream:
-    """One of the two files. It stays open, because the item's directory is removed soon after its end."""
+    """Reads an item's stdout or stderr. The file stays open, as the item's directory is removed soon after its end."""
 
     def __init__(self, path: Path, item: str, name: str, mask: ReplicaMask, tail_lines: int) -> None:
         self._path, self._item, self._name, self._mask, self._tail_lines = path, item, name, mask, tail_lines
@@ -34,7 +34,7 @@ class _Stream:
             os.close(self._file)
 
     def size_bytes(self) -> int:
-        """The size of the file, which is 0 until the item has started. Blocks."""
+        """Opens the file if necessary, and returns its size, which is 0 until the item has started. Blocks."""
         if self._file is None:
             with (
                 contextlib.suppress(OSError),
@@ -47,7 +47,8 @@ class _Stream:
         return 0 if self._file is None else os.fstat(self._file).st_size
 
     def read(self, size_bytes: int) -> bytes | None:
-        """The next lines within that size, or None at its end. A progress bar ends its lines with CR. Blocks."""
+        """Returns the next masked lines, ended by LF or CR, within the first `size_bytes`, or None at that end.
+        Blocks."""
         if self._file is None or self._position >= size_bytes:
             return None
         if not (data := os.pread(self._file, min(_READ_BYTES, size_bytes - self._position), self._position)):
@@ -62,6 +63,7 @@ class _Stream:
         return self._masked(data[:end])
 
     def rest(self) -> bytes:
+        """Returns the unfinished last line, masked and with a newline, or no bytes."""
         return self._masked(self._pending) + b"\n" if self._pending else b""
 
     def _masked(self, data: bytes) -> bytes:
@@ -80,7 +82,7 @@ def _start_of_tail(file: int, lines: int) -> int:
 async def chunks(
     path: Path, item: str, mask: ReplicaMask, *, tail_lines: int, goes_on: Callable[[], bool]
 ) -> AsyncGenerator[bytes, None]:
-    """The output of `item` in the batch's directory `path`, and what it adds while `goes_on`. `tail_lines` 0: all."""
+    """Yields the output of `item` in the batch's directory `path`, and more while `goes_on`. `tail_lines` 0: all."""
     streams = [_Stream(path, item, name, mask, max(0, tail_lines)) for name in (batches.STDOUT, batches.STDERR)]
     try:
         while True:

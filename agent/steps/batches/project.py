@@ -1,4 +1,4 @@
-"""The files that all items of a batch get, on one node. Methods block, and raise OSError.
+"""Manages the files that all items of a batch get, on one node. Methods block, and raise OSError.
 
 No runtime offers copy-on-write to every user, so a view has its own copy of the small files, and a link to the large
 ones. An item can write through such a link. `damaged` finds that; the attempts that had the link are then void, and
@@ -37,18 +37,19 @@ def opened(directory: int, name: str) -> Iterator[int]:
 
 
 class Project:
-    """`root` is the batch's directory. The files at the paths in `private` are never linked."""
+    """Decides which of the batch's files are copied or linked. `root` is the batch's directory. The files at the paths
+    in `private` are never linked."""
 
     def __init__(self, root: int, entries: Sequence[Given], private: Set[str]) -> None:
         self.entries, self._root = entries, root
         self.linked: dict[str, Given] = {}
         self._ctimes_ns: dict[str, int] = {}  # by content: the time at which it was last known to be intact
         copied_bytes = 0
-        for each in sorted((one for one in entries if one.kind == "file"), key=lambda one: one.size):
-            if each.path in private or copied_bytes + each.size <= COPIED_BYTES_MAX:
-                copied_bytes += each.size
+        for entry in sorted((given for given in entries if given.kind == "file"), key=lambda one: one.size):
+            if entry.path in private or copied_bytes + entry.size <= COPIED_BYTES_MAX:
+                copied_bytes += entry.size
             else:
-                self.linked[each.path] = each
+                self.linked[entry.path] = entry
         # Short items are staged ahead of their start, each with a view of its own.
         self.ahead_max = min(_AHEAD_BYTES // (copied_bytes + 1), _AHEAD_ENTRIES // (len(entries) + 1))
 

@@ -28,7 +28,7 @@ _STRAYS_MAX: Final = 5
 
 @dataclass(frozen=True, slots=True)
 class Packing:
-    """`mask` removes secrets from the output of a failure, which is shown as a log."""
+    """Packs results. `mask` removes secrets from the output of a failure, which is shown as a log."""
 
     each: BatchCommand
     mask: Callable[[str], str]
@@ -36,23 +36,23 @@ class Packing:
     def problem(self, changes: Changes) -> InvalidArgument | None:
         """Returns why these changes cannot be the result of an item, if that is so."""
         if changes.unsent:
-            paths = [posixpath.relpath(f"/{each}", self.each.directory) for each in sorted(changes.unsent)]
-            what = f"it needs {listed([each[:200] for each in paths], 3)}, which did not go along"
+            paths = [posixpath.relpath(f"/{path}", self.each.directory) for path in sorted(changes.unsent)]
+            what = f"it needs {listed([path[:200] for path in paths], 3)}, which did not go along"
             return InvalidArgument(what.encode(errors="replace").decode(), reason=batch_files.FILE_NOT_SENT)
         written = self._returned(changes)
         if special := [path for path, status in written.items() if _kind(status) is None]:
             what = f"cannot return {posixpath.basename(special[0])[:200]!a}: not a file, directory or link"
             return InvalidArgument(what, reason="InvalidFiles")
         # An item that ends between two measurements of its scratch space is not stopped.
-        if 0 < self.each.scratch_bytes < sum(512 * each.st_blocks for each in written.values()):
+        if 0 < self.each.scratch_bytes < sum(512 * status.st_blocks for status in written.values()):
             return InvalidArgument("it wrote more than its --scratch; raise that", reason="ScratchExceeded")
-        if sum(each.st_size for each in written.values()) > shared_files.RESULT_BYTES_MAX:
+        if sum(status.st_size for status in written.values()) > shared_files.RESULT_BYTES_MAX:
             what = f"it wrote more than {shared_files.RESULT_BYTES_MAX // 2**30} GiB"
             return InvalidArgument(f"{what}; write temporary files to $TMPDIR", reason="InvalidFiles")
         return None
 
     def _returned(self, changes: Changes) -> dict[str, os.stat_result]:
-        """Leaves out Python's caches, and the settings and caches that programs make in the home directory."""
+        """Returns the written paths that go back: all but Python's caches and hidden files in the home directory."""
         home = self.each.home.strip("/")
         hidden = f"{home}/." if home and self.each.home != self.each.directory else "\0"
         inside = f"{self.each.directory.strip('/')}/"
@@ -64,7 +64,8 @@ class Packing:
         }
 
     def archive(self, item: int, seen_at: str, changes: Changes, *, succeeded: bool) -> Iterator[bytes]:
-        """Yields nothing if the archive would be empty. `seen_at` is the path of the view in the replica."""
+        """Yields a result's tar archive, or nothing if it is empty. `seen_at` is the path of the view in the
+        replica."""
         is_empty = True
         for piece in self._pieces(item, seen_at.encode(), changes, succeeded=succeeded):
             is_empty = False
@@ -80,9 +81,9 @@ class Packing:
         if not succeeded:
             written = _smallest(written) if directory else {}
         notes = batch_files.Notes(
-            deleted=[batch_files.entry_name(each, directory) for each in changes.deleted],
-            incomplete=[batch_files.entry_name(each, directory) for each in changes.incomplete],
-            dated={batch_files.entry_name(each, directory): time for each, time in changes.dated.items()},
+            deleted=[batch_files.entry_name(path, directory) for path in changes.deleted],
+            incomplete=[batch_files.entry_name(path, directory) for path in changes.incomplete],
+            dated={batch_files.entry_name(path, directory): time for path, time in changes.dated.items()},
         )
         for path, status in written.items():
             yield from _entry(item, path, status, batch_files.entry_name(path, directory), view, notes)
@@ -92,6 +93,7 @@ class Packing:
             yield _whole(batch_files.NOTES, notes.encode())
 
     def _strays(self, item: int, changes: Changes) -> list[str]:
+        """Returns a few of the files that the item has written where nothing collects them."""
         returned, home = self._returned(changes), self.each.home.strip("/")
         files = (path for path, status in changes.written.items() if stat.S_ISREG(status.st_mode))
         found = {
@@ -104,16 +106,18 @@ class Packing:
         return sorted(found)[:_STRAYS_MAX]
 
     def _output(self, file: int, name: str, view: bytes) -> Iterator[bytes]:
-        """In text, the paths of the view become those of the user's machine."""
+        """Yields a tar entry with stdout or stderr. In text, the view's paths become those of the user's machine."""
         if (size := os.fstat(file).st_size) > _TEXT_BYTES_MAX:
             yield from _content(file, tarstream.Entry(name, tarstream.Kind.FILE, size=size))
         elif size and (data := os.pread(file, size, 0)):
             yield _whole(name, data if b"\0" in data else self._as_at_home(data, view))
 
     def _as_at_home(self, data: bytes, view: bytes) -> bytes:
+        """Replaces the view's paths in the data with those of the user's machine."""
         return data.replace(view + b"/", b"/") if self.each.directory else data
 
     def _tail(self, file: int, name: str, view: bytes) -> Iterator[bytes]:
+        """Yields a tar entry with the masked end of a failed item's stdout or stderr."""
         length = 2 * batch_files.FAILURE_TAIL_BYTES  # a secret may span the cut
         text = os.pread(file, length, max(0, os.fstat(file).st_size - length)).decode(errors="surrogateescape")
         if data := self.mask(text).encode(errors="surrogateescape")[-batch_files.FAILURE_TAIL_BYTES :]:
@@ -132,13 +136,14 @@ def _kind(status: os.stat_result) -> tarstream.Kind | None:
 def _smallest(written: dict[str, os.stat_result]) -> dict[str, os.stat_result]:
     """Returns as many of the regular files as a failure may bring back."""
     found, left_bytes = {}, FAILURE_FILES_BYTES_MAX
-    for path, status in sorted(written.items(), key=lambda each: each[1].st_size):
+    for path, status in sorted(written.items(), key=lambda pair: pair[1].st_size):
         if stat.S_ISREG(status.st_mode) and (left_bytes := left_bytes - status.st_size) >= 0:
             found[path] = status
     return found
 
 
 def _whole(name: str, data: bytes) -> bytes:
+    """Returns the complete tar entry of a file with this content."""
     head = tarstream.header(tarstream.Entry(name, tarstream.Kind.FILE, size=len(data)))
     return head + data + tarstream.padding(len(data))
 
@@ -155,6 +160,7 @@ def _content(file: int, entry: tarstream.Entry) -> Iterator[bytes]:
 def _entry(
     item: int, path: str, status: os.stat_result, name: str, view: bytes, notes: batch_files.Notes
 ) -> Iterator[bytes]:
+    """Yields the tar entry of a written path, and adds to `notes` if the file contains the view's path."""
     kind, mode, mtime_ns = _kind(status), stat.S_IMODE(status.st_mode), status.st_mtime_ns
     if kind is tarstream.Kind.DIRECTORY:
         yield tarstream.header(tarstream.Entry(name, kind, mode))
@@ -171,4 +177,5 @@ def _entry(
             for piece in _content(file, entry):
                 has_view_path = has_view_path or view in piece
                 yield piece
-            notes.with_view_paths += [name] * has_view_path
+            if has_view_path:
+                notes.with_view_paths.append(name)

@@ -43,7 +43,7 @@ _SMALL_BYTES: Final = 64 * 2**10  # not worth the wait for a first connection
 
 
 class Link(Protocol):
-    """The connections to one offer. Its methods raise OSError."""
+    """Holds the connections to one offer. Its methods raise OSError."""
 
     async def dial(self) -> None: ...
 
@@ -64,8 +64,9 @@ class _Party:
 
 @dataclass(eq=False)
 class Routes:
-    """Event loop only. `call` asks a coordinator once, and `use` until it has an answer. `offer` returns this node's
-    own, and `on_offered` is called when a coordinator has that. `problem` says why a transfer waits."""
+    """Fetches and delivers the parts of one replica's files. Event loop only. `call` asks a coordinator once, and `use`
+    until it has an answer. `offer` returns this node's own, and `on_offered` is called when a coordinator has that.
+    `problem` says why a transfer waits."""
 
     node: str
     _: KW_ONLY
@@ -118,6 +119,7 @@ class Routes:
 
     @contextlib.contextmanager
     def fetching(self, span: Span) -> Iterator[None]:
+        """Marks the span's file as being fetched for the duration of the block."""
         self._fetching[span.digest] += 1
         try:
             yield
@@ -133,7 +135,7 @@ class Routes:
         return Answer.SOON if is_ahead else Answer.NO
 
     def distrust(self, span: Span) -> None:
-        """Call for a file that came damaged. It is not asked of other nodes again."""
+        """Stops asking other nodes for a file. Call it for one that came damaged."""
         self._distrusted.add(span.digest)
 
     async def get(self, span: Span, part: int, length: int) -> bytes:
@@ -175,12 +177,12 @@ class Routes:
 
     def _why_unsupplied(self, span: Span) -> str:
         clients = self._of(is_client=True)
-        if clients and all(span.digest in each.offer.lacking for each in clients):
+        if clients and all(span.digest in client.offer.lacking for client in clients):
             return "the machine that started the batch no longer has one of its files"
         return CLIENT_AWAY if self._away_since_s is not None and self._now_s() > self._away_since_s + AWAY_S else ""
 
     async def _get_directly(self, span: Span, part: int, length: int) -> tuple[Answer, bytes]:
-        """The client comes first, because another node may be far away, and the client has all parts already."""
+        """Asks the clients for a part, and then the other nodes, which may be far away or lack it."""
         found = Answer.NO
         asks_nodes = span.group == artifacts.SHARED_GROUP and span.digest not in self._distrusted
         for is_client in (True, False) if asks_nodes else (True,):
@@ -214,20 +216,23 @@ class Routes:
             await self.use(pb.UseReplicaArtifactRequest(put=put))
 
     def _of(self, *, is_client: bool) -> list[_Party]:
-        return [each for each in self._parties.values() if bool(each.offer.node) != is_client]
+        """Returns the known clients, or the known nodes."""
+        return [party for party in self._parties.values() if bool(party.offer.node) != is_client]
 
     async def _reached(self, *, is_client: bool, waits: bool) -> list[_Party]:
         """Returns the connected clients or nodes. With `waits`, it waits for a party's first dial, but no later one."""
         parties = self._of(is_client=is_client)
         for party in parties:
             self._dial(party)
-        while waits and (first := [each.dialling for each in parties if each.dialling and not each.due_s]):
-            if is_client and any(each.link for each in parties):
+        while waits and (first := [party.dialling for party in parties if party.dialling and not party.due_s]):
+            if is_client and any(party.link for party in parties):
                 break
             await asyncio.wait(first, return_when=asyncio.FIRST_COMPLETED)
-        return [each for each in parties if each.link is not None]
+        return [party for party in parties if party.link is not None]
 
     def _dial(self, party: _Party) -> None:
+        """Starts to connect to a party in the background, unless it is connected, being dialled, or not due."""
+
         async def dial() -> None:
             link = self.link(party.offer)
             try:

@@ -83,7 +83,7 @@ class ShellRunner:
         self._on_done(on_end)
 
     async def _install(self) -> None:
-        """Tries until it succeeds."""
+        """Installs the batch's files and environment and opens the pipes, and retries until that succeeds."""
         each, directory = self._each, self._directory
         while True:
             try:
@@ -107,6 +107,8 @@ class ShellRunner:
         self._problem = ""
 
     async def _receive(self, span: str, bundle: int) -> list[Given]:
+        """Downloads an archive and the supplied files that it names into a bundle, and returns the entries."""
+
         async def fetch(left: Iterator[tuple[str, Span]]) -> None:
             for content, supplied in left:
                 with receiver.create(content) as file:
@@ -148,6 +150,7 @@ class ShellRunner:
             await asyncio.sleep(_TICK_S)
 
     async def _fetch(self, task: Task) -> None:
+        """Downloads an item's own files, standard input and checkpoint into its directory."""
         directory, item = self._directory, task.item
         if item.file or item.object or item.tree:
             with directory.own_bundle(task) as bundle:
@@ -176,7 +179,7 @@ class ShellRunner:
         self._send(f"stop {name_of(task)}\n")
 
     def _send(self, line: str = "") -> None:
-        """The pipe fills up only while the loop is frozen."""
+        """Writes a line to the shell loop's pipe, and buffers what does not fit, as while the loop is frozen."""
         loop, queue, was_waiting = asyncio.get_running_loop(), self._pipes[0], bool(self._unsent)
         self._unsent += line.encode()
         with contextlib.suppress(BlockingIOError):

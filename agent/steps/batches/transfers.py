@@ -33,7 +33,8 @@ _SERVED_BYTES_MIN: Final = 2**20  # a node opens no port for less
 
 
 class Sharing(NamedTuple):
-    """`hosts` returns the node's addresses, and `may_serve` whether its owner lets it serve other nodes now."""
+    """Holds what a node needs to cache and serve files. `hosts` returns the node's addresses, and `may_serve` whether
+    its owner lets it serve other nodes now."""
 
     node: str
     cache: ContentCache
@@ -70,7 +71,7 @@ class _Link:
 
 
 class Transfers(Artifacts):
-    """What it writes may reach only the client, so it is for results and not for checkpoints."""
+    """Transfers a batch's files. What it writes may reach only the client, so it is for results, not checkpoints."""
 
     def __init__(
         self,
@@ -111,7 +112,7 @@ class Transfers(Artifacts):
                 await self._routes.refresh()
 
     def close(self) -> None:
-        """Call once nothing reads any more, because a read may open the port."""
+        """Closes the connections and the server. Call it once nothing reads any more, as a read may open the port."""
         self._routes.close()
         if self._server is not None:
             self._server.close()
@@ -129,7 +130,7 @@ class Transfers(Artifacts):
                 await self._download(span, write, is_shared=is_shared)
 
     async def _read_small(self, span: Span, write: Callable[[bytes], object]) -> None:
-        """Also fetches what follows, because the archives of a page's items lie in a row, in the order of their use."""
+        """Reads a small span through a read-ahead window, as the archives of a page's items lie in the order of use."""
         part, offset, length = next(span.ranges())
         async with self._window_lock:
             name, at, start, data = self._window
@@ -166,6 +167,7 @@ class Transfers(Artifacts):
                 self._downloads[span.digest] = download
 
         def take(data: bytes) -> None:
+            """Adds a part to the digest, to the cache's copy, and to the caller's file."""
             digest.update(data)
             if download is not None:
                 download.write(data)
@@ -195,6 +197,7 @@ class Transfers(Artifacts):
         self._problem = ""
 
     async def _serve(self, span: Span) -> None:
+        """Lets other nodes fetch a shared file, and starts the server for the first large one, if the owner allows."""
         self._served[span.name] = span
         if self._has_tried_server or span.size < _SERVED_BYTES_MIN or not self._sharing.may_serve():
             return
@@ -210,7 +213,7 @@ class Transfers(Artifacts):
         await self._routes.refresh(at_once=True)
 
     def _answer(self, request: Request, _: bytes) -> tuple[Answer, bytes]:
-        """Runs in a thread of the server."""
+        """Answers another node's request with a part from the cache or a running download. Runs in a server thread."""
         if request.size or (span := self._served.get(request.name)) is None or not self._sharing.may_serve():
             return Answer.NO, b""
         offset, download = request.part * artifacts.PART_BYTES, self._downloads.get(span.digest)

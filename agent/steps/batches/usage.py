@@ -36,7 +36,7 @@ class Scratch(NamedTuple):
 
 
 class Activity(NamedTuple):
-    """The sums over an item's processes. `written_bytes` includes those that have ended, and writes to pipes."""
+    """Holds sums over an item's processes. `written_bytes` includes those that have ended, and writes to pipes."""
 
     memory_bytes: int = 0
     written_bytes: int = 0
@@ -44,7 +44,8 @@ class Activity(NamedTuple):
 
 @dataclass(eq=False)
 class Meter:
-    """`path` is the batch's directory. `is_tmp`: the items see it as their shared /tmp, as in the process sandbox."""
+    """Measures one replica's items. `path` is the batch's directory. `is_tmp`: the items see it as their shared /tmp,
+    as in the process sandbox."""
 
     runtime: Runtime
     sandbox: Sandbox
@@ -56,11 +57,11 @@ class Meter:
         self._first_start_ns = 0
 
     def note_start(self) -> None:
-        """Call when an item starts. What is older than the first is the batch's installation."""
+        """Records when the first item starts. Older files belong to the batch's installation."""
         self._first_start_ns = self._first_start_ns or time.time_ns()
 
     async def scratch(self, tasks: Sequence[Task]) -> dict[Task, Scratch]:
-        """What each item has written to its own directory."""
+        """Returns how much each item has written to its own directory."""
         return await blocking(lambda: {task: _total(self._written(task)) for task in tasks})
 
     async def free(self, task: Task) -> None:
@@ -75,7 +76,7 @@ class Meter:
         await blocking(delete)
 
     async def stray(self, tasks: Sequence[Task]) -> Scratch:
-        """What has been written to the shared /tmp since the first of these items started; with none, by any item."""
+        """Returns how much was written to the shared /tmp since the first of these items started, or else any item."""
         root, names = self.path, []
         if not self.is_tmp:
             try:
@@ -94,7 +95,8 @@ class Meter:
         return await blocking(measure)
 
     async def activity(self, tasks: Sequence[Task]) -> dict[Task, Activity]:
-        """A process belongs to the item whose stderr it has open, as in the shell loop, or to that of its parent."""
+        """Returns the memory and written bytes of each item's processes: those that have its stderr open, as in the
+        shell loop, and their children."""
         try:
             roots = await self.runtime.processes(self.sandbox.replica_id)
         except (CloudlessError, OSError):
@@ -113,6 +115,7 @@ class Meter:
         return await blocking(measure)
 
     def _status(self, task: Task, name: str) -> os.stat_result | None:
+        """Returns the status of a file in an item's directory, or None."""
         with contextlib.suppress(OSError), opened(self.path, _DIRECTORY) as root, entered(root, name_of(task)) as item:
             return os.stat(name, dir_fd=item, follow_symlinks=False)
         return None
@@ -131,7 +134,7 @@ class Meter:
 def _changed(
     directory: int, since_ns: int, *, depth: int = 0, skips_items: bool = False
 ) -> Iterator[tuple[int, str, os.stat_result]]:
-    """Each entry below the directory that counts: the directory that has it, its name, and its status."""
+    """Yields the directory, name and status of each entry changed since `since_ns`, except hard-linked files."""
     for name in os.listdir(directory):
         if skips_items and is_agents(name):
             continue
@@ -158,6 +161,7 @@ def _activity(pids: set[int]) -> Activity:
 
 
 def _field(path: str, name: str) -> int:
+    """Returns the number in a named field of a /proc file, or 0."""
     with contextlib.suppress(OSError):
         if found := re.search(rf"^{name}:\s*(\d+)", Path(path).read_text(errors="replace"), re.MULTILINE):
             return int(found[1])

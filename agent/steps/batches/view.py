@@ -1,4 +1,4 @@
-"""The private tree in which one item works. After an item it is restored, and serves the next one.
+"""Manages the private tree in which one item works. After an item it is restored, and serves the next one.
 
 A file of the user's directory that did not go along has a stand-in with its name, size and date. The access time of the
 stand-in shows whether the item has read it. A second link to it, in `held`, still shows that after the item has
@@ -38,7 +38,7 @@ _NEW: Final = os.O_WRONLY | os.O_CREAT | os.O_EXCL
 
 
 class Host(NamedTuple):
-    """What views need to know of the batch's directory."""
+    """Holds what views need to know of the batch's directory."""
 
     root: int
     owner: tuple[int, int] | None  # of the replica's files; None: the agent's own user
@@ -72,7 +72,7 @@ def host_of(root: int) -> Host:
 
 @dataclasses.dataclass(slots=True)
 class Changes:
-    """What an item has done to its view. `written` has each directory before its contents."""
+    """Lists what an item has done to its view. `written` has each directory before its contents."""
 
     written: dict[str, os.stat_result] = dataclasses.field(default_factory=dict)
     deleted: list[str] = dataclasses.field(default_factory=list)
@@ -87,11 +87,11 @@ def parts_of(path: str) -> list[str]:
 
 
 class View:
-    """With `found`, it stands for a tree with those entries that an earlier run of the agent has filled."""
+    """Tracks one view's entries. With `found`, it stands for a tree that an earlier run of the agent has filled."""
 
     def __init__(self, host: Host, project: Project, found: Iterable[Given] | None = None) -> None:
         self.project, self.is_reusable, self._host = project, found is None, host
-        self._given = {each.path: each for each in (Given(""), *(found or ()))}
+        self._given = {entry.path: entry for entry in (Given(""), *(found or ()))}
         self._stamps: dict[str, tuple[int, ...]] = {}
         self._own: list[str] = []
         self._differing: dict[str, os.stat_result | None] | None = None
@@ -100,18 +100,19 @@ class View:
         """Adds those entries of the project that the view lacks. Returns whether there were any."""
         if "" in self._stamps and len(self._given) > len(self.project.entries):
             return False
-        missing = [each for each in self.project.entries if each.path not in self._given]
+        missing = [entry for entry in self.project.entries if entry.path not in self._given]
         if missing or "" not in self._stamps:
             self._add(item, missing, is_own=False)
         return bool(missing)
 
     def add_own(self, item: int, entries: Iterable[Given]) -> None:
         """Moves the files of the item's bundle into the view. A file replaces the project's entry at its path."""
-        new = [each for each in entries if each.kind == "file" or each.path not in self._given]
-        self._own += (each.path for each in new)
+        new = [entry for entry in entries if entry.kind == "file" or entry.path not in self._given]
+        self._own += (entry.path for entry in new)
         self._add(item, new, is_own=True)
 
     def _add(self, item: int, entries: Iterable[Given], *, is_own: bool, also: Iterable[str] = ("",)) -> None:
+        """Creates the entries in the view, records their stamps, and resets their directories' modes and dates."""
         directories = set(also)
         with entered(item, WORK) as top:
             for entry in entries:
@@ -166,13 +167,14 @@ class View:
         return self.project.linked.get(entry.path) is entry
 
     def _stamp(self, entry: Given, status: os.stat_result) -> tuple[int, ...]:
-        """No program can set the time of a change back. That of a linked file also changes with each further view."""
+        """Returns the metadata that shows whether an entry was touched. No program can set the time of a change back,
+        but that of a linked file also changes with each further view, and so is left out."""
         changed_ns = 0 if self._is_linked(entry) else status.st_ctime_ns
         read_ns = status.st_atime_ns if entry.kind == "stand-in" else 0
         return status.st_ino, status.st_mode, status.st_size, status.st_mtime_ns, changed_ns, read_ns
 
     def _is_untouched(self, top: int) -> bool:
-        """It lists no directory, because a new entry changes the time of its directory."""
+        """Returns whether every entry still has its stamp. A new entry shows in the time of its directory."""
         try:
             return all(
                 self._stamp(entry, os.stat(path or ".", dir_fd=top, follow_symlinks=False)) == self._stamps[path]
@@ -195,7 +197,8 @@ class View:
         return self._differing
 
     def changes(self, item: int) -> Changes:
-        """Compares by content whatever may have changed. Raises InvalidArgument for too many files."""
+        """Returns what the item has changed in its view, compared by content. Raises InvalidArgument for too many
+        files."""
         changes = Changes()
         with entered(item, WORK) as top:
             for path, status in self._differences(top).items():
@@ -208,12 +211,13 @@ class View:
                     with entered(top, *parts_of(posixpath.dirname(path))) as directory:
                         self._compare(directory, path, status, changes)
                 elif entry is None or entry.kind != "directory" or not stat.S_ISDIR(status.st_mode):
-                    changes.deleted += [path] * (entry is not None)
+                    if entry is not None:
+                        changes.deleted.append(path)
                     changes.written[path] = status
                 elif path and stat.S_IMODE(status.st_mode) != entry.mode:
                     changes.written[path] = status
         if changes.copies and not changes.unsent:
-            moved = [each for each in changes.deleted if self._given[each].kind == "stand-in"]
+            moved = [deleted for deleted in changes.deleted if self._given[deleted].kind == "stand-in"]
             changes.unsent = moved or changes.copies
         return changes
 
@@ -225,6 +229,7 @@ class View:
         return status is None or status.st_atime_ns != _UNREAD_NS
 
     def _compare(self, directory: int, path: str, status: os.stat_result, changes: Changes) -> None:
+        """Compares one file or link with what the item was given, and records the difference in `changes`."""
         entry, name = self._given.get(path), posixpath.basename(path)
         if entry is not None and entry.kind == "directory":
             changes.deleted.append(path)
@@ -235,13 +240,15 @@ class View:
         if entry is not None and entry.kind == "stand-in":
             if status.st_size == max(entry.size, len(_MARK)) and is_same_time(status.st_mtime_ns, entry.mtime_ns):
                 given_mode = entry.mode if self._host.shows_reads else _WRITE_ONLY
-                changes.unsent += [path] * (stat.S_IMODE(status.st_mode) != given_mode)
+                if stat.S_IMODE(status.st_mode) != given_mode:
+                    changes.unsent.append(path)
                 return
             if stat.S_IMODE(status.st_mode) == _WRITE_ONLY:
                 with open(os.open(name, os.O_WRONLY | os.O_NOFOLLOW | os.O_NONBLOCK, dir_fd=directory), "wb") as own:
                     os.fchmod(own.fileno(), entry.mode)
         with opened(directory, name) as file:
-            changes.incomplete += [path] * ((entry is None and status.st_nlink > 1) or _has_attributes(file))
+            if (entry is None and status.st_nlink > 1) or _has_attributes(file):
+                changes.incomplete.append(path)
             if os.pread(file, len(_MARK), 0) == _MARK:
                 (changes.unsent if entry is not None else changes.copies).append(path)
             elif entry is None or not _has_content(file, entry):
@@ -275,6 +282,7 @@ class View:
 
 
 def _has_content(file: int, entry: Given) -> bool:
+    """Returns whether the open file has the entry's size, mode and digest."""
     status = os.fstat(file)
     is_alike = (entry.kind, entry.size, entry.mode) == ("file", status.st_size, stat.S_IMODE(status.st_mode))
     return is_alike and digest_of(file) == entry.digest
@@ -282,7 +290,7 @@ def _has_content(file: int, entry: Given) -> bool:
 
 def _has_attributes(file: int) -> bool:
     with contextlib.suppress(OSError):
-        return any(each.startswith("user.") for each in os.listxattr(file))
+        return any(name.startswith("user.") for name in os.listxattr(file))
     return False
 
 
@@ -291,6 +299,7 @@ def _held_name(path: str) -> str:
 
 
 def _release(item: int, path: str) -> None:
+    """Deletes the second link to a stand-in from `held`."""
     with contextlib.suppress(FileNotFoundError), entered(item, HELD) as held:
         os.unlink(_held_name(path), dir_fd=held)
 

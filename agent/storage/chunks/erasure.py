@@ -20,12 +20,12 @@ SHARDS: Final = 6
 
 
 def encode(chunk: bytes) -> list[bytes]:
-    """The shards, by position."""
+    """Returns the chunk's six shards, by position."""
     return list(_driver().encode(chunk))
 
 
 def decode(name: bytes, shards: Sequence[bytes]) -> bytes:
-    """The chunk, from shards of at least four positions, verified against its name. Raises Corrupt."""
+    """Restores a chunk from shards of at least four positions, and verifies it against its name. Raises Corrupt."""
     try:
         chunk: bytes = _driver().decode(list(shards), force_metadata_checks=True)
     except ECDriverError as error:

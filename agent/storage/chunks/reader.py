@@ -34,8 +34,8 @@ class ChunkReader:
     async def read(
         self, cipher: ChunkCipher, first: Sequence[Extent], more: ExtentSource, start: int, stop: int
     ) -> AsyncGenerator[bytes, None]:
-        """The bytes from `start` to `stop`, which lie within the object. `first` are the extents that came with its
-        record. Close the generator if it is not read to its end. Raises Unavailable or Corrupt."""
+        """Yields the bytes from `start` to `stop`, which lie within the object. `first` are the extents that came with
+        its record. Close the generator if it is not read to its end. Raises Unavailable or Corrupt."""
         known = deque(extent for extent in first if extent.offset + extent.size > start)
         if known and known[0].offset > start:
             known.clear()
@@ -60,7 +60,7 @@ class ChunkReader:
             await cancel_all(reading)
 
     async def fetch(self, extent: Extent) -> bytes:
-        """The encrypted chunk, from one copy or else from four shards. Raises Unavailable or Corrupt."""
+        """Fetches the encrypted chunk, from one copy or else from four shards. Raises Unavailable or Corrupt."""
         errors: dict[str, str] = {}
         if copies := await self._gather([(0, extent.chunk, node_id) for node_id in extent.holders], 1, errors):
             return copies[0]
@@ -82,6 +82,7 @@ class ChunkReader:
         )
 
     async def _part(self, cipher: ChunkCipher, extent: Extent, more: ExtentSource, start: int, stop: int) -> bytes:
+        """Fetches and decrypts one extent, and returns its bytes from `start` to `stop`."""
         try:
             chunk = extent.inline or await self.fetch(extent)
         except Unavailable:
@@ -94,7 +95,7 @@ class ChunkReader:
         return data[start:stop]
 
     async def _gather(self, sources: list[tuple[int, bytes, str]], needed: int, errors: dict[str, str]) -> list[bytes]:
-        """Pieces of `needed` different positions, or fewer. A source is a position, a name and a node."""
+        """Fetches pieces of `needed` different positions, or fewer. A source is a position, a name and a node."""
         spare = deque(sorted(sources, key=self._cost))
         pieces: dict[int, bytes] = {}
         asking: dict[asyncio.Task[bytes], tuple[int, str]] = {}
@@ -113,7 +114,7 @@ class ChunkReader:
                     extra += 1
                     until_s = asyncio.get_running_loop().time() + _SLOW_FOR_S
                     self._slow_until_s.update({node_id: until_s for _, node_id in asking.values()})
-                for task in [each for each in asking if each in done]:
+                for task in [asked for asked in asking if asked in done]:
                     position, node_id = asking.pop(task)
                     try:
                         pieces[position] = task.result()
@@ -124,7 +125,8 @@ class ChunkReader:
         return list(pieces.values())
 
     def _cost(self, source: tuple[int, bytes, str]) -> tuple[bool, ...]:
-        """An offline holder is still tried, but last: it may only have lost its coordinator."""
+        """Returns a sort key that puts the best source first. An offline holder is still tried, but last: it may only
+        have lost its coordinator."""
         node_id, holders = source[2], self._view.holders
         holder, own = holders.get(node_id), holders.get(self._view.node_id)
         if holder is None:

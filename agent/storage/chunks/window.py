@@ -12,10 +12,11 @@ _DEVICE_BYTES_PER_CHUNK: Final = 64 * 2**20
 
 
 class TransferWindow:
-    """The chunks that each transfer may have in flight. It is at least one, so a slow client blocks no other."""
+    """Limits the chunks that each transfer may have in flight. Each gets at least one, so a slow client blocks no
+    other."""
 
     def __init__(self, device_memory_bytes: int = 0) -> None:
-        """0: the memory is unknown, and does not limit the window."""
+        """Takes the device's memory; 0 means that it is unknown, and does not limit the window."""
         self._memory_bytes = device_memory_bytes
         self._transfers = 0
 

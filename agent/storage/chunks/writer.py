@@ -32,7 +32,7 @@ _COMMIT_ATTEMPTS: Final = 4
 
 @dataclass(frozen=True, slots=True)
 class WriteTarget:
-    """The bucket settings that a write needs."""
+    """Holds the bucket settings that a write needs."""
 
     cipher: ChunkCipher
     replication_factor: int
@@ -65,8 +65,8 @@ class BlobWriter:
         return blob
 
     async def copy(self, target: WriteTarget, extents: Iterable[Extent]) -> Blob:
-        """A blob of whole chunks that are stored already under the target's key. Their copies are stamped with a new
-        ticket; only a chunk with too few copies is read and stored again."""
+        """Returns a blob of whole chunks that are stored already under the target's key. Their copies are stamped with
+        a new ticket; only a chunk with too few copies is read and stored again."""
         blob = Blob(ticket=self._view.ticket, extents=extents)
         slow: set[str] = set()
         confirmed = await self._confirm(blob.extents, blob.ticket)
@@ -106,6 +106,7 @@ class BlobWriter:
         return await send(blob)
 
     async def _out_of_line(self, target: WriteTarget, blob: Blob) -> Blob:
+        """Stores the blob's inline data as chunks on holders, and returns the changed blob."""
         for extent in blob.extents:
             if chunk := extent.inline:
                 extent.chunk, extent.stored_size, extent.inline = name_of(chunk), len(chunk), b""
@@ -128,12 +129,12 @@ class BlobWriter:
     async def _replicate(
         self, replication_factor: int, name: bytes, chunk: bytes, ticket: int, slow: set[str]
     ) -> list[str]:
-        """The nodes that have synced the chunk: at least a quorum. `slow` collects the holders that were too slow for
-        this upload; they are asked only if the quorum needs them."""
+        """Sends a chunk to holders, and returns those that have synced it: at least a quorum. `slow` collects the
+        holders that were too slow for this upload; they are asked only if the quorum needs them."""
         members = tuple(self._view.holders.values())
         wanted = wanted_copies(replication_factor, members)
         quorum = write_quorum(replication_factor, members)
-        order = [holder.node_id for holder in ranked(name, (each for each in members if each.takes_chunks))]
+        order = [holder.node_id for holder in ranked(name, (member for member in members if member.takes_chunks))]
         spare = deque(sorted(order, key=slow.__contains__))
         synced: list[str] = []
         errors: dict[str, CloudlessError] = {}
@@ -156,7 +157,7 @@ class BlobWriter:
                     if len(synced) >= quorum:
                         break
                     send_next()
-                for task in [each for each in sending if each in done]:
+                for task in [sent for sent in sending if sent in done]:
                     node_id = sending.pop(task)
                     try:
                         task.result()
@@ -171,6 +172,8 @@ class BlobWriter:
         return synced
 
     async def _confirm(self, extents: Sequence[Extent], ticket: int) -> set[tuple[str, bytes]]:
+        """Stamps the extents' copies on online holders with the ticket, and returns the (node, chunk) pairs that
+        exist."""
         names: dict[str, list[bytes]] = {}
         for extent in extents:
             for node_id in extent.holders:
@@ -178,6 +181,7 @@ class BlobWriter:
         confirmed: set[tuple[str, bytes]] = set()
 
         async def at(node_id: str, chunks: list[bytes]) -> None:
+            """Confirms the chunks at one holder in batches, stopping at its first error."""
             try:
                 for start in range(0, len(chunks), _CONFIRM_BATCH):
                     present = await self._holders.confirm(node_id, chunks[start : start + _CONFIRM_BATCH], ticket)

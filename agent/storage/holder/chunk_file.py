@@ -1,4 +1,4 @@
-"""The file of one chunk. Stored files must stay readable in every release.
+"""Reads and writes the file of one chunk. Stored files must stay readable in every release.
 
     "CLC1" | stamp (8 bytes, big-endian) | CRC-32 of these 12 bytes | the chunk
 
@@ -24,7 +24,8 @@ def header(stamp: int) -> bytes:
 
 
 def read_stamp(descriptor: int) -> int:
-    """0 if the header is damaged. The chunk may still be intact; the next `confirm` stamps it again."""
+    """Returns the file's stamp; 0 if the header is damaged. The chunk may still be intact; the next `confirm` stamps it
+    again."""
     found = os.pread(descriptor, HEADER_BYTES, 0)
     stamp = int.from_bytes(found[4:12])
     return stamp if found == header(stamp) else 0
@@ -42,7 +43,7 @@ def write(descriptor: int, stamp: int, chunk: bytes) -> None:
 
 
 def occupied(file_bytes: int) -> int:
-    """The disk space that a file of this size takes."""
+    """Returns the disk space that a file of this size takes."""
     return -(-file_bytes // _BLOCK_BYTES) * _BLOCK_BYTES
 
 

@@ -1,4 +1,4 @@
-"""Chunks as files. Blocking; safe to use from several threads.
+"""Stores chunks as files. Its calls block, and are safe to use from several threads.
 
 A file gets its name only after its content is synced, so a crash leaves no partial chunk. Code that acts on a stamp
 holds the lock of the chunk's subdirectory. Syncs happen outside the lock, so that the file system can commit concurrent
@@ -33,8 +33,9 @@ _FULL: Final = (errno.ENOSPC, errno.EDQUOT)
 
 @dataclass(eq=False, repr=False)
 class ChunkDirectory:
-    """`capacity_bytes` may be changed at any time. `reserve_bytes` stay free on the file system. `on_damage` is called,
-    in the reader's thread, when a copy was set aside. Methods raise OSError if the disk fails."""
+    """Stores this node's chunks under `root`. `capacity_bytes` may be changed at any time. `reserve_bytes` stay free on
+    the file system. `on_damage` is called, in the reader's thread, when a copy was set aside. Methods raise OSError if
+    the disk fails."""
 
     root: Path
     _: KW_ONLY
@@ -58,11 +59,11 @@ class ChunkDirectory:
         return sum(self.sizes)
 
     def is_full(self) -> bool:
-        """Whether a chunk of the largest size would be refused even with an empty trash."""
+        """Returns whether a chunk of the largest size would be refused even with an empty trash."""
         return min(self.capacity_bytes - self.used_bytes, self._free_bytes() + self.trash.size_bytes) < FILE_BYTES_MAX
 
     def put(self, name: bytes, chunk: bytes, stamp: int) -> None:
-        """Raises InvalidArgument, DiskFull."""
+        """Stores a chunk durably, with a stamp of at least `stamp`. Raises InvalidArgument, DiskFull."""
         if len(chunk) > CHUNK_BYTES_MAX or blake3(chunk).digest() != name:
             raise InvalidArgument("the chunk does not match its name", reason="ChunkMismatch")
         try:
@@ -76,6 +77,7 @@ class ChunkDirectory:
             raise
 
     def confirm(self, names: Sequence[bytes], stamp: int) -> list[bytes]:
+        """Raises the stamps of these chunks, restoring any from the trash, and returns the names that are present."""
         present = [name for name in names if self._stamp(name, stamp) or self._restore(name, stamp)]
         # A process that was killed may have left the name unsynced.
         for first in sorted({name[0] for name in present}):
@@ -83,7 +85,7 @@ class ChunkDirectory:
         return present
 
     def get(self, name: bytes) -> bytes:
-        """Raises NotFound, Corrupt."""
+        """Returns a verified chunk, also from the trash. A damaged copy is set aside. Raises NotFound, Corrupt."""
         with _opened(self._path(name), os.O_RDONLY) as descriptor:
             chunk = self._from_trash(name) if descriptor is None else _verified(descriptor, name)
             if chunk is not None:
@@ -94,6 +96,7 @@ class ChunkDirectory:
         raise Corrupt(f"its copy of chunk {name.hex()[:16]} is damaged", reason="ChunkDamaged")
 
     def discard(self, names: Sequence[bytes], below: int, now_ms: int) -> list[bytes]:
+        """Moves the chunks that are stamped below `below` to the trash, and returns the names that are absent now."""
         absent = []
         for name in names:
             path = self._path(name)
@@ -127,7 +130,7 @@ class ChunkDirectory:
             (self.root / "damaged" / name.hex()).unlink(missing_ok=True)
 
     def recount(self, first: int) -> None:
-        """Replaces the estimate of one subdirectory's size."""
+        """Replaces the estimate of one subdirectory's size with a count of its files."""
         with self._locks[first], os.scandir(self._subdirectory(first)) as entries:
             self.sizes[first] = sum(occupied(entry.stat().st_size) for entry in entries)
 
@@ -150,6 +153,7 @@ class ChunkDirectory:
         return f"{self.root}/{name[0]:02x}/{name.hex()}"
 
     def _count(self, name: bytes, change: int) -> None:
+        """Adds `change` to the bytes counted for the chunk's subdirectory."""
         self.sizes[name[0]] = max(0, self.sizes[name[0]] + change)
 
     def _stamp(self, name: bytes, stamp: int, *, equal_to: bytes | None = None) -> bool:
@@ -188,6 +192,7 @@ class ChunkDirectory:
 
     @contextlib.contextmanager
     def _reserve(self, size: int) -> Iterator[None]:
+        """Reserves space for a write during the block, purging the trash if necessary. Raises DiskFull."""
         with self._space:
             needed = self._incoming_bytes + size
             lent = self.capacity_bytes - self.used_bytes
@@ -235,6 +240,7 @@ class ChunkDirectory:
 
 @contextlib.contextmanager
 def _opened(path: str, mode: int) -> Iterator[int | None]:
+    """Yields a descriptor of the file, or None if it does not exist."""
     try:
         descriptor = os.open(path, mode | os.O_CLOEXEC | os.O_NOFOLLOW)
     except FileNotFoundError:
@@ -247,7 +253,7 @@ def _opened(path: str, mode: int) -> Iterator[int | None]:
 
 
 def _readable(descriptor: int) -> bytes | None:
-    """None for a bad sector, which affects only this copy."""
+    """Reads the file's chunk; None for a bad sector, which affects only this copy."""
     try:
         return chunk_file.read_chunk(descriptor)
     except OSError as error:
@@ -263,12 +269,13 @@ def _readable_stamp(descriptor: int) -> int:
 
 
 def _verified(descriptor: int, name: bytes) -> bytes | None:
+    """Returns the file's chunk if it is readable and matches its name, else None."""
     chunk = _readable(descriptor)
     return chunk if chunk is not None and blake3(chunk).digest() == name else None
 
 
 def _move_or_delete(path: str, move: Callable[[], None]) -> None:
-    """A full disk may have no space for a directory entry. Deleting the file then frees space."""
+    """Calls `move`, or deletes the file if a full disk has no space for the new directory entry."""
     try:
         move()
     except OSError as error:

@@ -1,4 +1,4 @@
-"""The chunk directory.
+"""Defines the layout of the chunk directory.
 
 format.json     version, disk id and trust domain; written last when the directory is made
 00/ ... ff/     chunks by the first byte of their names; a file's name is the chunk's, in hex
@@ -32,7 +32,8 @@ _SUBDIRECTORIES: Final = ("incoming", "trash", "damaged", *(f"{first:02x}" for f
 
 
 def read_disk_id(root: Path, trust_domain: str = "") -> str:
-    """Empty if the directory is new, or its description unreadable. Raises FailedPrecondition, OSError."""
+    """Returns the directory's disk id; empty if it is new, or its description unreadable. Raises FailedPrecondition,
+    OSError."""
     try:
         found = json.loads((root / FORMAT_FILE).read_bytes())
         version = found["version"]
@@ -60,7 +61,8 @@ def free_bytes(root: Path) -> int:
 
 
 def remove(root: Path) -> None:
-    """Deletes the description first, so that the remains of an interrupted removal count as another disk."""
+    """Deletes the chunk directory's files. The description goes first, so that the remains of an interrupted removal
+    count as another disk."""
     (root / FORMAT_FILE).unlink(missing_ok=True)
     if root.is_dir():
         for entry in root.iterdir():  # it may be the mount point of a disk with other files

@@ -1,4 +1,4 @@
-"""Pooled connections to the chunk server of one other node."""
+"""Pools connections to the chunk server of one other node."""
 
 from __future__ import annotations
 
@@ -30,8 +30,9 @@ class _Connection(NamedTuple):
 
 
 class Peer:
-    """The server must prove that it holds the node's key; `key` is its hash, as the coordinators recorded it. A
-    node whose key or addresses change gets a new `Peer`. `host` is the server name to send, if any."""
+    """Sends requests to one node's chunk server, which must prove that it holds the node's key; `key` is its hash, as
+    the coordinators recorded it. A node whose key or addresses change gets a new `Peer`. `host` is the server name to
+    send, if any."""
 
     def __init__(
         self, key: str, addresses: Sequence[str], tls: Callable[[], ssl.SSLContext], *, host: str = ""
@@ -61,7 +62,8 @@ class Peer:
             self._idle.pop(0)[0].writer.transport.abort()
 
     async def request(self, method: str, target: str, body: bytes = b"") -> bytes:
-        """The body of the answer. Raises the holder's error, or Unavailable. Every request may be retried."""
+        """Sends a request and returns the answer's body. Raises the holder's error, or Unavailable. Every request may
+        be retried."""
         host = self._host or "holder"
         head = f"{method} {target} HTTP/1.1\r\nHost: {host}\r\nContent-Length: {len(body)}\r\n\r\n".encode()
         try:
@@ -106,7 +108,8 @@ class Peer:
             self._idle.append((connection, self._loop.time()))
 
     async def _connection(self) -> _Connection:
-        """One connection attempt at a time. It outlives its callers, so later calls fail fast on a dead node."""
+        """Returns a pooled or new connection. One attempt runs at a time, and outlives its callers, so later calls fail
+        fast on a dead node."""
         self.close_idle()
         while not self._idle:
             if self._closed:
@@ -125,8 +128,8 @@ class Peer:
         return self._idle.pop()[0]
 
     def _drop_closed(self) -> None:
-        """A process that stopped meanwhile has closed its connections. The newest stays, to bound the attempts."""
-        self._idle[:-1] = [each for each in self._idle[:-1] if not each[0].writer.is_closing()]
+        """Drops the pooled connections that a stopped process has closed. The newest stays, to bound the attempts."""
+        self._idle[:-1] = [idle for idle in self._idle[:-1] if not idle[0].writer.is_closing()]
 
     async def _connect(self) -> None:
         """Adds a connection to the pool, or notes the failure. Attempts on the peer's addresses overlap."""
@@ -141,7 +144,7 @@ class Peer:
                     dialling[asyncio.create_task(self._dial(address))] = address
                 patience_s = NEXT_ADDRESS_AFTER_S if waiting else None
                 done, _ = await asyncio.wait(dialling, timeout=patience_s, return_when=asyncio.FIRST_COMPLETED)
-                for task in [each for each in dialling if each in done]:
+                for task in [attempt for attempt in dialling if attempt in done]:
                     address = dialling.pop(task)
                     try:
                         self._release(task.result())

@@ -14,7 +14,8 @@ from cloudless.identity.tls import MutualTls
 
 
 class Peers:
-    """`keys` has the key hash of each node in the map. Call `follow` when the map or `avoided` changes."""
+    """Holds the peers by node. `keys` has the key hash of each node in the map. Call `follow` when the map or `avoided`
+    changes."""
 
     def __init__(self, view: StorageView, keys: Mapping[str, str], credentials: Callable[[], Credentials]) -> None:
         self.avoided: Collection[str] = ()  # overlay addresses whose traffic a coordinator would relay
@@ -27,6 +28,8 @@ class Peers:
         await self._peer(node_id, PING_HOST).request("GET", PING_TARGET)
 
     def follow(self) -> None:
+        """Updates the peers to the map: closes those whose key or addresses changed, and retries those that are
+        back."""
         for (node_id, host), peer in list(self._peers.items()):
             holder = self._view.holders.get(node_id)
             if holder is None or (peer.key, peer.addresses) != (self._keys.get(node_id), self._usable(node_id)):

@@ -55,6 +55,7 @@ class PingListener(TlsListener):
             self._want()
 
     async def _sort(self, connection: socket.socket) -> None:
+        """Answers a new connection if its ClientHello names the ping host, and else asks for the storage process."""
         with contextlib.suppress(OSError):
             async with asyncio.timeout(HANDSHAKE_TIMEOUT_S):
                 await ready(connection.fileno())
@@ -67,6 +68,7 @@ class PingListener(TlsListener):
                 await asyncio.Event().wait()  # for `hand_over`
 
     def _want(self) -> None:
+        """Stops accepting connections, and asks for the storage process."""
         self._accepting.cancel()  # further connections wait in the socket's queue
         self._wanted()
 

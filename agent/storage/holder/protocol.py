@@ -1,4 +1,4 @@
-"""The chunk protocol: HTTP/1.1 over TLS 1.3, in which both nodes present their certificates.
+"""Defines the chunk protocol: HTTP/1.1 over TLS 1.3, in which both nodes present their certificates.
 
     PUT  /v1/chunks/NAME?ticket=N     the chunk
     GET  /v1/chunks/NAME              -> the chunk
@@ -30,7 +30,7 @@ _TEXT_MAX: Final = 300
 
 
 def peer_key(transport: Any) -> str:
-    """The SHA-256 of the public key that the peer authenticated with in the handshake; empty if none."""
+    """Returns the SHA-256 of the public key that the peer authenticated with in the handshake; empty if none."""
     tls = transport.get_extra_info("ssl_object")
     try:
         key = x509.load_der_x509_certificate(tls.getpeercert(binary_form=True)).public_key()

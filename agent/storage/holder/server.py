@@ -47,13 +47,14 @@ class _Connection(web.RequestHandler):
         super().connection_made(transport)
 
     def connection_lost(self, exc: BaseException | None) -> None:
-        if others := [each for each in self.by_key.pop(self.key, ()) if each is not self._own]:
+        if others := [other for other in self.by_key.pop(self.key, ()) if other is not self._own]:
             self.by_key[self.key] = others
         super().connection_lost(exc)
 
 
 class ChunkServer:
-    """`client_of` returns the node that has a public key, or "" if that node is not a client."""
+    """Serves chunks over HTTP. `client_of` returns the node that has a public key, or "" if that node is not a
+    client."""
 
     def __init__(self, store: ChunkStore, client_of: Callable[[str], Awaitable[str]], activity: Activity) -> None:
         self._store, self._client_of, self._activity = store, client_of, activity
@@ -74,6 +75,7 @@ class ChunkServer:
         loop = asyncio.get_running_loop()
 
         def connection() -> asyncio.Protocol:
+            """Returns the protocol for a new connection, which refuses it if there are too many."""
             if self.connections >= CONNECTIONS_MAX:
                 return _Refused()
             made = _Connection(
@@ -108,6 +110,7 @@ class ChunkServer:
         return response
 
     async def _admit(self, request: web.BaseRequest) -> web.StreamResponse:
+        """Checks the client and its limit of requests, and then answers the request within the time limit."""
         connection: Any = request.protocol
         client = await self._client_of(connection.key)
         if not client:

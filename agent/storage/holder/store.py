@@ -1,4 +1,4 @@
-"""This node's chunks for the event loop: a `ChunkStore` on a `ChunkDirectory`, within the owner's terms."""
+"""Offers this node's chunks to the event loop: a `ChunkStore` on a `ChunkDirectory`, within the owner's terms."""
 
 from __future__ import annotations
 
@@ -37,8 +37,8 @@ _CHECKS_PER_SAVE: Final = 10
 
 
 class LocalStore:
-    """`ticket` returns the newest ticket that this node has received from a coordinator. `counted`: the
-    directory's sizes are exact, not estimates."""
+    """Implements `ChunkStore` with threads. `ticket` returns the newest ticket that this node has received from a
+    coordinator. `counted`: the directory's sizes are exact, not estimates."""
 
     def __init__(
         self, directory: ChunkDirectory, terms: Terms, ticket: Callable[[], int], *, counted: bool = False
@@ -61,6 +61,7 @@ class LocalStore:
 
     @property
     def refusing(self) -> str:
+        """Returns why this node takes no chunks now; empty if it does."""
         return self._terms.resting or ("DiskFull" if self.full else "")
 
     async def run(self) -> None:
@@ -139,6 +140,7 @@ class LocalStore:
         self._loop.call_soon_threadsafe(self._damage.set)
 
     async def _in(self, threads: Executor, function: Callable[..., T], *arguments: object) -> T:
+        """Runs a function in a thread pool, and converts its OSError to Unavailable (DiskError)."""
         try:
             return await self._loop.run_in_executor(threads, function, *arguments)
         except OSError as error:

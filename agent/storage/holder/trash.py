@@ -1,4 +1,4 @@
-"""Discarded chunks, kept for a while because a restored backup of the coordinators may refer to them again.
+"""Keeps discarded chunks for a while, because a restored backup of the coordinators may refer to them again.
 
 Each hour has a directory, so the oldest go first without an index. Blocking; safe to use from several threads.
 """
@@ -49,7 +49,7 @@ class Trash:
             self.sizes[hour] += 0 if again else size
 
     def paths(self, name: bytes) -> Iterator[str]:
-        """Where a chunk may be, newest first."""
+        """Yields the paths at which a chunk may be, newest first."""
         return (f"{self._root}/{hour}/{name.hex()}" for hour in reversed(self._hours()))
 
     def purge(self, size: int) -> None:

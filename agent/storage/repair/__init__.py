@@ -1,1 +1,1 @@
-"""A holder's part in repair (ADR 0047). A holder changes and reports on only its own disk."""
+"""Implements a holder's part in repair (ADR 0047). A holder changes and reports on only its own disk."""

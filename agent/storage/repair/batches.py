@@ -30,7 +30,7 @@ CONCURRENCY: Final = 4
 
 
 class Batch:
-    """`suspect` is called for files that the metadata lists on this node but that are missing."""
+    """Runs one batch of repair tasks. `suspect` is called for missing files that the metadata lists on this node."""
 
     def __init__(
         self,
@@ -52,12 +52,14 @@ class Batch:
         self._unreachable: set[str] = set()  # skipped holders, which would cost a timeout for every task
 
     async def run(self) -> list[bytes]:
-        """For each task, the name of the file that is now synced, verified and stamped; empty if it failed."""
+        """Runs the tasks. Returns for each the name of the file that is now synced, verified and stamped; empty if it
+        failed."""
         names = [b""] * len(self._orders.tasks)
         waiting = enumerate(self._orders.tasks)
         causes: list[str] = []
 
         async def work() -> None:
+            """Carries out waiting tasks until none is left or the owner's terms interrupt."""
             for number, task in waiting:
                 if self._terms.resting:
                     return
@@ -75,6 +77,7 @@ class Batch:
         return names
 
     async def _ensure(self, task: RepairTask) -> bytes:
+        """Verifies the task's copy or shard, or else fetches and stores it. Returns the file's name."""
         copy, ticket = task.copy, self._orders.batch
         name = copy.chunk if copy.position < 0 else copy.name
         if name and (size := await verify(self._store, name, ticket)):

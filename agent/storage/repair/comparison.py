@@ -1,4 +1,4 @@
-"""Anti-entropy: compares this node's chunks with the metadata, reports the differences and discards garbage."""
+"""Compares this node's chunks with the metadata (anti-entropy), reports the differences and discards garbage."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ class Comparison:
         self._view, self._coordinators, self._store = view, coordinators, store
 
     async def everything(self) -> None:
-        """Lists only the prefixes whose digests differ. Raises CloudlessError."""
+        """Compares all chunks, listing only the prefixes whose digests differ. Raises CloudlessError."""
         garbage = False
         for first in range(0, PREFIXES, DIGESTS_MAX):
             request = pb.GetChunkDigestsRequest(first_prefix=first, count=DIGESTS_MAX)
@@ -43,7 +43,7 @@ class Comparison:
         await self._range([], name, name)
 
     async def _range(self, names: Sequence[bytes], first: bytes, last: bytes) -> bool:
-        """Returns whether garbage is left for a later sweep."""
+        """Compares and settles a range of names, and returns whether garbage is left for a later sweep."""
         garbage = False
         while True:
             start = bisect_left(names, first)
@@ -58,6 +58,8 @@ class Comparison:
             first = (int.from_bytes(response.last) + 1).to_bytes(NAME_BYTES)
 
     async def _settle(self, answer: pb.CompareChunksResponse) -> bool:
+        """Restores or reports missing files, reports needed ones, and discards garbage. Returns whether garbage is
+        left."""
         store = self._store
         # A missing file may have arrived since the listing, or be in the trash after a restore.
         back = set(await store.confirm(answer.missing, answer.index)) if answer.missing else set()

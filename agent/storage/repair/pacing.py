@@ -14,6 +14,7 @@ class Pacer:
         self._due_s = 0.0
 
     async def spend(self, size: int, bytes_per_s: int) -> None:
+        """Waits long enough after work on `size` bytes to keep the rate within `bytes_per_s`."""
         now_s = asyncio.get_running_loop().time()
         self._due_s = max(self._due_s, now_s - _BURST_S) + max(size, _FILE_BYTES) / max(bytes_per_s, 1)
         await asyncio.sleep(max(self._due_s - now_s, 0))

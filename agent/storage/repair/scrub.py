@@ -21,7 +21,7 @@ _SAVE_INTERVAL_MS: Final = 60_000
 
 
 class Progress(msgspec.Struct):
-    """Stored as JSON, in the chunk store's note."""
+    """Records a scrub's progress. It is stored as JSON, in the chunk store's note."""
 
     version: Literal[1] = 1
     started_at_ms: int = 0
@@ -53,6 +53,7 @@ class Scrubber:
             await self._save(progress)
 
     async def _read(self, progress: Progress, orders: Callable[[], pb.PollRepairResponse]) -> bool:
+        """Verifies chunks from the saved position on. Returns True at the end, and False if it was interrupted."""
         saved_at_ms = 0
         for prefix in range(progress.after[0] if progress.after else 0, PREFIXES):
             for name in await self._store.names(bytes([prefix])):

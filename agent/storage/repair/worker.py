@@ -1,4 +1,4 @@
-"""The repair worker of a holder's storage process."""
+"""Repairs, compares and scrubs a holder's chunks, in its storage process."""
 
 from __future__ import annotations
 
@@ -54,7 +54,7 @@ class RepairWorker:
             self._finished, self._compared = done.batch, (done.sweep, done.compare_at_s)
 
     def idle(self) -> Schedule | None:
-        """None while work is running or due."""
+        """Returns the progress to pass on to the next storage process, or None while work is running or due."""
         if self._unfinished or self._compared is None or (scrub := self._scrubber.progress) is None:
             return None
         done = Schedule(
@@ -69,12 +69,13 @@ class RepairWorker:
         return None if done.due(self._orders, now_ms=self._view.now_ms(), monotonic_s=now_s, resting=resting) else done
 
     async def run(self) -> None:
-        """Never returns."""
+        """Runs repair, damage reporting, comparison and scrubbing concurrently. Never returns."""
         async with asyncio.TaskGroup() as group:
             for step in (self._repair, self._report_damage, self._compare, self._scrub):
                 group.create_task(self._repeat(step))
 
     async def _repeat(self, step: Callable[[], Awaitable[None]]) -> None:
+        """Runs `step` in an endless loop, and backs off after a CloudlessError or OSError."""
         backoff, cause = Backoff(first_s=0.5, max_s=30.0), ""
         while True:
             try:
@@ -88,6 +89,7 @@ class RepairWorker:
                 cause = str(error)
 
     async def _repair(self) -> None:
+        """Polls a coordinator for repair orders, runs their batch, if any, and reports its result."""
         known = self._orders
         request = pb.PollRepairRequest(
             wait=self._has_orders.is_set(), batch=self._finished, sweep=known.sweep, scrub=known.scrub
@@ -128,7 +130,8 @@ class RepairWorker:
         self._unfinished.discard("damage")
 
     async def _compare(self) -> None:
-        """The first comparison ignores the owner's hours: until then, lost files count as copies."""
+        """Compares the stored chunks with the coordinators' records and empties the trash, when each is due. The first
+        comparison ignores the owner's hours: until then, lost files count as copies."""
         await self._has_orders.wait()
         self._sweep_changed.clear()
         self._unfinished.add("comparison")
@@ -146,6 +149,7 @@ class RepairWorker:
         await wait_for_event(self._sweep_changed, _LOOK_INTERVAL_S)
 
     async def _scrub(self) -> None:
+        """Runs one scrubber step, then waits for a new scrub order or the next check."""
         await self._has_orders.wait()
         self._scrub_changed.clear()
         self._unfinished.add("scrub")

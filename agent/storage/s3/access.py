@@ -57,6 +57,7 @@ class Cache(Generic[V]):
 
 
 def _allowance(burst: int, per_s: float) -> TokenBucket:
+    """Creates a rate limiter for lookups."""
     return TokenBucket(burst=burst, rate=per_s)
 
 
@@ -85,9 +86,10 @@ class AccessCache:
         self._lookups: dict[tuple[str, str], asyncio.Event] = {}
 
     async def key(self, key_id: str, client: str) -> pb.ResolveAccessKeyResponse:
-        """`client` is the client's address. Raises S3Error or CloudlessError."""
+        """Resolves an access key, cached, for the client at address `client`. Raises S3Error or CloudlessError."""
 
         async def fetch() -> bool:
+            """Resolves the key and caches the result or the refusal. Returns whether the key is valid."""
             request = pb.ResolveAccessKeyRequest(access_key_id=key_id)
             try:
                 self._keys.put(key_id, await self._coordinators.call("S3GatewayService/ResolveAccessKey", request))
@@ -108,6 +110,7 @@ class AccessCache:
 
     async def cors_rules(self, bucket: str, client: str) -> Sequence[CorsRule]:
         async def fetch() -> bool:
+            """Caches the bucket's CORS rules, and returns whether it has any."""
             response = await self._coordinators.call(
                 "S3GatewayService/GetCorsRules", pb.GetCorsRulesRequest(bucket=bucket)
             )
@@ -119,6 +122,7 @@ class AccessCache:
         return rules
 
     async def bucket(self, *, key_id: str, name: str, fresh: bool) -> OpenBucket:
+        """Opens a bucket with an access key, from the cache unless `fresh` is set."""
         if not fresh and (opened := self._buckets.get((key_id, name))):
             return opened
         self._buckets.drop((key_id, name))
@@ -136,6 +140,7 @@ class AccessCache:
         entry = (key_id, name)
 
         async def fetch() -> bool:
+            """Opens the bucket and caches the result or the refusal. Returns whether it is public."""
             try:
                 await self.bucket(key_id=key_id, name=name, fresh=True)
             except CloudlessError as error:
@@ -155,9 +160,9 @@ class AccessCache:
         return opened
 
     def forget_bucket(self, *, key_id: str, name: str) -> None:
-        for each in (key_id, *UNSIGNED_KEYS):
-            self._buckets.drop((each, name))
-            self._not_public.drop((each, name))
+        for cached_id in (key_id, *UNSIGNED_KEYS):
+            self._buckets.drop((cached_id, name))
+            self._not_public.drop((cached_id, name))
         self._cors.drop(name)
 
     def forget_key(self, key_id: str) -> None:
@@ -180,6 +185,7 @@ class AccessCache:
             done.set()
 
     def _charge(self, client: str) -> list[TokenBucket]:
+        """Counts a lookup against the client's and the global rate limiter, and returns both. Raises SlowDown."""
         allowances = [self._clients.get(client) or _allowance(*MISSES_PER_CLIENT), self._all_clients]
         self._clients.put(client, allowances[0])
         if not all(allowance.left(self._clock()) >= 1 for allowance in allowances):

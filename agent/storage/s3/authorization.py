@@ -30,24 +30,24 @@ class Authorization:
     now_ms: int
 
     async def decide(self) -> tuple[Call, routes.Route]:
-        """Raises S3Error or CloudlessError."""
+        """Authorizes the request, and returns its call and route. Raises S3Error or CloudlessError."""
         if self.via is not None and self.via.mode == SITE:
-            return await self._unsigned(SITE_KEY), routes.WEBSITE
+            return await self._authorize_unsigned(SITE_KEY), routes.WEBSITE
         if signature.is_signed(self.request):
-            return await self._signed()
+            return await self._authorize_signed()
         if not self.request.bucket:
             raise not_public()
         route = routes.select(self.request)
         if route.run is post.post_object:
-            return await self._form(), route
-        call = await self._unsigned(ANONYMOUS_KEY)
+            return await self._authorize_form(), route
+        call = await self._authorize_unsigned(ANONYMOUS_KEY)
         if route.name not in _PUBLIC:
             raise not_public()
         if any(name.startswith("response-") for name in self.request.query):  # it could turn a picture into a page
             raise S3Error("InvalidRequest", "only a signed request may override response headers")
         return call, route
 
-    async def _signed(self) -> tuple[Call, routes.Route]:
+    async def _authorize_signed(self) -> tuple[Call, routes.Route]:
         request = self.request
         claim = signature.read_claim(request, self.now_ms)
         key = await self.backend.access.key(claim.key_id, self.exchange.client)
@@ -58,13 +58,13 @@ class Authorization:
         body = Body(routes.body_headers(route, request), signatures, self.exchange.receive)
         return self._call(body, key_id=claim.key_id, namespace=key.namespace, read_only=key.read_only), route
 
-    async def _unsigned(self, key_id: str) -> Call:
+    async def _authorize_unsigned(self, key_id: str) -> Call:
         name, client = self.request.bucket, self.exchange.client
         opened = await self.backend.access.public_bucket(key_id=key_id, name=name, client=client)
         body = Body({"content-length": "0"}, None, self.exchange.receive)
         return self._call(body, key_id=key_id, namespace=opened.record.metadata.namespace)
 
-    async def _form(self) -> Call:
+    async def _authorize_form(self) -> Call:
         from cloudless.agent.storage.s3.form import Form  # most gateways never need its library
 
         form = Form(self.request.headers.get("content-type", ""), self.exchange.receive)
@@ -81,6 +81,7 @@ class Authorization:
         return self._call(body, key_id=claim.key_id, namespace=key.namespace, read_only=key.read_only)
 
     def _call(self, body: Body, *, key_id: str, namespace: str, read_only: bool = False) -> Call:
+        """Checks the request against the key's access, the ingress and the expected owner, and builds its call."""
         request = self.request
         if read_only and request.method not in _READS:
             raise S3Error("AccessDenied", "the access key is read-only")

@@ -32,7 +32,7 @@ class ChunkDecoder:
         self._trailer: bytes | None = None  # None until the last chunk
 
     def feed(self, data: bytes) -> bytes:
-        """The payload in `data`. Raises S3Error."""
+        """Decodes the next bytes of the body, and returns their payload. Raises S3Error."""
         view, position, pieces = memoryview(data), 0, []
         while position < len(data):
             if self._trailer is not None:
@@ -59,7 +59,7 @@ class ChunkDecoder:
         return b"".join(pieces)
 
     def finish(self) -> dict[str, str]:
-        """The trailing headers, once the body has ended. Raises S3Error."""
+        """Verifies and returns the trailing headers, once the body has ended. Raises S3Error."""
         if self._trailer is None:
             raise S3Error("IncompleteBody", "the body ended before its last chunk")
         trailers: dict[str, str] = {}
@@ -92,6 +92,7 @@ class ChunkDecoder:
             self._trailer = b""
 
     def _verify(self) -> None:
+        """Verifies the signature of the chunk that has just ended, if chunks are signed."""
         if self._signatures:
             self._signatures.verify_chunk(sha256=self._hash.hexdigest(), signature=self._signature)
             self._hash = hashlib.sha256()

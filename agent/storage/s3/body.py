@@ -57,21 +57,21 @@ class Body:
         return self.length is not None and self.length <= SMALL_BYTES
 
     def require_checksum(self, algorithm: str) -> None:
-        """Call before reading. Computes this checksum even if the client sends none."""
+        """Selects the checksum to compute, even if the client sends none, and rejects another. Call before reading."""
         if self.digests.algorithm != algorithm:
             if self._checksum_given:
                 raise S3Error("InvalidRequest", f"the upload uses {algorithm} checksums, not {self.digests.algorithm}")
             self.digests = checksums.Digests(algorithm)
 
     async def read(self, limit: int) -> bytes:
-        """The whole body, verified. May be repeated. Raises S3Error."""
+        """Returns the whole body, verified. May be repeated. Raises S3Error."""
         if self._whole is None:
             self._whole = b"".join([piece async for piece in self._pieces(limit, "MaxMessageLengthExceeded")])
         return self._whole
 
     async def stream(self, limit: int) -> AsyncIterator[bytes]:
-        """The body in pieces. They are verified only once the iteration has ended without an S3Error. May be repeated
-        if the body is small."""
+        """Yields the body in pieces. They are verified only once the iteration has ended without an S3Error. May be
+        repeated if the body is small."""
         if self.small:
             yield await self.read(limit)
         else:
@@ -79,18 +79,19 @@ class Body:
                 yield piece
 
     async def _pieces(self, limit: int, too_large: str) -> AsyncIterator[bytes]:
+        """Yields the decoded body and verifies it at its end. Raises the S3 code `too_large` beyond `limit` bytes."""
         while max(self.length or 0, self.digests.size) <= limit:
             raw = await self._receive()
             if not raw:
                 self._verify()
                 return
-            data = await compute(len(raw), self._digest, raw)
+            data = await compute(len(raw), self._decode_and_hash, raw)
             if self.length is not None and self.digests.size > self.length:
                 raise S3Error("IncompleteBody", f"the body is longer than the announced {self.length} bytes")
             yield data
         raise S3Error(too_large, f"the body of this request may have at most {limit} bytes")
 
-    def _digest(self, raw: bytes) -> bytes:
+    def _decode_and_hash(self, raw: bytes) -> bytes:
         data = self._decoder.feed(raw) if self._decoder else raw
         if self._sha256:
             self._sha256[0].update(data)
@@ -125,6 +126,7 @@ def _decoder(form: str, signatures: ChunkSignatures | None) -> ChunkDecoder | No
 
 
 def _content_md5(value: str | None) -> str:
+    """Converts a Content-MD5 header to hex, or to "" if it is absent. Raises S3Error if it is invalid."""
     if value is None:
         return ""
     try:

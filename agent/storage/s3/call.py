@@ -1,4 +1,4 @@
-"""The context that an operation gets for one authorized request."""
+"""Defines the context that an operation gets for one authorized request."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ INLINE_XML_BYTES: Final = 4096  # parsed on the event loop, in about a milliseco
 
 @dataclass(frozen=True, slots=True)
 class Backend:
-    """The state that all requests share."""
+    """Holds the state that all requests share."""
 
     coordinators: Coordinators
     writer: BlobWriter
@@ -58,20 +58,22 @@ class Call:
 
     @property
     def share(self) -> str:
-        """Whose share of connections and slots it uses. Visitors must not use up that of the bucket's owner."""
+        """Names the share of connections and slots that the call uses. Visitors do not use the bucket owner's."""
         return f"{self.namespace} (public)" if self.key_id in UNSIGNED_KEYS else self.namespace
 
     async def bucket(self, name: str = "", *, fresh: bool = False) -> OpenBucket:
-        """The request's bucket, or the named one. Pass `fresh` if the response depends on the bucket alone."""
+        """Opens the request's bucket, or the named one. Pass `fresh` if the response depends on the bucket alone."""
         name = name or self.request.bucket
         if self.via is not None:
             self.via.check(bucket=name)
         return await self.backend.access.bucket(key_id=self.key_id, name=name, fresh=fresh or self.fresh)
 
     async def objects(self, method: str, request: Any) -> Any:
+        """Calls a method of the coordinators' ObjectService."""
         return await self.backend.coordinators.call(f"ObjectService/{method}", request)
 
     async def buckets(self, method: str, request: Message) -> Any:
+        """Calls a method of the coordinators' S3GatewayService."""
         return await self.backend.coordinators.call(f"S3GatewayService/{method}", request)
 
     async def hold(self, slots: Slots) -> None:
@@ -97,6 +99,7 @@ class Call:
         await self.exchange.send_xml(documents.render(root, fields), headers)
 
     def page_size(self, parameter: str) -> int:
+        """Returns the page size in a query parameter: at most 1000, which is also the default."""
         return min(1000, number(self.request.query.get(parameter, "1000"), parameter))
 
     @property

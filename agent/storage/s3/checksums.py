@@ -1,4 +1,4 @@
-"""S3's checksum algorithms, and the checksum of an object that was uploaded in parts."""
+"""Computes S3's checksums, including that of an object that was uploaded in parts."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ class _Crc:
         self._value = self._model.calc(data, self._value)
 
     def append(self, digest: bytes, length: int) -> None:
-        """Like `update`, but takes only the CRC and the length of the data."""
+        """Extends the CRC like `update`, but takes only the CRC and the length of the data."""
         self._value = self._model.combine(self._value, int.from_bytes(digest), length)
 
     def digest(self) -> bytes:
@@ -57,7 +57,7 @@ BY_HEADER: Final = {HEADER_PREFIX + algorithm.lower(): algorithm for algorithm i
 
 
 class Digests:
-    """The ETag of a body, and its checksum if `algorithm` is not empty."""
+    """Computes the ETag of a body, and its checksum if `algorithm` is not empty."""
 
     def __init__(self, algorithm: str) -> None:
         self.algorithm, self.size = algorithm, 0
@@ -65,8 +65,8 @@ class Digests:
 
     def update(self, data: bytes) -> None:
         self.size += len(data)
-        for each in self._hashes.values():
-            each.update(data)
+        for state in self._hashes.values():
+            state.update(data)
 
     @property
     def etag(self) -> str:
@@ -76,17 +76,18 @@ class Digests:
     def checksum(self) -> Checksum | None:
         if not self.algorithm:
             return None
-        return Checksum(algorithm=self.algorithm, value=_encode(self._hashes[self.algorithm]))
+        return Checksum(algorithm=self.algorithm, value=_base64_digest(self._hashes[self.algorithm]))
 
 
 def algorithm_named(name: str) -> str:
+    """Returns the algorithm's name in upper case, which may be empty. Raises S3Error if it is unsupported."""
     if name and name.upper() not in ALGORITHMS:
         raise not_implemented(f"the checksum algorithm {name!r}")
     return name.upper()
 
 
 def declared(headers: Mapping[str, str]) -> tuple[str, str]:
-    """The algorithm and the value of the checksum header, or two empty strings."""
+    """Returns the algorithm and the value of the checksum header, or two empty strings."""
     found = [(BY_HEADER[name], value) for name, value in headers.items() if name in BY_HEADER]
     if len(found) > 1:
         raise S3Error("InvalidRequest", "a request may have only one x-amz-checksum-* header")
@@ -94,27 +95,29 @@ def declared(headers: Mapping[str, str]) -> tuple[str, str]:
 
 
 def of_upload(headers: Mapping[str, str]) -> Checksum | None:
-    """The algorithm and type that CreateMultipartUpload asks for."""
+    """Returns the checksum algorithm and type that CreateMultipartUpload asks for, if any."""
     algorithm, kind = algorithm_named(headers.get("x-amz-checksum-algorithm", "")), headers.get("x-amz-checksum-type")
-    allowed = ["COMPOSITE"] * (algorithm not in ("", "CRC64NVME")) + ["FULL_OBJECT"] * (algorithm in CRCS)
+    allowed = [] if algorithm in ("", "CRC64NVME") else ["COMPOSITE"]
+    if algorithm in CRCS:
+        allowed.append("FULL_OBJECT")
     if kind and kind not in allowed:
         raise S3Error("InvalidRequest", f"the checksum type {kind!r} cannot be used with the algorithm {algorithm!r}")
     return Checksum(algorithm=algorithm, composite=(kind or allowed[0]) == "COMPOSITE") if algorithm else None
 
 
 def of_parts(algorithm: str, parts: Sequence[PartRecord], *, composite: bool) -> Checksum:
-    """The checksum of the parts' checksums, or else the CRC of the whole object."""
+    """Returns the checksum of the parts' checksums if `composite`, or else the CRC of the whole object."""
     if any(part.checksum.algorithm != algorithm for part in parts):
         raise S3Error("InvalidRequest", f"not every part has a {algorithm} checksum; name it in CreateMultipartUpload")
     digests = [base64.b64decode(part.checksum.value) for part in parts]
     if composite:
         outer = ALGORITHMS[algorithm]()
         outer.update(b"".join(digests))
-        return Checksum(algorithm=algorithm, value=f"{_encode(outer)}-{len(parts)}", composite=True)
+        return Checksum(algorithm=algorithm, value=f"{_base64_digest(outer)}-{len(parts)}", composite=True)
     crc = CRCS[algorithm]()
     for digest, part in zip(digests, parts, strict=True):
         crc.append(digest, part.size)
-    return Checksum(algorithm=algorithm, value=_encode(crc))
+    return Checksum(algorithm=algorithm, value=_base64_digest(crc))
 
 
 def type_of(checksum: Checksum) -> str:
@@ -129,12 +132,12 @@ def as_headers(checksum: Checksum | None, *, with_type: bool = True) -> dict[str
 
 
 def as_fields(checksum: Checksum | None, *, with_type: bool = True) -> dict[str, str]:
-    """The checksum as fields of an XML document."""
+    """Returns the checksum as fields of an XML document."""
     if checksum is None or checksum.algorithm not in ALGORITHMS:
         return {}
     fields = {f"Checksum{checksum.algorithm}": checksum.value}
     return fields | {"ChecksumType": type_of(checksum)} if with_type else fields
 
 
-def _encode(state: Hash) -> str:
+def _base64_digest(state: Hash) -> str:
     return base64.b64encode(state.digest()).decode()

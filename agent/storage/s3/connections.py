@@ -33,6 +33,7 @@ class Connections:
         self.busy: dict[str, set[Connection]] = {}  # all other connections, by namespace
 
     def add(self, connection: Connection) -> None:
+        """Registers a connection, and aborts one if the limit is exceeded."""
         self.open[connection] = self.idle[connection] = None
         if len(self.open) > CONNECTIONS_MAX:
             self._victim().abort()
@@ -44,12 +45,12 @@ class Connections:
         metrics.CONNECTIONS.set(len(self.open))
 
     def _victim(self) -> Connection:
-        """The longest idle connection, so that idle clients cannot lock others out. If few are idle or one address has
-        most connections, the victim belongs to the address with the most connections, and may be busy."""
-        [(client, count)] = Counter(each.client for each in self.open).most_common(1)
+        """Picks the connection to abort: the longest idle one, so that idle clients cannot lock others out. If few are
+        idle or one address has most connections, picks one of the address with the most, even if busy."""
+        [(client, count)] = Counter(connection.client for connection in self.open).most_common(1)
         if count <= CONNECTIONS_MAX // 2 and len(self.idle) > CONNECTIONS_MAX // 8:
             return next(iter(self.idle))
-        return next(each for each in (*self.idle, *reversed(self.open)) if each.client == client)
+        return next(connection for connection in (*self.idle, *reversed(self.open)) if connection.client == client)
 
 
 class Connection(web.RequestHandler):
@@ -92,7 +93,8 @@ class Connection(web.RequestHandler):
         super().connection_lost(exc)
 
     def data_received(self, data: bytes) -> None:
-        """aiohttp limits each line of a head, but not the head's total size, and only loosely the queued heads."""
+        """Parses the data, and aborts the connection if a head is too large or too many are queued. aiohttp limits each
+        line of a head, but not the head's total size, and only loosely the queued heads."""
         queued, in_body = len(self._messages), self._last_body is not None and not self._last_body.is_eof()
         super().data_received(data)
         if len(self._messages) > queued:
@@ -103,6 +105,7 @@ class Connection(web.RequestHandler):
             self.abort()
 
     def pause_writing(self) -> None:
+        """Aborts the connection unless writing resumes within twice IDLE_S."""
         super().pause_writing()
         self._stalled = asyncio.get_running_loop().call_later(2 * IDLE_S, self.abort)
 
@@ -113,7 +116,7 @@ class Connection(web.RequestHandler):
 
     @contextlib.contextmanager
     def busy(self, namespace: str) -> Iterator[None]:
-        """Wraps an authenticated request. Raises S3Error if the namespace is at its connection limit."""
+        """Marks the connection busy for an authenticated request. Raises S3Error at the namespace's limit."""
         connections = self._connections
         own = connections.busy.get(namespace, set())
         if not shares.room(CONNECTIONS_MAX, used=len(connections.open) - len(connections.idle), own=len(own)):

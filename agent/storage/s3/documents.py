@@ -19,28 +19,28 @@ _ENTITIES: Final = {"&": "&amp;", "<": "&lt;", ">": "&gt;"}
 
 
 class Markup(str):
-    """XML that is written as it is. Every other string is escaped."""
+    """Marks XML that is written as it is. Every other string is escaped."""
 
 
 def render(root: str, fields: Mapping[str, object] | str) -> bytes:
-    """A document without its declaration. A mapping becomes nested elements, a list repeats its element, and None is
-    left out."""
-    return f"<{root}{'' if root in ('Error', 'PostResponse') else _NAMESPACE}>{_content(fields)}</{root}>".encode()
+    """Returns an XML document without its declaration. A mapping becomes nested elements, a list repeats its element,
+    and None is left out."""
+    return f"<{root}{'' if root in ('Error', 'PostResponse') else _NAMESPACE}>{_render_value(fields)}</{root}>".encode()
 
 
 def joined(groups: Iterable[Mapping[str, Any]]) -> Markup:
     """Joins elements of different names, keeping their order."""
-    return Markup("".join(map(_content, groups)))
+    return Markup("".join(map(_render_value, groups)))
 
 
-def _content(value: Any) -> str:
+def _render_value(value: Any) -> str:
     if isinstance(value, str):
         return value if isinstance(value, Markup) else _SPECIAL.sub(_escape, value)
     if isinstance(value, int):
         return str(value).lower()
     return "".join(
         [
-            f"<{name}>{_content(item)}</{name}>"
+            f"<{name}>{_render_value(item)}</{name}>"
             for name, items in value.items()
             if items is not None
             for item in (items if isinstance(items, list) else (items,))
@@ -49,8 +49,8 @@ def _content(value: Any) -> str:
 
 
 def _escape(match: re.Match[str]) -> str:
-    """XML 1.0 has no form for most control characters. Like S3, this writes a character reference, which
-    encoding-type=url avoids."""
+    """Escapes one special character. XML 1.0 has no form for most control characters. Like S3, this writes a character
+    reference, which encoding-type=url avoids."""
     character = match[0]
     return "\ufffd" if "\ud800" <= character <= "\udfff" else _ENTITIES.get(character) or f"&#{ord(character)};"
 
@@ -61,7 +61,7 @@ def timestamp(at_ms: int) -> str:
 
 
 class Node:
-    """An element of a request, whose children are all known."""
+    """Wraps an XML element of a request, and rejects unknown children."""
 
     def __init__(self, element: Element, known: Collection[str]) -> None:
         self._children: dict[str, list[Element]] = {}
@@ -74,10 +74,11 @@ class Node:
         return name in self._children
 
     def nodes(self, name: str, *known: str) -> list[Node]:
+        """Returns the children with this name, each of which may have only the `known` children."""
         return [Node(child, known) for child in self._children.get(name, ())]
 
     def node(self, name: str, *known: str) -> Node:
-        """The only child with this name; an empty node if there is none."""
+        """Returns the only child with this name, or an empty node if there is none."""
         self._check_single(name)
         return Node(self._children[name][0] if name in self else Element(name), known)
 
@@ -88,7 +89,7 @@ class Node:
         return [child.text or "" for child in children]
 
     def text(self, name: str, default: str | None = None) -> str:
-        """Without a default, the child is required."""
+        """Returns the text of the only child with this name. Without a default, the child is required."""
         self._check_single(name)
         if name in self:
             return self.texts(name)[0]
@@ -107,7 +108,7 @@ class Node:
 
 
 def parse(data: bytes, root: str, *known: str) -> Node:
-    """Raises S3Error."""
+    """Parses a document whose `root` element may have only the `known` children. Raises S3Error."""
     try:
         element = s3_xml.parse(data)
     except s3_xml.MalformedXml as error:

@@ -1,4 +1,4 @@
-"""S3's error codes, and their translation from the errors of the fabric."""
+"""Defines S3's error codes, and translates the errors of the fabric into them."""
 
 from __future__ import annotations
 

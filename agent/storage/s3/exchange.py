@@ -1,4 +1,4 @@
-"""The HTTP side of one request: receives its body and sends its response."""
+"""Receives the body of one HTTP request, and sends its response."""
 
 from __future__ import annotations
 
@@ -39,8 +39,8 @@ class Exchange:
         self._must_continue = http.version >= HttpVersion11 and http.headers.get("Expect", "").lower() == "100-continue"
 
     async def receive(self, enough: int = _PIECE_BYTES) -> bytes:
-        """The next piece of the body; empty at its end. A client that waits for 100 Continue gets it only now, so a
-        request that is refused earlier sends no body."""
+        """Returns the next piece of the body; empty at its end. A client that waits for 100 Continue gets it only now,
+        so a request that is refused earlier sends no body."""
         content = self._http.content
         if self._must_continue and self._http.transport:
             self._must_continue = False
@@ -61,6 +61,7 @@ class Exchange:
         return b"".join(pieces)
 
     async def _fill(self, first: bytes) -> bytes:
+        """Extends `first` to at least 64 KiB or to the end of the body. Raises TimeoutError after IDLE_S."""
         pieces, size = [first], len(first)
         async with asyncio.timeout(connections.IDLE_S):
             while size < _PROGRESS_BYTES and (piece := await self._http.content.readany()):
@@ -71,13 +72,13 @@ class Exchange:
     async def send(self, status: int = 200, headers: Mapping[str, str] | None = None, body: bytes = b"") -> None:
         """Sends a whole response."""
         response = web.Response(status=status, headers={**self.headers, **(headers or {})}, body=body or None)
-        await self._prepare(response)
+        await self._send_head(response)
         await response.write_eof()
         metrics.BYTES.add(len(body), "sent")
 
     async def start(self, status: int, headers: Mapping[str, str]) -> None:
         """Sends the head of a response whose body follows through `write`."""
-        await self._prepare(web.StreamResponse(status=status, headers={**self.headers, **headers}))
+        await self._send_head(web.StreamResponse(status=status, headers={**self.headers, **headers}))
 
     async def write(self, data: bytes) -> None:
         assert self.response is not None
@@ -99,6 +100,7 @@ class Exchange:
             await self.send(status, {**XML, **(headers or {})}, documents.DECLARATION + document)
 
     async def fail(self, error: S3Error) -> None:
+        """Sends the error as XML, or aborts the connection if another response has begun."""
         if self.response is None or self._padded:
             fields = {"Code": error.code, "Message": error.message, "RequestId": self.request_id}
             await self.send_xml(documents.render("Error", fields), error.headers, error.status)
@@ -106,7 +108,7 @@ class Exchange:
             self.connection.abort()  # the only way to tell the client that the body is incomplete
         self.status = error.status
 
-    async def _prepare(self, response: web.StreamResponse) -> None:
+    async def _send_head(self, response: web.StreamResponse) -> None:
         if not self._http.content.is_eof():
             response.force_close()  # the client may still send the rest of its body, so no request can follow
         self.response, self.status = response, response.status

@@ -18,7 +18,7 @@ _OVERHEAD_BYTES_MAX: Final = 2 << 20  # received, but not part of the file: also
 
 
 class Form:
-    """Every method raises S3Error. `receive` takes the number of bytes that are enough."""
+    """Parses a form upload. Every method raises S3Error. `receive` takes the number of bytes that are enough."""
 
     def __init__(self, content_type: str, receive: Callable[[int], Awaitable[bytes]]) -> None:
         kind, options = parse_options_header(content_type)
@@ -30,7 +30,7 @@ class Form:
         self._received = self._file_bytes = 0
 
     async def fields(self) -> dict[str, str]:
-        """The fields before the file, by lower-case name, with ${filename} replaced."""
+        """Returns the fields before the file, by lower-case name, with ${filename} replaced."""
         values: dict[str, bytearray] = {}
         name, size = "", 0
         while await self._fill(1):
@@ -49,7 +49,7 @@ class Form:
         raise S3Error("InvalidArgument", "the form has no field named file")
 
     async def file_piece(self, sizes: range) -> bytes:
-        """Empty once the form has ended, and the file has one of the allowed `sizes`."""
+        """Returns the next piece of the file; empty once the form has ended and the file's size is in `sizes`."""
         if await self._fill(_PIECE_BYTES) and isinstance(piece := self._events.popleft(), bytes | bytearray):
             self._file_bytes += len(piece)
             if self._file_bytes >= sizes.stop:
@@ -77,6 +77,7 @@ class Form:
 
 
 def _decoded(values: dict[str, bytearray], filename: str) -> dict[str, str]:
+    """Decodes the fields as UTF-8, and replaces ${filename} in them."""
     if sum(value.count(b"${filename}") for value in values.values()) * len(filename) > FIELD_BYTES_MAX:
         raise _too_large()
     try:

@@ -29,7 +29,7 @@ def check(fields: Mapping[str, str], *, bucket: str, now_ms: int) -> range:
             sizes = range(max(sizes.start, int(first)), min(sizes.stop, int(second) + 1))
         elif operator in ("eq", "starts-with") and first.startswith("$"):
             covered.add(name := first[1:].lower())
-            if not _holds(operator, name, values.get(name, ""), second):
+            if not _meets_condition(operator, name, values.get(name, ""), second):
                 raise _denied(f"Policy Condition failed: {json.dumps([operator, first, second])[:300]}")
         else:
             raise _invalid(f"the condition {json.dumps([operator, first, second])[:300]} is not valid")
@@ -38,7 +38,7 @@ def check(fields: Mapping[str, str], *, bucket: str, now_ms: int) -> range:
     return sizes
 
 
-def _holds(operator: str, name: str, value: str, wanted: str) -> bool:
+def _meets_condition(operator: str, name: str, value: str, wanted: str) -> bool:
     if operator == "eq":
         return value == wanted
     # A browser takes the last of several types, so `image/png, text/html` must not pass for an image.
@@ -47,6 +47,7 @@ def _holds(operator: str, name: str, value: str, wanted: str) -> bool:
 
 
 def _document(encoded: str) -> tuple[float, list[object]]:
+    """Decodes a policy into its expiration, in Unix seconds, and its conditions. Raises S3Error."""
     try:
         match json.loads(base64.b64decode("".join(encoded.split()), validate=True)):
             case {"expiration": str(at), "conditions": list(conditions), **rest} if _TIME.fullmatch(at) and not rest:
@@ -57,6 +58,7 @@ def _document(encoded: str) -> tuple[float, list[object]]:
 
 
 def _triples(conditions: list[object]) -> Iterator[tuple[str, str, str]]:
+    """Yields each condition as an operator and its two operands."""
     for condition in conditions:
         match condition:
             case dict() if condition and all(isinstance(value, str | int) for value in condition.values()):

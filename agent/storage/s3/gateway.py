@@ -38,7 +38,7 @@ from_zero(metrics.REQUEST_SECONDS, *sorted(routes.NAMES), "Preflight", "Unknown"
 
 
 class S3Gateway:
-    """Pass `connection` to `loop.create_server`, for any number of listeners."""
+    """Serves the S3 API. Pass `connection` to `loop.create_server`, for any number of listeners."""
 
     def __init__(
         self,
@@ -109,6 +109,8 @@ class S3Gateway:
         return request, via
 
     async def _run(self, call: Call, route: routes.Route) -> None:
+        """Runs the operation, once more if the cached bucket was stale, and drops cache entries that an error
+        refutes."""
         try:
             async with call.held:
                 call.held.enter_context(call.exchange.connection.busy(call.share))

@@ -1,4 +1,4 @@
-"""The metrics of the S3 gateway. No label names a bucket or a key."""
+"""Defines the metrics of the S3 gateway. No label names a bucket or a key."""
 
 from __future__ import annotations
 

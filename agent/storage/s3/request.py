@@ -1,4 +1,4 @@
-"""The bucket, key, query and headers of a request, in both addressing styles."""
+"""Parses the bucket, key, query and headers of a request, in both addressing styles."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ class Request:
 
 
 def parse_request(method: str, target: str, fields: Iterable[tuple[str, str]], domains: Iterable[str]) -> Request:
-    """`domains` are the base domains of virtual-hosted buckets. Raises S3Error."""
+    """Parses an HTTP request. `domains` are the base domains of virtual-hosted buckets. Raises S3Error."""
     headers: dict[str, str] = {}
     for name, value in fields:
         name, value = name.lower(), value.strip(" \t")
@@ -70,6 +70,7 @@ def given_twice(name: str) -> S3Error:
 
 
 def _split_query(text: str) -> tuple[dict[str, str], tuple[tuple[str, str], ...]]:
+    """Returns the first value of each query parameter, and the repeated parameters separately."""
     query: dict[str, str] = {}
     repeats = []
     if text.count("&") >= _PARAMETERS_MAX:
@@ -84,6 +85,7 @@ def _split_query(text: str) -> tuple[dict[str, str], tuple[tuple[str, str], ...]
 
 
 def decode(text: str) -> str:
+    """Decodes percent-encoded UTF-8. Raises S3Error."""
     if text.isascii() and "%" not in text:
         return text
     try:
@@ -97,7 +99,7 @@ def wire_bytes(text: str) -> bytes:
 
 
 def number(text: str, name: str) -> int:
-    """A non-negative integer that fits 63 bits."""
+    """Parses a non-negative integer that fits 63 bits. Raises S3Error, which mentions `name`."""
     if not _NUMBER.fullmatch(text):
         raise S3Error("InvalidArgument", f"{name} must be a non-negative integer")
     return int(text)
@@ -113,7 +115,7 @@ def utf8(text: str, name: str) -> str:
 
 
 def http_date_s(text: str) -> int | None:
-    """Seconds since the epoch, or None if the text is not an HTTP date."""
+    """Parses an HTTP date into seconds since the epoch, or returns None if it is invalid."""
     try:
         moment = parsedate_to_datetime(text)
         return int(moment.replace(tzinfo=moment.tzinfo or UTC).timestamp())

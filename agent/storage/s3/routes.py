@@ -164,7 +164,7 @@ _VALUES: Final = {
 
 
 def select(request: Request) -> Route:
-    """Also removes the ignored parameters from the request. Raises S3Error."""
+    """Returns the request's route, and removes the ignored parameters from the request. Raises S3Error."""
     target = "object" if request.key else "bucket" if request.bucket else "service"
     method = "COPY" if request.method == "PUT" and "x-amz-copy-source" in request.headers else request.method
     selected = (_ROUTES[method, target, name] for name in request.query if (method, target, name) in _ROUTES)
@@ -184,6 +184,7 @@ def select(request: Request) -> Route:
 
 
 def check_headers(headers: Mapping[str, str]) -> None:
+    """Raises S3Error for an x-amz-* header, or a value of one, that the gateway does not support."""
     for name, value in headers.items():
         if (
             value
@@ -198,7 +199,7 @@ def check_headers(headers: Mapping[str, str]) -> None:
 
 
 def body_headers(route: Route, request: Request) -> Mapping[str, str]:
-    """The headers that describe the body. The checksum of CompleteMultipartUpload describes the object instead."""
+    """Returns the headers that describe the body. CompleteMultipartUpload's checksum describes the object instead."""
     headers = request.headers
     if route.run is multipart.complete:
         headers = {name: value for name, value in headers.items() if name not in checksums.BY_HEADER}

@@ -49,7 +49,7 @@ _V2_SIGNED: Final = re.compile(
 
 @dataclass(slots=True)
 class Claim:
-    """The signature fields of a request, not yet verified."""
+    """Holds the signature fields of a request, not yet verified."""
 
     key_id: str
     signature: str
@@ -60,7 +60,7 @@ class Claim:
 
 
 class ChunkSignatures:
-    """The signatures of a streamed body. Each covers its predecessor, so chunks cannot be dropped or reordered."""
+    """Verifies a streamed body's signatures. Each covers its predecessor, so chunks cannot be dropped or reordered."""
 
     def __init__(self, key: bytes, claim: Claim) -> None:
         self._key, self._context, self._previous = key, f"{claim.timestamp}\n{claim.scope}", claim.signature
@@ -83,11 +83,12 @@ def is_signed(request: Request) -> bool:
 
 
 def _forms(request: Request) -> tuple[bool, bool, bool]:
+    """Returns whether the request is signed by a header, by a version 4 URL, and by a version 2 URL."""
     return "authorization" in request.headers, "X-Amz-Algorithm" in request.query, "AWSAccessKeyId" in request.query
 
 
 def read_claim(request: Request, now_ms: int) -> Claim:
-    """Runs the checks that need no secret: the signature's form and time. Raises S3Error."""
+    """Reads a request's signature, and checks its form and time, which needs no secret. Raises S3Error."""
     forms = _forms(request)
     if not any(forms):
         raise S3Error("AccessDenied", "the request is not signed; get a key with `cloudlessctl bucket credentials`")
@@ -97,7 +98,7 @@ def read_claim(request: Request, now_ms: int) -> Claim:
 
 
 def form_claim(fields: Mapping[str, str]) -> Claim:
-    """`fields`: of a form, by lower-case name. Raises S3Error."""
+    """Reads the signature from a form's `fields`, which are keyed by lower-case name. Raises S3Error."""
     if "awsaccesskeyid" in fields and "signature" in fields:
         return _checked(Claim(fields["awsaccesskeyid"], fields["signature"], True))
     if fields.get("x-amz-algorithm") != ALGORITHM or "x-amz-signature" not in fields:
@@ -113,6 +114,7 @@ def verify_form(claim: Claim, *, policy: str, secret: str) -> None:
 
 
 def _checked(claim: Claim) -> Claim:
+    """Returns the claim. Raises S3Error if its key id is malformed."""
     if not _KEY_ID.fullmatch(claim.key_id):
         raise S3Error("InvalidAccessKeyId", "the access key does not exist")
     return claim
@@ -182,6 +184,7 @@ def _check_expiry(*, expires_at_s: int, lifetime_s: int, now_s: int) -> None:
 
 
 def _seconds(timestamp: str) -> int:
+    """Parses an x-amz-date timestamp into Unix seconds. Raises S3Error."""
     with contextlib.suppress(ValueError):
         if _TIMESTAMP.fullmatch(timestamp):
             return int(datetime.fromisoformat(timestamp).timestamp())
@@ -189,6 +192,7 @@ def _seconds(timestamp: str) -> int:
 
 
 def _credential(text: str, timestamp: str, code: str) -> tuple[str, str]:
+    """Splits a credential into key id and scope. Raises the S3 error `code` if it or its date is wrong."""
     match = _CREDENTIAL.fullmatch(text)
     if not match or match[2][:8] != timestamp[:8]:
         raise S3Error(code, "the credential must be KEY/DATE/REGION/s3/aws4_request, with the date of the request")
@@ -219,6 +223,7 @@ def _verify_v4(request: Request, claim: Claim, key: bytes) -> None:
     )
 
     def signs(path: str) -> bool:
+        """Returns whether the signature matches the request with this spelling of its path."""
         digest = hashlib.sha256(wire_bytes(f"{request.method}\n{path}\n{rest}")).hexdigest()
         return _equal(_sign(key, f"{ALGORITHM}\n{claim.timestamp}\n{claim.scope}\n{digest}"), claim.signature)
 
@@ -245,7 +250,8 @@ def _verify_v2(request: Request, claim: Claim, secret: str) -> None:
 
 
 def _drop_placeholder_checksum(query: dict[str, str]) -> None:
-    """The JavaScript SDK presigns an upload without its body, and so signs the checksum of an empty one."""
+    """Removes the checksum of an empty body from a presigned query. The JavaScript SDK presigns an upload without its
+    body, and so signs the checksum of an empty one."""
     algorithm = query.get("x-amz-sdk-checksum-algorithm", "")
     if algorithm in checksums.ALGORITHMS and (empty := checksums.Digests(algorithm).checksum):
         name = checksums.HEADER_PREFIX + algorithm.lower()
@@ -254,6 +260,7 @@ def _drop_placeholder_checksum(query: dict[str, str]) -> None:
 
 
 def _move_headers(request: Request, own: tuple[str, ...], plain_headers: tuple[str, ...]) -> None:
+    """Removes the `own` signature parameters from the query, and moves its header parameters into the headers."""
     for name in list(request.query):
         if name in own:
             del request.query[name]

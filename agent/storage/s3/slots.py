@@ -16,7 +16,7 @@ WAIT_S: Final = 30.0
 
 
 class Slots:
-    """A free slot goes to the oldest request of the waiting namespace that holds the fewest."""
+    """Grants slots fairly: a free one goes to the oldest request of the waiting namespace that holds the fewest."""
 
     def __init__(self, work: str, count: int | None = None) -> None:
         self._work, self._count = work, count or SLOTS
@@ -25,7 +25,7 @@ class Slots:
 
     @contextlib.asynccontextmanager
     async def hold(self, namespace: str) -> AsyncIterator[None]:
-        """Raises S3Error if no slot becomes free in time."""
+        """Holds a slot for the namespace. Raises S3Error if none becomes free in time."""
         granted: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         self._waiting.setdefault(namespace, deque()).append(granted)
         try:

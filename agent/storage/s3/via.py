@@ -1,4 +1,4 @@
-"""The ingress route through which a request came."""
+"""Describes the ingress route through which a request came."""
 
 from __future__ import annotations
 
@@ -23,6 +23,7 @@ class Via(NamedTuple):
         return self.bucket in (ALL, bucket)
 
     def check(self, *, bucket: str = "", namespace: str = "") -> None:
+        """Raises AccessDenied unless the route serves this bucket and namespace."""
         if bucket and not self.serves(bucket):
             raise S3Error("AccessDenied", f"this endpoint serves only bucket {self.bucket}, at /{self.bucket}/KEY")
         if namespace not in ("", self.namespace):
@@ -34,7 +35,7 @@ class ViaReader:
         self._read_token, self._token = read_token, ""
 
     def read(self, header: str) -> Via:
-        """Raises S3Error unless the node's proxy has set the header."""
+        """Parses the ingress header. Raises S3Error unless the node's proxy has set it."""
         token, *fields = header.split(" ")
         if not self._is_valid(token):
             self._token = self._read_token()  # the agent creates it for the first route

@@ -35,14 +35,14 @@ Range = tuple[str, int, int]  # a data id, a start and a stop
 
 
 class Source(Protocol):
-    """The bucket. Both methods raise CloudlessError."""
+    """Reads the bucket. Both methods raise CloudlessError."""
 
     def page(self, after: Position) -> tuple[list[Version], Position | None]:
-        """The next versions, and where the listing continues."""
+        """Returns the next versions, and where the listing continues."""
         ...
 
     def read(self, ranges: Sequence[Range]) -> list[bytes | str]:
-        """For each range its bytes, GONE or UNREADABLE."""
+        """Returns for each range its bytes, GONE or UNREADABLE."""
         ...
 
 
@@ -52,12 +52,12 @@ class Copied(NamedTuple):
 
 
 class _NoData(Exception):
-    """Its argument is GONE or UNREADABLE."""
+    """Signals that a range cannot be read. Its argument is GONE or UNREADABLE."""
 
 
 @dataclass(eq=False, repr=False)
 class Copier:
-    """For one snapshot. `floor_id`: a prune may be deleting the data of earlier snapshots, so none of it is reused."""
+    """Writes one snapshot. It reuses no data of snapshots before `floor_id`, which a prune may be deleting."""
 
     repository: Repository
     source: Source
@@ -78,7 +78,7 @@ class Copier:
         self._checkpoint_at_s = self.seconds() + CHECKPOINT_S
 
     def run(self) -> Copied:
-        """Raises CloudlessError."""
+        """Copies the bucket, checks a sample, and writes the snapshot. Raises CloudlessError."""
         with contextlib.closing(self._writer):
             self.progress.step = "reading the previous snapshot"
             self._build_on_newest()
@@ -99,10 +99,13 @@ class Copier:
             return Copied(self._write(self._listed, about), missing)
 
     def _build_on_newest(self) -> None:
-        earlier = [each for each in self.repository.references() if self.floor_id <= each.id < self.about.id]
+        """Loads the newest earlier snapshot or checkpoint, so that its stored data is reused."""
+        earlier = [
+            reference for reference in self.repository.references() if self.floor_id <= reference.id < self.about.id
+        ]
         with contextlib.suppress(Corrupt):  # then everything is uploaded again
-            roots = [self.repository.root(each) for each in earlier if each.id == earlier[-1].id]
-            for root in sorted(roots, key=lambda each: each.about is None or each.about.partial)[:1]:
+            roots = [self.repository.root(reference) for reference in earlier if reference.id == earlier[-1].id]
+            for root in sorted(roots, key=lambda candidate: candidate.about is None or candidate.about.partial)[:1]:
                 listed = object_list.read(self.repository, root)
                 self._writer.build_on(root, compact=True)
                 for version, pieces in listed:
@@ -141,6 +144,7 @@ class Copier:
                 )
 
     def _pieces(self, version: Version, following: Sequence[Version]) -> list[Piece]:
+        """Uploads the part of a version that is not stored yet, with checkpoints, and returns all its pieces."""
         known = self._known.get(version.data_id)
         pieces = list(known.pieces) if known and known.version.etag == version.etag else []
         self._known[version.data_id] = Listed(version, pieces)
@@ -156,11 +160,12 @@ class Copier:
         return pieces
 
     def _blocks(self, version: Version, start: int, stop: int, following: Sequence[Version]) -> Iterator[bytes]:
+        """Yields a range of a version in blocks, and prefetches small `following` objects. Raises _NoData."""
         if version.size <= _SMALL_BYTES and not start and version.data_id not in self._ahead:
-            new = (each for each in following[1:] if 0 < each.size <= _SMALL_BYTES and each.data_id not in self._known)
+            new = (item for item in following[1:] if 0 < item.size <= _SMALL_BYTES and item.data_id not in self._known)
             batch = [version, *itertools.islice(new, _SMALL_AT_ONCE - 1)]
-            blocks = self.source.read([(each.data_id, 0, each.size) for each in batch])
-            self._ahead = {each.data_id: block for each, block in zip(batch, blocks, strict=True)}
+            blocks = self.source.read([(small.data_id, 0, small.size) for small in batch])
+            self._ahead = {small.data_id: block for small, block in zip(batch, blocks, strict=True)}
         for at in range(start, stop, READ_BYTES):
             wanted = (version.data_id, at, min(stop, at + READ_BYTES))
             block = self._ahead.pop(version.data_id, None) or self.source.read([wanted])[0]
@@ -170,14 +175,14 @@ class Copier:
             yield block
 
     def _check_sample(self) -> None:
-        """Raises Corrupt before the snapshot is listed, if the destination does not return what it was given."""
+        """Reads back a sample of old and new chunks before the snapshot is listed. Raises Corrupt if one differs."""
         self._writer.flush()
         own, locations = f"{self.about.id:019}", self._writer.locations
-        sizes = {piece.id: piece.size for each in self._listed for piece in each.pieces}
+        sizes = {piece.id: piece.size for entry in self._listed for piece in entry.pieces}
         for new in (False, True):
-            ids = [each for each in sizes if locations[each].pack.startswith(own) == new]
+            ids = [chunk for chunk in sizes if locations[chunk].pack.startswith(own) == new]
             sample = self.rng.sample(ids, min(len(ids), _SAMPLE_CHUNKS))
-            for _ in self.repository.fetch({each: sizes[each] for each in sample}, locations):
+            for _ in self.repository.fetch({chunk: sizes[chunk] for chunk in sample}, locations):
                 pass
 
     def _write_checkpoint(self) -> None:
@@ -186,8 +191,11 @@ class Copier:
         self._checkpoint_at_s = self.seconds() + max(CHECKPOINT_S, 10 * (self.seconds() - began_s))
 
     def _write(self, listed: Sequence[Listed], about: About) -> Reference:
+        """Writes the object list as a snapshot or checkpoint, and deletes the previous checkpoint."""
         lines = object_list.encode(listed, self._writer.locations)
-        written = self._writer.finish_list(lines, (p for each in listed for p in each.pieces), self.notes, about)
+        written = self._writer.finish_list(
+            lines, (piece for entry in listed for piece in entry.pieces), self.notes, about
+        )
         if self._checkpoint is not None and self._checkpoint != written:
             with contextlib.suppress(CloudlessError):  # a prune deletes it otherwise
                 self.repository.objects.delete(self._checkpoint.object_name)

@@ -14,8 +14,9 @@ from cloudless.errors import Corrupt
 
 
 def kept(snapshots: Mapping[Reference, About | None], *, keep: int, expire_before_ms: int) -> list[Reference]:
-    """The newest complete snapshot always stays. Those that lack objects never displace a complete one, and go when
-    one follows. One whose root is damaged (None) stays until `keep` complete ones follow, in case the fault passes."""
+    """Returns the snapshots to keep. The newest complete snapshot always stays. Those that lack objects never displace
+    a complete one, and go when one follows. One whose root is damaged (None) stays until `keep` complete ones follow,
+    in case the fault passes."""
     complete, lacking, damaged = list[Reference](), list[Reference](), list[Reference]()
     for snapshot, about in sorted(snapshots.items(), key=lambda item: item[0], reverse=True):
         if about is None:
@@ -30,7 +31,8 @@ def kept(snapshots: Mapping[Reference, About | None], *, keep: int, expire_befor
 
 
 def apply(repository: Repository, newest: Reference, *, keep: int, expire_before_ms: int) -> int:
-    """Returns the number of kept snapshots. While one of them is damaged, it raises Corrupt and deletes nothing."""
+    """Deletes the snapshots that the policy drops, and returns the number of kept ones. While one of those is damaged,
+    it raises Corrupt and deletes nothing."""
     snapshots: dict[Reference, About | None] = {}
     for snapshot in repository.references():
         if snapshot.id < newest.id:

@@ -45,7 +45,7 @@ _CHUNK_ERRORS: Final = ("ChunkUnavailable", "ChunkDamaged", "ChunkUnreadable")
 
 @dataclass(eq=False, repr=False)
 class SnapshotRun:
-    """One snapshot of one bucket."""
+    """Takes one snapshot of one bucket."""
 
     bucket: str
     coordinators: Coordinators
@@ -57,7 +57,7 @@ class SnapshotRun:
         self._id = 0
 
     async def run(self) -> None:
-        """If no coordinator learns of its end, it is due again on this node."""
+        """Claims and takes the snapshot. If no coordinator learns of its end, it is due again on this node."""
         try:
             request = pb.BeginBucketSnapshotRequest(bucket=self.bucket)
             begun = await self.coordinators.call("BucketSnapshotService/BeginBucketSnapshot", request)
@@ -76,6 +76,7 @@ class SnapshotRun:
                 await self._report(pb.BUCKET_SNAPSHOT_STAGE_FAILED, failure)
 
     async def _work(self, begun: pb.BeginBucketSnapshotResponse) -> None:
+        """Runs the worker process and answers its requests, until it finishes or the node's terms pause it."""
         await parts.OWN.ensure(AWS, read=partial(self.coordinators.call, "SessionService/ReadRelease"))
         request = s3_gateway_pb2.OpenBucketRequest(access=self._access)
         opened = await self.coordinators.call("S3GatewayService/OpenBucket", request)
@@ -103,10 +104,11 @@ class SnapshotRun:
         return await self._report(pb.BUCKET_SNAPSHOT_STAGE_PAUSED, Progress())
 
     async def _answer(self, asked: Request, cipher: ChunkCipher) -> tuple[Any, str]:
+        """Returns the page or ranges that the worker asked for, and an error message, which is empty on success."""
         try:
             if asked.page:
                 return await self._page(asked.page), ""
-            return await asyncio.gather(*(self._read(cipher, each) for each in asked.read)), ""
+            return await asyncio.gather(*(self._read(cipher, wanted) for wanted in asked.read)), ""
         except CloudlessError as error:
             return None, f"cannot read the bucket: {error}"
 
@@ -119,6 +121,8 @@ class SnapshotRun:
         return list(map(_version, page.objects)), (page.next_key, page.next_version_id) if page.truncated else None
 
     async def _read(self, cipher: ChunkCipher, wanted: Range) -> bytes | str:
+        """Returns the bytes of a range, or GONE or UNREADABLE."""
+
         async def extents(start: int, stop: int) -> Sequence[object_pb2.Extent]:
             data_id = bytes.fromhex(wanted[0])
             request = object_pb2.ListExtentsRequest(access=self._access, data_id=data_id, start=start, stop=stop)
@@ -151,7 +155,7 @@ class SnapshotRun:
 
 @contextlib.asynccontextmanager
 async def _worker() -> AsyncIterator[tuple[asyncio.StreamReader, asyncio.StreamWriter]]:
-    """Raises FailedPrecondition if the process ends before it has a result."""
+    """Runs a worker process, and yields the streams to it. Raises FailedPrecondition if it ends without a result."""
     ours, theirs = socket.socketpair()
     incoming, outgoing = await asyncio.open_unix_connection(sock=ours)
     with contextlib.closing(outgoing):
@@ -183,7 +187,7 @@ def _job(begun: pb.BeginBucketSnapshotResponse, bucket: bucket_pb2.Bucket) -> Jo
         taken_at_ms=run.started_at_ms,
     )
     return Job(
-        location=S3Location(**{each: getattr(begun.repository, each) for each in named}),
+        location=S3Location(**{name: getattr(begun.repository, name) for name in named}),
         key=begun.repository.repository_key,
         about=about,
         settings=json_format.MessageToJson(bucket.spec, indent=None).encode(),

@@ -1,4 +1,4 @@
-"""The process that takes one snapshot of a bucket, so that its hashing and its memory never harm the gateway.
+"""Takes one snapshot of a bucket in its own process, so that its hashing and memory never harm the gateway.
 
 Its standard input is a socket to the runner. It reads a `Job`, then sends `Request`s. Each message is a frame: its size
 in 4 bytes, then MessagePack. It ends within a second of the runner.
@@ -46,7 +46,7 @@ class Job(msgspec.Struct, kw_only=True):
 
 
 class Request(msgspec.Struct, kw_only=True):
-    """The runner answers `page`, `read` and `stored`, with a result and an error message."""
+    """Is a message from the worker. The runner answers `page`, `read` and `stored` with a result and an error text."""
 
     progress: Progress
     page: Position | None = None
@@ -63,7 +63,7 @@ def frame(message: object) -> bytes:
 
 
 class _Runner:
-    """A `Source`."""
+    """Connects the worker to the runner, and implements `Source` through it."""
 
     def __init__(self) -> None:
         self.progress = Progress()
@@ -102,6 +102,7 @@ class _Runner:
 
 
 def _run(job: Job, runner: _Runner) -> int:
+    """Takes the snapshot, applies the retention policy, and returns the number of kept snapshots."""
     progress = runner.progress
     directory = S3Directory(job.location)
     repository = Repository(RetryingObjects(directory, progress), job.key)

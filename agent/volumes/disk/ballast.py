@@ -32,7 +32,7 @@ class Ballast:
         return os.fstat(self.file).st_size
 
     def add(self, more_bytes: int) -> None:
-        """Returns up to this much free space to the node's disk."""
+        """Grows the ballast by up to this much, which gives that space back to the node's disk."""
         start, step = self.size_bytes, _STEP_BYTES_MAX
         while (step := min(step, start + more_bytes - self.size_bytes) // _STEP_BYTES_MIN * _STEP_BYTES_MIN) > 0:
             size = self.size_bytes
@@ -70,6 +70,7 @@ class Ballast:
         return image.st_blocks * 512 < image.st_size - self.size_bytes
 
     def _punch(self, offset: int) -> None:
+        """Punches holes in the image where the ballast is, from this offset on."""
         os.fsync(self.file)  # otherwise a power cut could give the blocks back to the file that had them before
         for start, end in self._ranges(offset):
             try:
@@ -79,7 +80,7 @@ class Ballast:
                     raise
 
     def _ranges(self, offset: int) -> list[tuple[int, int]]:
-        """Where in the image the ballast is, from this offset to its end."""
+        """Returns the ranges of the image that the ballast occupies, from this offset to its end."""
         size = self.size_bytes
         return [
             (physical, physical + min(length, size - logical))
@@ -90,7 +91,7 @@ class Ballast:
 
 @contextlib.contextmanager
 def opened(image: Path, path: Path) -> Iterator[Ballast]:
-    """Excludes every other user of the ballast. Fails if the file system is not mounted, since `path` must exist."""
+    """Opens and locks the ballast. Fails if the file system is not mounted, since `path` must exist."""
     with image.open("r+b", buffering=0) as outer, path.open("r+b", buffering=0) as inner:
         fcntl.flock(inner, fcntl.LOCK_EX)
         if os.fstat(inner.fileno()).st_dev == os.fstat(outer.fileno()).st_dev:

@@ -51,7 +51,7 @@ _run = functools.partial(run_command, timeout_s=_TIMEOUT_S)
 
 
 def why_unavailable() -> str:
-    """Why this node cannot have volumes; empty: it can."""
+    """Returns why this node cannot have volumes, or an empty string if it can."""
     if os.geteuid() != 0:
         return "the agent does not run as root"
     if host_network.is_rootless():
@@ -64,12 +64,12 @@ def why_unavailable() -> str:
 
 
 def available() -> tuple[str, ...]:
-    """The file systems that new volumes can have."""
+    """Returns the file systems that new volumes can have."""
     return tuple(kind for kind in (XFS, EXT4) if not _why_not(kind))
 
 
 def why_no_pool() -> str:
-    """Why this node cannot have thin volumes; empty: it can."""
+    """Returns why this node cannot have thin volumes, or an empty string if it can."""
     return why_unavailable() or _why_not(XFS)
 
 
@@ -89,7 +89,8 @@ def choose(size_bytes: int) -> str:
 
 
 def format_command(kind: str, size_bytes: int) -> tuple[str, ...]:
-    """XFS grows by groups of its first size, so it gets only two unless they would be too large."""
+    """Returns the mkfs command. XFS grows by groups of its first size, so it gets only two unless they are too
+    large."""
     two_groups = kind != EXT4 and size_bytes <= 2 * _XFS_GROUP_BYTES_MAX
     return (*_FORMAT[kind], *(("-d", "agcount=2") if two_groups else ()))
 
@@ -114,7 +115,7 @@ def bind(source: Path, target: Path) -> None:
 
 
 def unmount(target: Path, *, detach: bool = False) -> None:
-    """With `detach`, unmounts even while files are open. Idempotent."""
+    """Unmounts the target, with `detach` even while files are open. Idempotent."""
     held_clones.release(target)
     while is_mounted(target):
         linux.checked(linux.libc.umount2(os.fsencode(target), linux.MNT_DETACH if detach else 0))

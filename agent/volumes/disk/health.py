@@ -24,14 +24,14 @@ _EXT4_FAILED: Final = frozenset(("ro", "emergency_ro", "shutdown"))
 
 
 class FileSystemFailed(OSError):
-    """It is shut down or read-only, and can be mounted again only when no container has it any more."""
+    """Says that a file system is shut down or read-only. It can be mounted again only once no container has it."""
 
     def __init__(self) -> None:
         super().__init__(errno.EIO, FAILED)
 
 
 def is_writable(directory: Path) -> bool:
-    """Whether the directory exists, and its file system has not failed."""
+    """Returns whether the directory exists, and its file system has not failed."""
     try:
         if not directory.is_dir() or os.statvfs(directory).f_flag & os.ST_RDONLY:  # XFS answers with EIO
             return False
@@ -45,7 +45,7 @@ def is_writable(directory: Path) -> bool:
 
 
 def device_name(path: Path) -> str:
-    """That of the block device with this file, such as loop3. Raises OSError."""
+    """Returns the name of the block device that holds this file, such as loop3. Raises OSError."""
     device = path.stat().st_dev
     return Path(os.readlink(f"/sys/dev/block/{os.major(device)}:{os.minor(device)}")).name
 
@@ -63,7 +63,8 @@ class DiskProbe:
     _next_s: float = 0.0
 
     def failure(self) -> str:
-        """Begins a read if one is due. Empty unless the last one failed, or this one is overdue. Does not block."""
+        """Returns why the last read failed or this one is overdue, or "". Begins a read if one is due. Does not
+        block."""
         now_s, began_s = time.monotonic(), self._began_s
         if began_s is not None and now_s - began_s > HUNG_S:
             return f"its disk has not answered for {HUNG_S:.0f}s"

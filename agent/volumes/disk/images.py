@@ -50,8 +50,8 @@ def allocate(image: Path, size_bytes: int, *, start: int = 0) -> None:
 
 
 def mount(directory: Path, filesystem: str, *, new: bool = False, probe: str = DATA) -> None:
-    """Idempotent. A file system that an I/O error has shut down is mounted again, once its containers have released
-    it. `probe`: a directory that it has, unless it is `new`."""
+    """Mounts the directory's image. Idempotent. A file system that an I/O error has shut down is mounted again, once
+    its containers have released it. `probe`: a directory that it has, unless it is `new`."""
     target = directory / MOUNT
     if has_failed := filesystems.is_mounted(target):
         if is_writable(target / probe):

@@ -38,7 +38,7 @@ def attached(image: Path) -> Iterator[str]:
 
 
 def is_mounted(device: str) -> bool:
-    """Whether the device is mounted in any mount namespace."""
+    """Returns whether the device is mounted in any mount namespace."""
     try:
         os.close(os.open(device, os.O_RDONLY | os.O_EXCL | os.O_CLOEXEC))
     except OSError as error:

@@ -61,8 +61,8 @@ def create(directory: Path, volume: AssignedVolume, access: Access | None) -> Pa
     write_private(directory / _RECORD, json.dumps(record).encode())
     (directory / images.IMAGE).symlink_to(images.create(home))
     write_private(home / "name", f"{name}\n".encode())
-    for each in (home.parent, home.parent.parent):
-        sync_directory(each)
+    for parent in (home.parent, home.parent.parent):
+        sync_directory(parent)
     return directory / images.IMAGE
 
 
@@ -79,7 +79,7 @@ def require(directory: Path) -> None:
 
 
 def reserve(image: Path, size_bytes: int, *, partly: bool) -> None:
-    """With `partly`, the image takes what is left if that is less."""
+    """Grows the image to `size_bytes`, or with `partly` by what its disk can spare if that is less."""
     disk, present_bytes = os.statvfs(image), image.stat().st_size
     floor_bytes = min(_FLOOR_BYTES, disk.f_blocks * disk.f_frsize // 100)
     spare_bytes = max(0, disk.f_bavail * disk.f_frsize - floor_bytes) // _MIB * _MIB
@@ -101,7 +101,7 @@ def remove(directory: Path) -> None:
 
 
 def homes(root: Path) -> list[str]:
-    """The directories on other disks that hold the volumes of `root`."""
+    """Returns the directories on other disks that hold the volumes of `root`."""
     found = set()
     for link in root.glob(f"*/{_RECORD}"):
         with contextlib.suppress(OSError):

@@ -20,20 +20,20 @@ _XFS_SET_RESBLKS: Final = 0xC010_5872
 
 @contextlib.contextmanager
 def lent(top: int, directory: Path) -> Iterator[None]:
-    """`top`: a descriptor of a volume that has no users. `directory`: the volume's. Never fails. The next mount also
-    restores the reserve."""
+    """Frees three quarters of the file system's reserved blocks during the block. `top` is a descriptor of a volume
+    that has no users, and `directory` is the volume's. Never fails. The next mount also restores the reserve."""
     own = (directory / images.IMAGE).exists()  # the pool of thin volumes grows instead
     if own:
-        _set(top, share=4)
+        _set_reserve(top, share=4)
     try:
         yield
     finally:
         if own:
-            _set(top, share=1)
+            _set_reserve(top, share=1)
 
 
-def _set(top: int, *, share: int) -> None:
-    """Sets the reserve to this fraction of the kernel's default: `xfs_default_resblks`, `ext4_set_resv_clusters`."""
+def _set_reserve(top: int, *, share: int) -> None:
+    """Sets the reserve to 1/`share` of the kernel's default (`xfs_default_resblks`, `ext4_set_resv_clusters`)."""
     with contextlib.suppress(OSError):
         blocks, device = os.fstatvfs(top).f_blocks, os.fstat(top).st_dev
         name = Path(f"/sys/dev/block/{os.major(device)}:{os.minor(device)}").resolve().name

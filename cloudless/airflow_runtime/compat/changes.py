@@ -1,4 +1,4 @@
-"""What Airflow 3 changed for DAG files, and what becomes of each change. It imports nothing of Airflow.
+"""Lists what Airflow 3 changed for DAG files, and how each change is treated. It imports nothing of Airflow.
 
 The sources are Airflow's release notes for 3.0, its upgrade guide, `airflow config lint` and ruff's rules AIR3. Tests
 hold the table against the last two, and compare the honoured changes with a real Airflow 2.
@@ -117,7 +117,7 @@ _OF_3 = re.compile(r"^(?:from|import) airflow\.(?:sdk|providers\.standard)\b", r
 
 
 def is_for_airflow_2(texts: Iterable[str]) -> bool:
-    """Whether the code has arguments or imports of that version, and no import of Airflow 3."""
+    """Returns whether the code has arguments or imports of Airflow 2, and no import of Airflow 3."""
     code = "\n".join(texts)
     return bool(_OF_2.search(code)) and not _OF_3.search(code)
 
@@ -127,7 +127,7 @@ def notices(text: str, *, is_old: bool, exists: Callable[[str], bool]) -> Iterat
     dotted name can be imported. An import inside a function would otherwise fail only in the task."""
     code = re.sub(r"(?m)^[ \t]*#.*", "", text)
     treatments = (WARNED,) if is_old or not is_for_airflow_2([code]) else (WARNED, FOR_2)
-    for change in (each for each in CHANGES if each.treatment in treatments):
+    for change in (change for change in CHANGES if change.treatment in treatments):
         for found in re.finditer(change.pattern, code, re.M):
             yield code.count("\n", 0, found.start()) + 1, change.message, change.remedy
     for line, name in _names(text):
@@ -140,21 +140,23 @@ def notices(text: str, *, is_old: bool, exists: Callable[[str], bool]) -> Iterat
 
 
 def _names(text: str) -> Iterator[tuple[int, str]]:
-    """The names of Airflow that the code imports or uses, unless it is prepared for their absence."""
+    """Yields the line and dotted name of each Airflow name that the code uses, unless it is prepared for its
+    absence."""
     try:
         tree = ast.parse(text)
     except (SyntaxError, ValueError, RecursionError):  # the import reports it
         return
     imported, skipped = {"airflow": "airflow"}, set[ast.AST]()
     for node in ast.walk(tree):
-        if (isinstance(node, ast.Try) and any(re.search("Import|Module", ast.dump(x)[:99]) for x in node.handlers)) or (
-            isinstance(node, ast.If) and re.search("TYPE_CHECKING|AIRFLOW_V", ast.dump(node.test))
-        ):
+        if (
+            isinstance(node, ast.Try)
+            and any(re.search("Import|Module", ast.dump(handler)[:99]) for handler in node.handlers)
+        ) or (isinstance(node, ast.If) and re.search("TYPE_CHECKING|AIRFLOW_V", ast.dump(node.test))):
             skipped.update(ast.walk(node))
         elif isinstance(node, ast.ImportFrom) and node not in skipped and not node.level:
-            for each in node.names if (node.module or "").partition(".")[0] == "airflow" else ():
-                imported[each.asname or each.name] = f"{node.module}.{each.name}"
-                yield node.lineno, f"{node.module}.{each.name}".removesuffix(".*")
+            for alias in node.names if (node.module or "").partition(".")[0] == "airflow" else ():
+                imported[alias.asname or alias.name] = f"{node.module}.{alias.name}"
+                yield node.lineno, f"{node.module}.{alias.name}".removesuffix(".*")
         elif isinstance(node, ast.Attribute) and node not in skipped and isinstance(node.ctx, ast.Load):
             first, _, rest = ast.unparse(node).partition(".")
             if first in imported and re.fullmatch(r"[\w.]+", rest):

@@ -46,7 +46,7 @@ def install() -> None:
         has_intervals = "schedule_interval" in kwargs
         renamed = {"schedule_interval": "schedule", "timetable": "schedule", "concurrency": "max_active_tasks"}
         renamed["fail_stop"] = "fail_fast"
-        kept = {renamed.get(key, key): each for key, each in kwargs.items() if key not in _OF_WEB_UI}
+        kept = {renamed.get(key, key): value for key, value in kwargs.items() if key not in _OF_WEB_UI}
         # Airflow 2 ran such a DAG daily. It keeps the data intervals of that, but no run starts unasked.
         dag_init(dag, *args[:1], **kept)
         if version and "schedule" not in kept:
@@ -59,7 +59,7 @@ def install() -> None:
 
     @functools.wraps(operator_init)
     def init_operator(operator: object, *args: object, provide_context: bool = True, **kwargs: object) -> None:
-        operator_init(operator, *args, **{_OF_TASKS.get(key, key): each for key, each in kwargs.items()})
+        operator_init(operator, *args, **{_OF_TASKS.get(key, key): value for key, value in kwargs.items()})
 
     def create_operator(cls: Any, *args: Any, **kwargs: Any) -> object:
         if "execution_date" in kwargs and cls.__name__ in ("TriggerDagRunOperator", "ExternalTaskMarker"):
@@ -80,13 +80,14 @@ def _add_rules(module: Any) -> None:
 
 
 def _add_frames(module: Any) -> None:
+    """Adds Airflow 2's `get_pandas_df` methods to DbApiHook."""
     hook = module.DbApiHook
     hook.get_pandas_df = lambda own, *args, **kwargs: own.get_df(*args, **kwargs)
     hook.get_pandas_df_by_chunks = lambda own, *args, **kwargs: own.get_df_by_chunks(*args, **kwargs)
 
 
 def _adapt_postgres(module: Any) -> None:
-    """Under Airflow 2, the hook gave connections of psycopg2, and took the name of the database as `schema`."""
+    """Makes PostgresHook use psycopg2, and take the database's name as `schema`, as under Airflow 2."""
     module.USE_PSYCOPG3 = module.USE_PSYCOPG3 and importlib.util.find_spec("psycopg2") is None
     init = module.PostgresHook.__init__
 
@@ -99,7 +100,7 @@ def _adapt_postgres(module: Any) -> None:
 
 
 def _adapt_skipping(module: Any) -> None:
-    """Under Airflow 2, a task went on after it had skipped others, so the choice of a branch became its XCom."""
+    """Lets a task go on after it has skipped others, as under Airflow 2, so that a branch's choice becomes its XCom."""
 
     def skip(tasks: Any, map_index: int | None) -> None:
         if tasks and map_index == -1:
@@ -109,7 +110,7 @@ def _adapt_skipping(module: Any) -> None:
 
 
 def _adapt_texts() -> None:
-    """Under Airflow 2, states and types were plain text in templates, and commands got the date in another variable."""
+    """Makes states and types plain text in templates, and gives commands the date in Airflow 2's variable too."""
     for kind in (DagRunState, DagRunType, TaskInstanceState):
         kind.__str__, kind.__format__ = str.__str__, str.__format__
     context: Any = importlib.import_module("airflow.sdk.execution_time.context")
@@ -125,7 +126,7 @@ def _adapt_texts() -> None:
 
 
 def _adapt_variables() -> None:
-    """Under Airflow 2, a missing variable was a KeyError, and any value was stored as its text."""
+    """Makes a missing variable a KeyError, and stores any value as its text, as under Airflow 2."""
     get, put = Variable.get, Variable.set
 
     def get_or_raise(key: str, *args: object, **kwargs: object) -> object:
@@ -151,13 +152,15 @@ def _add_attributes() -> None:
 
 
 def context_of(run: Any, dag: Any) -> dict[str, object]:
-    """A run that was triggered has no neighbours in the schedule, so Airflow 2 gave it its own date for them."""
+    """Returns Airflow 2's template variables for a run. One that was triggered has no neighbours in the schedule, so it
+    gets its own date for them."""
     date, is_scheduled = pendulum.instance(run.logical_date), run.run_type in ("scheduled", "backfill")
     following = pendulum.instance(run.data_interval_end) if is_scheduled else date
 
     @functools.cache
     def previous() -> Any:
-        """Only on request, because the timetable's class is slow to import."""
+        """Returns the previous run's date in the schedule. It is lazy, because the timetable's class is slow to
+        import."""
         if not is_scheduled:
             return date
         before = getattr(timetables.core(timetables.timed(dag)), "_get_prev", None)
@@ -184,4 +187,6 @@ def _previous_success(run: Any) -> object:
 
 def _events_by_uri(run: Any) -> dict[str, list[object]]:
     events = run.consumed_asset_events
-    return {uri: [each for each in events if each.asset.uri == uri] for uri in (each.asset.uri for each in events)}
+    return {
+        uri: [event for event in events if event.asset.uri == uri] for uri in (source.asset.uri for source in events)
+    }

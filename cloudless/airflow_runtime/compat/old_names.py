@@ -78,7 +78,7 @@ _PACKAGES = {f"airflow.providers.{database}.operators" for database in _DATABASE
 _PACKAGES |= {
     "airflow.datasets",
     "airflow.contrib",
-    *(f"airflow.contrib.{x}" for x in ("sensors", "hooks", "operators")),
+    *(f"airflow.contrib.{package}" for package in ("sensors", "hooks", "operators")),
 }
 _OF_CONF = ("as_dict", "get", "getboolean", "getfloat", "getint", "has_option", "remove_option", "set")
 # Modules that still exist, with the module or object that now has each name that they lost.
@@ -104,8 +104,8 @@ _SUCCESSORS = {
     **dict.fromkeys(("airflow.operators.subdag", "airflow.operators.subdag_operator"), "TaskGroup of airflow.sdk"),
     "airflow.operators.check_operator": "the operators of airflow.providers.common.sql.operators.sql",
     "airflow.operators.sensors": "BaseSensorOperator of airflow.sdk, or a sensor of airflow.providers.standard.sensors",
-    **{f"airflow.operators.{each}_operator": _SQL for each in ("jdbc", "mssql", "oracle")},
-    **{f"airflow.providers.{each}.operators": _SQL for each in ("jdbc", "microsoft.mssql", "trino", "vertica")},
+    **{f"airflow.operators.{database}_operator": _SQL for database in ("jdbc", "mssql", "oracle")},
+    **{f"airflow.providers.{database}.operators": _SQL for database in ("jdbc", "microsoft.mssql", "trino", "vertica")},
 }
 _REPLACED = {
     "airflow.providers.snowflake.operators.snowflake": {"SnowflakeOperator": _SQL},
@@ -123,12 +123,13 @@ def days_ago(n: int, hour: int = 0, minute: int = 0, second: int = 0, microsecon
 
 
 def apply_defaults(function: Any) -> Any:
-    """Every operator's class has done this itself since Airflow 2.1."""
+    """Returns the function unchanged: every operator's class has applied its defaults itself since Airflow 2.1."""
     return function
 
 
 class _RemovedModules:
-    """An import finder and loader. It is the last one, so it sees only modules that do not exist."""
+    """Finds and loads the modules that Airflow 3 has removed. As the last finder, it sees only those that do not
+    exist."""
 
     def find_spec(self, name: str, path: Any = None, target: Any = None) -> Any:
         if name in _SUCCESSORS:
@@ -150,7 +151,7 @@ class _RemovedModules:
 
 
 class _ChangedModules:
-    """The first import finder. A module gets its lost names when it is imported, because most are slow to import."""
+    """Gives a module its lost names when it is imported, because most are slow to import. It is the first finder."""
 
     def __init__(self, adapters: Mapping[str, Callable[[Any], None]]) -> None:
         self._adapters, self._watched = adapters, {*_CHANGED, *adapters}
@@ -171,7 +172,8 @@ class _ChangedModules:
 
 
 def _complete() -> None:
-    """Some of the modules have no file: their package creates them."""
+    """Adds the lookup of lost names to each changed module that is imported. Some have no file: their package creates
+    them."""
     for name in _CHANGED & sys.modules.keys():
         module = sys.modules[name]
         if getattr(before := vars(module).get("__getattr__"), "__module__", "") != __name__:
@@ -179,6 +181,8 @@ def _complete() -> None:
 
 
 def _lookup(module: str, otherwise: Any) -> Any:
+    """Returns a module `__getattr__` that resolves the module's lost names, and passes others to `otherwise`."""
+
     def lookup(name: str) -> Any:
         if name in _LOST.get(module, ()):
             return getattr(pkgutil.resolve_name(_LOST[module][name]), _RENAMED.get(name, name))
@@ -210,7 +214,7 @@ def _sql_operator(database: str) -> type:
 
 
 def exists(name: str) -> bool:
-    """Whether a dotted name can be imported. Any other failure of its module is not about the name."""
+    """Returns whether a dotted name can be imported. Any other failure of its module is not about the name."""
     try:
         pkgutil.resolve_name(name)
     except (ImportError, AttributeError):
@@ -221,7 +225,8 @@ def exists(name: str) -> bool:
 
 
 def install(adapters: Mapping[str, Callable[[Any], None]]) -> None:
-    """Each adapter is called with the module of its name, once that is imported."""
+    """Installs the import finders for old names. Each adapter is called with the module of its name, once that is
+    imported."""
     sys.meta_path[:] = [_ChangedModules(adapters), *sys.meta_path, _RemovedModules()]
     _complete()
     for name in adapters.keys() & sys.modules.keys():

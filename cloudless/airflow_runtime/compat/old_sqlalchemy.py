@@ -24,6 +24,7 @@ def adapt(sqlalchemy: Any) -> None:
         return engine
 
     def is_implicit(own: Any) -> bool:
+        """Returns whether the connection is in a transaction that began implicitly, under the rules of version 1.4."""
         is_open = own.in_transaction() and own.get_transaction() is getattr(own, "_implicit", None)
         return is_open and not getattr(own.dialect, "is_future", False)
 
@@ -41,7 +42,7 @@ def adapt(sqlalchemy: Any) -> None:
         given: Any = values[0] if len(values) == 1 else values or named.get("parameters", named or None)
         if isinstance(statement, str):
             is_rows = given and isinstance(given, list | tuple) and isinstance(given[0], list | tuple | dict)
-            given = [x if isinstance(x, dict) else tuple(x) for x in given] if is_rows else _row(given)
+            given = [row if isinstance(row, dict) else tuple(row) for row in given] if is_rows else _row(given)
             result = own.exec_driver_sql(statement, given, **options)
         else:
             result = execute(own, statement, given, **options)

@@ -28,6 +28,7 @@ def install(version: str) -> None:
         run = {"dag_id": dag_id or ti.dag_id, "run_id": options.get("run_id") or ti.run_id}
 
         def stored(task_id: str) -> dict[int, Any]:
+            """Returns a task's stored XComs with the key, by map index."""
             request = SimpleNamespace(task_id=task_id, key=key, include_prior_dates=include_prior_dates, **run)
             return dict(own.stored_xcoms(request))
 
@@ -36,20 +37,20 @@ def install(version: str) -> None:
             return list(found or ())
 
         if key is None and isinstance(task_ids, str):  # any key, of which the return value is the last to be pushed
-            keys = [name for each in own.outputs(task_ids).values() for name in each.get("xcom", ())]
+            keys = [name for output in own.outputs(task_ids).values() for name in output.get("xcom", ())]
             key = keys[-1] if keys and BaseXCom.XCOM_RETURN_KEY not in keys else None
         key = key or BaseXCom.XCOM_RETURN_KEY
         if task_ids is None:
             if run["dag_id"] != ti.dag_id:
                 raise ValueError("xcom_pull needs task_ids for another DAG's XComs")
             holders = list(filter(stored, own.latest_first(key)))
-            if len(holders) > 1 and any(-1 not in stored(each) for each in holders):
+            if len(holders) > 1 and any(-1 not in stored(holder) for holder in holders):
                 sys.stderr.write("warning: xcom_pull may differ from Airflow 2 beside mapped tasks; give it task_ids\n")
             task_ids = next(iter(holders), ti.task_id)
         if "map_indexes" in options:
             return pull(ti, task_ids, dag_id, key, include_prior_dates, **options)
         if not isinstance(task_ids, str):
-            return [value for each in task_ids for value in values(each) or [None] * keeps_gaps]
+            return [value for task_id in task_ids for value in values(task_id) or ([None] if keeps_gaps else [])]
         if not (indexes := stored(task_ids)):
             return options.get("default")
         return values(task_ids)[0] if -1 in indexes else values(task_ids)

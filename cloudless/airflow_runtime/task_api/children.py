@@ -13,6 +13,7 @@ from airflow.sdk.execution_time import comms
 
 
 def listen(supervisor: object) -> None:
+    """Serves the supervisor's answers in a thread, over a socket that child interpreters inherit."""
     ours, theirs = socket.socketpair()
     theirs.set_inheritable(True)
     os.environ["__AIRFLOW_SUPERVISOR_FD"] = str(theirs.detach())

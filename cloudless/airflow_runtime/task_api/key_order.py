@@ -1,5 +1,5 @@
-"""A step's output has sorted keys, but the order of an XCom's keys becomes that of a table's columns. The order travels
-beside the output, as positions only, so it holds no secret and needs no masking."""
+"""Records and restores the order of an XCom's keys, which becomes that of a table's columns. A step's output has sorted
+keys, so the order travels beside it, as positions only: it holds no secret and needs no masking."""
 
 from __future__ import annotations
 
@@ -13,15 +13,16 @@ BYTES_MAX = 300  # rows with the same columns compress to far less; a failure's 
 
 
 def recorded(value: object) -> str:
-    """Empty if all keys are sorted. `value` is as JSON gives it."""
+    """Returns the order of the keys in a JSON value as a compact text, or "" if all are sorted."""
     orders = list(_orders(value))
-    if all(each == sorted(each) for each in orders):
+    if all(order == sorted(order) for order in orders):
         return ""
     return base64.b64encode(zlib.compress(json.dumps(orders, separators=(",", ":")).encode(), 9)).decode()
 
 
 def restored(value: Any, record: str) -> Any:
-    """Raises ValueError if the record is not that of this value."""
+    """Returns the value with its keys in the recorded order. Raises ValueError if the record is not that of this
+    value."""
     try:
         return _restored(value, iter(json.loads(zlib.decompress(base64.b64decode(record, validate=True)))))
     except zlib.error as error:
@@ -34,13 +35,13 @@ def _orders(value: object) -> Iterator[list[int]]:
         yield [ranks[key] for key in value]
         value = list(value.values())
     if isinstance(value, list):
-        for each in value:
-            yield from _orders(each)
+        for item in value:
+            yield from _orders(item)
 
 
 def _restored(value: object, orders: Iterator[list[int]]) -> object:
     if isinstance(value, list):
-        return [_restored(each, orders) for each in value]
+        return [_restored(item, orders) for item in value]
     if not isinstance(value, dict):
         return value
     keys, order = sorted(value), next(orders, None)

@@ -1,6 +1,6 @@
-"""Nodes remove the values of secrets from a step's output, which viewers read, and sort the keys of its objects. Later
-tasks need their XComs as they were pushed, so the output has the order of the keys, and XComs that may be masked have
-an exact copy in the workspace."""
+"""Preserves XComs exactly, although nodes mask and sort a step's output. Nodes remove the values of secrets from a
+step's output, which viewers read, and sort the keys of its objects. Later tasks need their XComs as they were pushed,
+so the output has the order of the keys, and XComs that may be masked have an exact copy in the workspace."""
 
 from __future__ import annotations
 
@@ -30,9 +30,10 @@ def protect(
     hide: Callable[[str], str],
     environment: Mapping[str, str] = _ENVIRONMENT,
 ) -> None:
-    """`hide` is Airflow's masker, which also knows the passwords within connections and variables. A task cannot tell
-    which of its environment's variables are from secrets, so each of them counts. `root` None: the task has no
-    workspace. Raises OSError."""
+    """Adds the order of the XComs' keys to `output`, and stores an exact copy of XComs that a node may mask. `hide` is
+    Airflow's masker, which also knows the passwords within connections and variables. A task cannot tell which of its
+    environment's variables are from secrets, so each of them counts. `root` None: the task has no workspace. Raises
+    OSError."""
     order = key_order.recorded(dict(sorted(json.loads(_text(output["xcom"])).items())))
     if order:
         output["order"] = order if len(order) <= key_order.BYTES_MAX else _ORDER_LOST
@@ -45,7 +46,7 @@ def protect(
 
 
 def xcom_of(output: Mapping[str, Any], key: str, root: Path | None) -> Any:
-    """As the task pushed it, or a reference to a large one. Raises KeyError, and XComGone."""
+    """Returns an XCom as the task pushed it, or a reference to a large one. Raises KeyError, and XComGone."""
     found = output.get("xcom", {})
     if "exact" in output:
         try:
@@ -72,19 +73,25 @@ def _text(value: object) -> str:
 
 
 def _forms(value: str) -> Iterator[str]:
-    """At least those that a node finds, as they are in JSON text."""
+    """Yields the encodings of a value that a node would mask, and possibly more, as they are in JSON text."""
     for part in {value, value.strip(), *value.splitlines()}:
         if len(data := part.encode(errors="surrogateescape")) >= _VALUE_CHARS_MIN:
             encoded = [base64.b64encode(bytes(at) + data).decode() for at in range(3)]
-            inner = [each[(0, 2, 3)[at] : (at + len(data)) * 4 // 3] for at, each in enumerate(encoded)]
+            inner = [text[(0, 2, 3)[at] : (at + len(data)) * 4 // 3] for at, text in enumerate(encoded)]
             forms = (part, json.dumps(part)[1:-1], _text(part)[1:-1], quote(data), quote(data, ""), quote_plus(data))
-            yield from (_text(each)[1:-1] for each in forms)
-            yield from (data.hex(), data.hex().upper(), *inner, *(x.replace("+", "-").replace("/", "_") for x in inner))
+            yield from (_text(form)[1:-1] for form in forms)
+            yield from (
+                data.hex(),
+                data.hex().upper(),
+                *inner,
+                *(text.replace("+", "-").replace("/", "_") for text in inner),
+            )
 
 
 def _hidden(value: object, hide: Callable[[str], str]) -> object:
+    """Returns the JSON value with `hide` applied to all its texts and keys."""
     if isinstance(value, dict):
-        return {_hidden(key, hide): _hidden(each, hide) for key, each in value.items()}
+        return {_hidden(key, hide): _hidden(item, hide) for key, item in value.items()}
     if isinstance(value, list | tuple):
-        return [_hidden(each, hide) for each in value]
+        return [_hidden(item, hide) for item in value]
     return hide(value) if isinstance(value, str) else value

@@ -21,12 +21,13 @@ def _time(time_ms: int) -> datetime | None:
 
 
 def _selected(request: Any, own: Any) -> list[Any]:
-    """`own` is the task's supervisor. Airflow has one run for a logical date, so a newer one replaces the others."""
+    """Returns the runs that the request names by id or logical date. `own` is the task's supervisor. Airflow has one
+    run for a logical date, so a newer one replaces the others."""
     field, times = "logical_time", list(request.logical_dates or ())
     if times and _lacks_timetable(request.dag_id):
         text = f"release 0.2 has stored DAG {request.dag_id}: apply it again, unless its schedule is that of this DAG"
         structlog.get_logger(logger_name="task").warning(text)
-        field, times = "logical_date", [each + (own.run.run_after - own.run.logical_date) for each in times]
+        field, times = "logical_date", [date + (own.run.run_after - own.run.logical_date) for date in times]
     newest = {}
     for at in range(0, len(times) or 1, _DATES_PER_SEARCH):
         dated = field, "eq", times[at : at + _DATES_PER_SEARCH]
@@ -43,33 +44,33 @@ def _lacks_timetable(dag_id: str) -> bool:
 
 
 def dag_of(item: Any) -> Any:
-    """Of a request or a run. Raises LookupError."""
+    """Returns the DAG of a request or a run. Raises LookupError."""
     return fabric.call("Airflow", "ListDags", name=item.dag_id).dags[0]
 
 
 def _instances(request: Any, run: Any) -> list[Any]:
     found, prefix = fabric.instances(run), f"{request.task_group_id}." if request.task_group_id else ""
-    if prefix and not any(each.task_id.startswith(prefix) for each in found):
+    if prefix and not any(ti.task_id.startswith(prefix) for ti in found):
         raise LookupError(f"DAG {request.dag_id} has no task group {request.task_group_id}")
     return [
-        each
-        for each in found
-        if each.task_id in (request.task_ids or (each.task_id,))
-        and each.task_id.startswith(prefix)
-        and request.map_index in (None, each.map_index)
+        ti
+        for ti in found
+        if ti.task_id in (request.task_ids or (ti.task_id,))
+        and ti.task_id.startswith(prefix)
+        and request.map_index in (None, ti.map_index)
     ]
 
 
 def get_ti_count(request: Any, own: Any) -> object:
-    found = [each for run in _selected(request, own) for each in _instances(request, run)]
-    return comms.TICount(count=sum(not request.states or each.state in request.states for each in found))
+    found = [ti for run in _selected(request, own) for ti in _instances(request, run)]
+    return comms.TICount(count=sum(not request.states or ti.state in request.states for ti in found))
 
 
 def get_task_states(request: Any, own: Any) -> object:
     states = {
         run.run_id: {
-            each.task_id + (f"_{each.map_index}" if each.map_index >= 0 else ""): each.state or None
-            for each in _instances(request, run)
+            ti.task_id + (f"_{ti.map_index}" if ti.map_index >= 0 else ""): ti.state or None
+            for ti in _instances(request, run)
         }
         for run in _selected(request, own)
     }
@@ -79,7 +80,9 @@ def get_task_states(request: Any, own: Any) -> object:
 def get_dr_count(request: Any, own: Any) -> object:
     if not (request.logical_dates or request.run_ids):
         return comms.DRCount(count=len(fabric.runs(request.dag_id, ("state", "eq", request.states))))
-    return comms.DRCount(count=sum(not request.states or x.state in request.states for x in _selected(request, own)))
+    return comms.DRCount(
+        count=sum(not request.states or run.state in request.states for run in _selected(request, own))
+    )
 
 
 def get_dag_run_state(request: Any, _: Any) -> object:
@@ -104,13 +107,14 @@ def trigger_dag_run(request: Any, own: Any) -> Any:
     if not started.created and not request.reset_dag_run:
         return comms.ErrorResponse(error=ErrorType.DAGRUN_ALREADY_EXISTS)
     if not started.created:
-        steps = sorted({each.step for each in fabric.instances(started)})
+        steps = sorted({ti.step for ti in fabric.instances(started)})
         fabric.call("WorkflowRun", "RerunWorkflowRun", id=started.run.id, steps=steps)
     return comms.OKResponse(ok=True)
 
 
 def earlier(own: Any, *conditions: Any, limit: int = 1) -> list[Any]:
-    """The DAG's runs before the task's own, newest first. Runs without a date count only for another such run."""
+    """Returns the DAG's runs before the task's own, newest first. Runs without a date count only for another such
+    run."""
     dated = "logicalDate" in own.given["run"] or own.run.run_type in ("scheduled", "backfill")
     field = "logical_time" if dated else "order_time"
     return fabric.runs(
@@ -140,7 +144,8 @@ def get_prev_successful_dag_run(_: Any, own: Any) -> object:
 
 
 def asset_events(own: Any, runs_max: int = EVENT_RUNS_MAX) -> list[dict[str, Any]]:
-    """The events in the outputs of the tasks that produce the task's inlets or its DAG's triggers, oldest first."""
+    """Returns the events in the outputs of the tasks that produce the task's inlets or its DAG's triggers, oldest
+    first."""
     found = [
         {"source_dag_id": dag_id, "source_task_id": task_id, "source_run_id": run.run_id, "source_map_index": index}
         | event
@@ -150,37 +155,38 @@ def asset_events(own: Any, runs_max: int = EVENT_RUNS_MAX) -> list[dict[str, Any
         for index, output in fabric.outputs(run.run.id, task_id).items()
         for event in output.get("events", ())
     ]
-    return sorted(found, key=lambda each: each["timestamp"])
+    return sorted(found, key=lambda event: event["timestamp"])
 
 
 def shown(event: dict[str, Any]) -> dict[str, Any]:
-    """Only the fields that Airflow has."""
+    """Returns the event with only the fields that Airflow has."""
     return {name: value for name, value in event.items() if name != "receipt"}
 
 
 def triggering_events(own: Any) -> list[dict[str, Any]]:
-    """The last event of each asset, or of each partition that has started the run."""
+    """Returns the last event of each asset, or of each partition that has started the run."""
     sources = own.given["conf"].get("partitionSources", {}) if own.run.partition_key and own.given["conf"] else {}
     wanted = {(uri, key) for uri, keys in sources.items() for key in keys}
     events = asset_events(own, len(wanted) + EVENT_RUNS_MAX if wanted else 3)
-    latest = {(each["asset"]["uri"], each.get("partition_key")): each for each in events}
-    return [each for at, each in latest.items() if at in wanted or not (wanted or at[1])]
+    latest = {(event["asset"]["uri"], event.get("partition_key")): event for event in events}
+    return [event for at, event in latest.items() if at in wanted or not (wanted or at[1])]
 
 
 def _events(request: Any, events: list[dict[str, Any]]) -> Any:
+    """Returns the answer with the events in the request's time range, order and limit."""
     found: list[dict[str, Any]] = [
-        each | {"id": fabric.milliseconds(at), "asset": each["asset"] | {"group": "asset"}, "created_dagruns": []}
-        for each in map(shown, events)
-        if (at := datetime.fromisoformat(each["timestamp"])) and (request.after or at) <= at <= (request.before or at)
+        event | {"id": fabric.milliseconds(at), "asset": event["asset"] | {"group": "asset"}, "created_dagruns": []}
+        for event in map(shown, events)
+        if (at := datetime.fromisoformat(event["timestamp"])) and (request.after or at) <= at <= (request.before or at)
     ]
     return comms.AssetEventsResult(asset_events=found[:: 1 if request.ascending else -1][: request.limit])
 
 
 def get_asset_event_by_asset(request: Any, own: Any) -> object:
     wanted = {name: value for name in ("name", "uri") if (value := getattr(request, name))}
-    return _events(request, [each for each in asset_events(own) if wanted.items() <= each["asset"].items()])
+    return _events(request, [event for event in asset_events(own) if wanted.items() <= event["asset"].items()])
 
 
 def get_asset_event_by_asset_alias(request: Any, own: Any) -> object:
     alias = {"name": request.alias_name}
-    return _events(request, [each for each in asset_events(own) if alias in each["source_aliases"]])
+    return _events(request, [event for event in asset_events(own) if alias in event["source_aliases"]])

@@ -34,7 +34,7 @@ _OF_AIRFLOW_2 = {  # the connections that its database had from the start, and t
 
 
 class Settings:
-    """Variables and connections. Airflow itself reads only those whose names are in upper case."""
+    """Answers requests for variables and connections. Airflow itself reads only those whose names are in upper case."""
 
     def __init__(self, variables: Variables | None = None) -> None:
         self.variables = variables or Variables()
@@ -76,7 +76,7 @@ class Settings:
 
 
 class Supervisor(Settings):
-    """`given` is the step's input, and `output` becomes its output."""
+    """Answers the requests of one task. `given` is the step's input, and `output` becomes its output."""
 
     def __init__(self, given: dict[str, Any], dag: Any, run: Any) -> None:
         super().__init__()
@@ -100,17 +100,19 @@ class Supervisor(Settings):
         return super()._forward(name, request)
 
     def outputs(self, task_id: str) -> dict[int, Any]:
-        """Those of a task of this run, by map index."""
+        """Returns the outputs of a task of this run, by map index. Raises LookupError if they were not passed to this
+        task."""
         if task_id == self.task_id:
             return {self.map_index: self.output}
         if task_id in self.dag.task_dict and step_name(task_id) not in self.given["steps"]:
             raise LookupError(f"the XComs of {task_id} were not passed to this task; make it a direct upstream task")
         output = self.given["steps"].get(step_name(task_id), {}).get("output")
         found = enumerate(output) if isinstance(output, list) else [(-1, output)]
-        return {index: each for index, each in found if each is not None}
+        return {index: item for index, item in found if item is not None}
 
     def left_by(self, task_id: str) -> dict[int, Any]:
-        """A step that has failed or was skipped has no output, but the run's history has its XComs."""
+        """Returns the XComs of a failed or skipped task by map index, from the run's history: such a step has no
+        output."""
         state = self.given["steps"].get(step_name(task_id), {}).get("state")
         if state not in ("failed", "skipped") or "CLOUDLESS_TOKEN_FILE" not in os.environ:
             return {}
@@ -119,21 +121,21 @@ class Supervisor(Settings):
         return fabric.outputs(int(self.given["run"]["id"]), task_id)
 
     def latest_first(self, key: str) -> list[str]:
-        """The tasks of this run, ordered by the time at which they have pushed an XCom with the key."""
+        """Returns the tasks of this run, ordered by when they pushed an XCom with the key, latest first."""
 
         def pushed(task_id: str) -> float:
             outputs = self.outputs(task_id).values()
-            return max((float(each.get("pushed", {}).get(key, 0)) for each in outputs), default=0)
+            return max((float(output.get("pushed", {}).get(key, 0)) for output in outputs), default=0)
 
-        passed = (each for each in self.dag.task_ids if each == self.task_id or step_name(each) in self.given["steps"])
+        passed = (task for task in self.dag.task_ids if task == self.task_id or step_name(task) in self.given["steps"])
         return sorted(passed, key=pushed, reverse=True)
 
     def stored_xcoms(self, request: Any) -> dict[int, Any]:
         def values(outputs: dict[int, Any]) -> dict[int, Any]:
             found = {}
-            for at, each in outputs.items():
+            for at, output in outputs.items():
                 with contextlib.suppress(KeyError):
-                    found[at] = masked.xcom_of(each, request.key, self.root)
+                    found[at] = masked.xcom_of(output, request.key, self.root)
             return found
 
         is_own = (request.dag_id, request.run_id) == (self.run.dag_id, self.run.run_id)
@@ -166,7 +168,7 @@ class Supervisor(Settings):
 
     def get_xcom_sequence_slice(self, request: Any) -> Any:
         values = list(self.stored_xcoms(request).values())[request.start : request.stop : request.step]
-        return comms.XComSequenceSliceResult(root=[xcoms.value_of(each, self.root) for each in values])
+        return comms.XComSequenceSliceResult(root=[xcoms.value_of(value, self.root) for value in values])
 
     def set_xcom(self, request: Any) -> None:
         self.output["xcom"][request.key] = request.value
@@ -177,7 +179,8 @@ class Supervisor(Settings):
             self.output["length"] = request.mapped_length
 
     def _room_bytes(self) -> int:
-        """For XComs in the step's output. They stay there for as long as possible if a reader has no workspace."""
+        """Returns the space for XComs in the step's output, which is as large as possible if a reader has no
+        workspace."""
         if self.root and not self.given.get("apart"):
             return xcoms.share_bytes(len(self.dag.task_dict), self.given.get("count", 1))
         return xcoms.BUCKET_BYTES_MAX if "CLOUDLESS_FILES" in os.environ else xcoms.OUTPUT_BYTES_MAX
@@ -186,20 +189,23 @@ class Supervisor(Settings):
         self.output["xcom"].pop(request.key, None)
 
     def skip_downstream_tasks(self, request: Any) -> None:
-        steps = (step_name(each if isinstance(each, str) else each[0]) for each in request.tasks)
+        steps = (step_name(task if isinstance(task, str) else task[0]) for task in request.tasks)
         self.output["skip"] = sorted({*self.output.get("skip", ()), *steps})
 
     def succeed_task(self, request: Any) -> None:
+        """Adds the task's asset events, and their partitions, to the step's output."""
         stated = request.outlet_events or []
-        names = {each["dest_asset_key"]["name"] for each in stated}
-        declared = [self._asset(each) for each in request.task_outlets or () if each.type != "AssetAlias"]
-        plain = [{"dest_asset_key": {"name": x.name, "uri": x.uri}} for x in declared if x.name not in names]
-        for each in (*stated, *plain):
-            aliases = [{"name": each["source_alias_name"]}] if "source_alias_name" in each else []
-            event = {"asset": {**each["dest_asset_key"], "extra": {}}, "extra": each.get("extra", {})}
+        names = {outlet["dest_asset_key"]["name"] for outlet in stated}
+        declared = [self._asset(outlet) for outlet in request.task_outlets or () if outlet.type != "AssetAlias"]
+        plain = [
+            {"dest_asset_key": {"name": asset.name, "uri": asset.uri}} for asset in declared if asset.name not in names
+        ]
+        for outlet in (*stated, *plain):
+            aliases = [{"name": outlet["source_alias_name"]}] if "source_alias_name" in outlet else []
+            event = {"asset": {**outlet["dest_asset_key"], "extra": {}}, "extra": outlet.get("extra", {})}
             event |= {"source_aliases": aliases, "timestamp": request.end_date.isoformat()}
             self.output.setdefault("events", []).append(event)
-            if key := each.get("partition_key") or self.run.partition_key:
+            if key := outlet.get("partition_key") or self.run.partition_key:
                 event["partition_key"], date = key, self.run.partition_date
                 for dataset in (event["asset"]["uri"], *(f"alias:{alias['name']}" for alias in aliases)):
                     keys = self.output.setdefault("partitions", {}).setdefault(dataset, {})
@@ -219,7 +225,7 @@ class Supervisor(Settings):
         return self._forward("get_ti_count", request)
 
     def get_task_reschedule_start_date(self, _: Any) -> Any:
-        """In reschedule mode, a sensor's timeout spans its retries."""
+        """Answers with the start of the sensor's first attempt: in reschedule mode, its timeout spans its retries."""
         first = self.given["since"] if self.given["failures"] else datetime.fromtimestamp(self.wait.started, UTC)
         return comms.TaskRescheduleStartDate(start_date=first)
 
@@ -231,7 +237,7 @@ class Supervisor(Settings):
 
     def _asset(self, request: Any) -> Any:
         wanted = getattr(request, "name", None) or request.uri
-        name, uri = next((each for each in self.given.get("assets", ()) if wanted in each), (wanted, wanted))
+        name, uri = next((asset for asset in self.given.get("assets", ()) if wanted in asset), (wanted, wanted))
         return comms.AssetResult(name=name, uri=uri, group="asset", extra={})
 
     get_asset_by_name = get_asset_by_uri = _asset

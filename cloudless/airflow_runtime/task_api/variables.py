@@ -1,5 +1,6 @@
-"""A task's variables. Those of the config map are files, because the environment's limit for one value would fail all
-tasks, and because files follow changes. Those of the secret are in the environment, which has precedence."""
+"""Reads and writes a task's variables. Those of the config map are files, because the environment's limit for one value
+would fail all tasks, and because files follow changes. Those of the secret are in the environment, which has
+precedence."""
 
 from __future__ import annotations
 
@@ -15,7 +16,7 @@ _PREFIX = "AIRFLOW_VAR_"
 
 
 class Variables:
-    """`data` is that of the config map, where it is not mounted."""
+    """Gives access to Airflow's variables. `data` is that of the config map, where it is not mounted."""
 
     def __init__(self, data: Mapping[str, str] | None = None) -> None:
         self._directory = Path(VARIABLES_PATH) if data is None else None
@@ -31,12 +32,12 @@ class Variables:
         return self._known.get(key)
 
     def names(self) -> list[str]:
-        keys = {*self._known, *(each.removeprefix(_PREFIX) for each in os.environ if each.startswith(_PREFIX))}
-        keys.update(each.name for each in (self._directory.glob("*") if self._directory else ()))
+        keys = {*self._known, *(name.removeprefix(_PREFIX) for name in os.environ if name.startswith(_PREFIX))}
+        keys.update(file.name for file in (self._directory.glob("*") if self._directory else ()))
         return sorted(name for name in map(variable_name, keys) if self.get(name) is not None)
 
     def put(self, name: str, value: str | None) -> None:
-        """None deletes it. A confidential variable stays in its secret."""
+        """Stores a variable; None deletes it. A confidential variable stays in its secret."""
         from .. import fabric  # most tasks need no gRPC
 
         key = variable_key(name)

@@ -33,7 +33,7 @@ def size(value: object) -> int:
 
 
 def share_bytes(tasks: int, instances: int) -> int:
-    """Of one instance of a task, in the outputs of its run."""
+    """Returns the space for one instance of a task in the outputs of its run."""
     return _RUN_BYTES // tasks // max(instances, 1)
 
 
@@ -42,7 +42,7 @@ def _encoded(value: object) -> bytes:
 
 
 def _is_json(value: object) -> bool:
-    """pandas writes NaN for a missing value, and a step's output cannot hold that."""
+    """Returns whether the value has no NaN or Infinity. pandas writes NaN, which a step's output cannot hold."""
     try:
         json.dumps(value, allow_nan=False)
     except ValueError:
@@ -59,18 +59,18 @@ def fit(xcom: dict[str, Any], room_bytes: int, root: Path | None, run: int) -> N
         xcom[key] = stored(xcom[key], root, run)
     encoded = {key: _encoded(value) for key, value in xcom.items()}
     total = sum(map(len, encoded.values()))
-    for key, data in sorted(encoded.items(), key=lambda each: -len(each[1])):
+    for key, data in sorted(encoded.items(), key=lambda item: -len(item[1])):
         if total <= room_bytes or len(data) <= _SMALL_BYTES:
             return
         if root is None or len(data) > BYTES_MAX:
             del xcom[key]
-            raise XComTooLarge(_excess(key, len(data), room_bytes if root is None else 0))
+            raise XComTooLarge(_too_large_message(key, len(data), room_bytes if root is None else 0))
         if key != _READ_IN_PLACE:
             xcom[key], total = _written(data, root, run), total - len(data)
 
 
 def stored(value: object, root: Path, run: int) -> dict[str, object]:
-    """A reference for `value_of`."""
+    """Writes the value to the workspace, and returns a reference for `value_of`."""
     return _written(_encoded(value), root, run)
 
 
@@ -84,7 +84,7 @@ def _written(data: bytes, root: Path, run: int) -> dict[str, object]:
     return {layout.XCOM_KEY: path, "bytes": len(data)}
 
 
-def _excess(key: str, size_bytes: int, room_bytes: int) -> str:
+def _too_large_message(key: str, size_bytes: int, room_bytes: int) -> str:
     what = f"the XCom {key} has {size_bytes:,} bytes"
     if not room_bytes:
         return f"{what}, and the limit is {BYTES_MAX // 2**20} MiB; {_INSTEAD}"
@@ -96,6 +96,7 @@ def _excess(key: str, size_bytes: int, room_bytes: int) -> str:
 
 
 def value_of(stored: Any, root: Path | None) -> Any:
+    """Returns an XCom's value, from the workspace if `stored` is a reference. Raises XComGone."""
     if (path := layout.xcom_path(stored)) is None:
         return stored
     if root is None:

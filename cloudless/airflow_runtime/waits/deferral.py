@@ -28,6 +28,7 @@ _abandoned: list[Any] = []  # never cancelled or collected: some triggers would 
 
 
 def record(message: Any) -> dict[str, object]:
+    """Returns the fields of a task's deferral message that a later container needs, with its deadline."""
     timeout = message.trigger_timeout
     fields = {name: getattr(message, name) for name in ("classpath", "trigger_kwargs", "next_method", "next_kwargs")}
     return fields | {"deadline": time.time() + timeout.total_seconds() if timeout else None}
@@ -66,7 +67,7 @@ class _Watch:
         self._loop = asyncio.new_event_loop()
 
     def event(self, ti: Any) -> Any:
-        """None if the task leaves its container."""
+        """Runs the trigger, and returns its first event, or None if the task leaves its container."""
         module, _, name = self._deferred["classpath"].rpartition(".")
         arguments = serde.deserialize(self._deferred["trigger_kwargs"])
         self._trigger = getattr(importlib.import_module(module), name)(**arguments)
@@ -77,7 +78,7 @@ class _Watch:
                 return None
             self._stays = True
         # What was due before the deadline still counts if this container has started late.
-        left_s = max(self._deadline - time.time(), HOLD_S * self._has_slept)
+        left_s = max(self._deadline - time.time(), HOLD_S if self._has_slept else 0)
         task = self._loop.create_task(asyncio.wait_for(self._first_event(), None if left_s == math.inf else left_s))
         task.add_done_callback(lambda _: self._loop.stop())
         asyncio.sleep = self._sleep
@@ -96,10 +97,13 @@ class _Watch:
             await self._trigger.cleanup()
 
     def _leave(self, due: float, *, slept: bool) -> bool:
+        """Tries to leave the container until `due`, with the trigger's state saved. Returns whether it does."""
         deferred = self._deferred | {"position": self._position, "slept": slept}
         return not self._stays and self._wait.leave(min(due, self._deadline), deferred=deferred, xcom=self._xcom)
 
     async def _sleep(self, delay: float, result: Any = None) -> Any:
+        """Replaces `asyncio.sleep`: leaves the container for a long sleep, and skips the one that has passed
+        meanwhile."""
         if delay > 0 and not self._stays and (position := self._position_of(sys._getframe(1))):
             self._position = self._position or position
             self._stays = not self._position.items() <= position.items()
@@ -113,10 +117,10 @@ class _Watch:
         return await _sleep(delay, result)
 
     def _position_of(self, caller: Any) -> dict[str, str]:
-        """The lines, numbers and times of the sleeping trigger. Empty if another coroutine sleeps."""
+        """Returns the lines, numbers and times in the sleeping trigger's frames. Empty if another coroutine sleeps."""
         stack = [frame for frame, _ in traceback.walk_stack(caller)]
-        frames = list(itertools.takewhile(lambda each: each.f_code is not _Watch._first_event.__code__, stack))
-        scopes = [vars(self._trigger), *({**each.f_locals, "": each.f_lineno} for each in frames)]
+        frames = list(itertools.takewhile(lambda frame: frame.f_code is not _Watch._first_event.__code__, stack))
+        scopes = [vars(self._trigger), *({**frame.f_locals, "": frame.f_lineno} for frame in frames)]
         return {
             f"{depth}.{name}": str(len(value) if isinstance(value, list | set) else value)
             for depth, scope in enumerate(scopes if len(frames) < len(stack) else ())

@@ -20,7 +20,8 @@ _DEPTH_MAX = 6
 
 
 def prepare(task: Any, wait: Wait, xcom: dict[str, object]) -> None:
-    """`task` is unmapped and rendered, and about to be executed."""
+    """Makes a waiting task defer, or leave its container between pokes, if it can. `task` is unmapped and rendered, and
+    about to be executed."""
     if _may_defer_instead(task):
         task.deferrable = True
     elif isinstance(task, sensor.BaseSensorOperator) and not task.reschedule and _may_restart(task):
@@ -32,7 +33,8 @@ def _is_airflows(item: object) -> bool:
 
 
 def _may_defer_instead(task: Any) -> bool:
-    """These wait without pokes, or take their date from the time of the import. A deferral has no timeouts."""
+    """Returns whether the task is one of Airflow's that should defer: these wait without pokes, or take their date from
+    the time of the import. A deferral has no timeouts."""
     name = type(task).__name__ if _is_airflows(type(task)) else ""
     if name == "TriggerDagRunOperator":
         return True
@@ -40,7 +42,8 @@ def _may_defer_instead(task: Any) -> bool:
 
 
 def _may_restart(task: Any) -> bool:
-    """`poke_mode_only` makes the mode a property. A user's own `execute` or hook may start what the pokes await."""
+    """Returns whether the sensor may be restarted between pokes. `poke_mode_only` makes the mode a property. A user's
+    own `execute` or hook may start what the pokes await."""
     cls = type(task)
     is_fixed = isinstance(getattr(cls, "mode", None), property)
     return not (is_fixed or task._pre_execute_hook) and _is_airflows(cls.execute) and _is_airflows(cls.pre_execute)
@@ -58,6 +61,7 @@ def _leave_between_pokes(task: Any, wait: Wait, xcom: dict[str, object]) -> None
     before = _plain([arguments, *_memory(task)])
 
     def next_interval(started_at: object, run_duration: object, count: int) -> float:
+        """Returns the time until the next poke, or raises AirflowRescheduleException to leave the container."""
         interval_s: float = interval_of(started_at, run_duration, pokes + count)
         if wait.is_short(interval_s) or _plain([arguments, *_memory(task)]) != before:
             return interval_s
@@ -72,14 +76,17 @@ def _leave_between_pokes(task: Any, wait: Wait, xcom: dict[str, object]) -> None
 
 
 def _memory(task: Any) -> Iterator[object]:
-    """Where users' code keeps things between pokes. Airflow's own sensors declare that with `poke_mode_only`."""
-    functions = [each for each in (type(task).poke, *vars(task).values()) if hasattr(each, "__globals__")]
+    """Yields the places where users' code keeps data between pokes. Airflow's sensors declare that with
+    `poke_mode_only`."""
+    functions = [value for value in (type(task).poke, *vars(task).values()) if hasattr(value, "__globals__")]
     yield getattr(task, "op_args", None)
     if not _is_airflows(type(task).poke):
-        yield {name: each for name, each in vars(task).items() if name != "op_kwargs" and "__" not in name}
+        yield {name: value for name, value in vars(task).items() if name != "op_kwargs" and "__" not in name}
         yield dict(vars(type(task)))
-    for function in (each for each in functions if not _is_airflows(each) and each.__module__ != __name__):
-        yield {name: each for name, each in function.__globals__.items() if not name.startswith("__")}
+    for function in (
+        function for function in functions if not _is_airflows(function) and function.__module__ != __name__
+    ):
+        yield {name: value for name, value in function.__globals__.items() if not name.startswith("__")}
         yield vars(function), function.__defaults__
         for cell in function.__closure__ or ():
             with contextlib.suppress(ValueError):  # it is not assigned yet
@@ -87,15 +94,16 @@ def _memory(task: Any) -> Iterator[object]:
 
 
 def _plain(value: object, depth: int = 0) -> object:
-    """A comparable copy of the data in a value. Clients, loggers and other objects of libraries count as None."""
+    """Returns a comparable copy of the data in a value. Clients, loggers and other objects of libraries count as
+    None."""
     if isinstance(value, int | float | str | bytes | date | timedelta | set):
         return repr(value)
     if depth > _DEPTH_MAX:
         return None
     if isinstance(value, list | tuple):
-        return [_plain(each, depth + 1) for each in value]
+        return [_plain(item, depth + 1) for item in value]
     if isinstance(value, dict):
-        return {key: found for key, each in list(value.items()) if (found := _plain(each, depth + 1)) is not None}
+        return {key: found for key, item in list(value.items()) if (found := _plain(item, depth + 1)) is not None}
     if isinstance(value, Iterator):
         return object()  # its position is hidden, so it never compares equal
     file = getattr(sys.modules.get(type(value).__module__), "__file__", None) or ""

@@ -1,4 +1,4 @@
-"""Human-in-the-loop operators. One job asks, a form waits, and another job continues with the answer."""
+"""Supports human-in-the-loop operators: one job asks, a form waits, and another job continues with the answer."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ def described(task: Any) -> dict[str, object]:
         "defaults": list(map(str, task.defaults or ())),
         "multiple": bool(task.multiple),
         "params": json.loads(json.dumps(schemas, default=str)),
-        "users": [each["name"] for each in task.assigned_users or ()],
+        "users": [user["name"] for user in task.assigned_users or ()],
         "timeout_s": task.response_timeout.total_seconds() if task.response_timeout else 0,
     }
 
@@ -55,7 +55,7 @@ def _responder(own: Any) -> tuple[dict[str, str], datetime]:
     history = fabric.call(
         "WorkflowRun", "ListWorkflowRunHistory", id=int(own.given["run"]["id"]), step=own.given["form"]
     )
-    answers = [each for each in history.records if each.type == "attempt.succeeded"]
+    answers = [record for record in history.records if record.type == "attempt.succeeded"]
     last = (answers or history.records)[-1]
     name = last.actor.removeprefix("user/")
     return {"id": name, "name": name}, datetime.fromtimestamp(last.time_ms / 1000, UTC)

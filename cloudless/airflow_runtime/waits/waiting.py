@@ -1,4 +1,4 @@
-"""A task that waits gives up its container. What it needs to go on travels in the step's checkpoint."""
+"""Lets a waiting task give up its container. What it needs to go on travels in the step's checkpoint."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ _CHECKPOINT_BYTES_MAX = 60_000
 
 
 class Wait:
-    """Spans the containers of one try. Times are seconds since the epoch."""
+    """Tracks a task's waiting across the containers of one try. Times are seconds since the epoch."""
 
     def __init__(self, checkpoint: str | None) -> None:
         self.saved: dict[str, Any] = json.loads(checkpoint or "{}")
@@ -28,7 +28,8 @@ class Wait:
         return self.waited_s + delay_s < HOLD_S
 
     def next_look(self, interval_s: float) -> float:
-        """Short intervals grow with the time waited, or the starts would keep a core busy."""
+        """Returns when to check again. Short intervals grow with the time waited, or the starts would keep a core
+        busy."""
         return time.time() + max(interval_s, HOLD_S, min(self.waited_s / 10, _PAUSE_S_MAX))
 
     def leave(self, due: float, **kept: object) -> bool:
@@ -46,6 +47,7 @@ class Wait:
         return bool(self._next)
 
     def output(self, message: str, **kept: Any) -> dict[str, Any]:
+        """Returns the NotReady output that makes the step run again when it is due, with its checkpoint."""
         delay_s = max(1, round(self._due - time.time(), 3))
         error = {"code": "NotReady", "message": message, "retryAfter": delay_s}
         return {"error": error | {"checkpoint": json.dumps(self._next | kept)}}

@@ -1,4 +1,4 @@
-"""Generated protobuf code, and conversion between its messages and the domain objects.
+"""Holds the generated protobuf code, and the conversion between its messages and the domain objects.
 
 May import: `cloudless.core`.
 """

@@ -54,6 +54,7 @@ def _generated(signature: str, lines: list[str], names: dict[str, Any]) -> Any:
 
 @cache
 def _writer(cls: type, descriptor: Any) -> _Write:
+    """Generates the function that writes an object of this class into a message."""
     lines: list[str] = []
     names: dict[str, Any] = {}
     for field in fields(cls, descriptor):
@@ -95,6 +96,7 @@ def _writer(cls: type, descriptor: Any) -> _Write:
 
 @cache
 def _reader(cls: type, descriptor: Any) -> _Read:
+    """Generates the function that builds an object of this class from a message."""
     arguments: list[str] = []
     names: dict[str, Any] = {"cls": cls}
     for field in fields(cls, descriptor):

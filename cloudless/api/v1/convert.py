@@ -25,8 +25,10 @@ D = TypeVar("D")
 
 
 def encode(value: Any, message_type: type[Message]) -> bytes:
-    """The bytes of the message for a domain object; equal objects have equal bytes. Raises TypeError when the two
-    shapes do not match, ValueError when a number does not fit its field."""
+    """Returns the bytes of the message for a domain object; equal objects have equal bytes.
+
+    Raises TypeError when the two shapes do not match, ValueError when a number does not fit its field.
+    """
     codec = codec_of(type(value), message_type)
     data: bytes | None = codec.encode(value) if codec is not None else None
     if data is None:
@@ -37,15 +39,17 @@ def encode(value: Any, message_type: type[Message]) -> bytes:
 
 
 def decode(data: bytes, cls: type[D], message_type: type[Message]) -> D:
-    """The domain object for a message's bytes. An enum number that this version does not know reads as None. Raises
-    DecodeError for bytes that are not a valid message."""
+    """Returns the domain object for a message's bytes. Raises DecodeError if they are not a valid message.
+
+    An enum number that this version does not know reads as None.
+    """
     codec = codec_of(cls, message_type)
     value: D | None = codec.decode(data) if codec is not None else None
     return value if value is not None else by_field.from_proto(message_type.FromString(data), cls)
 
 
 def to_proto(value: Any, message_type: type[M]) -> M:
-    """The message for a domain object. Raises as `encode`."""
+    """Returns the message for a domain object. Raises as `encode` does."""
     message: M = message_type()
     fill(value, message)
     return message
@@ -68,6 +72,7 @@ def from_proto(message: Message, cls: type[D]) -> D:
 
 
 def _find(cls: type, message_type: type[Message]) -> object:
+    """Returns the C codec for the class and message, or None if it is not built or does not support them."""
     if Codec is None:
         return None
     try:
@@ -92,11 +97,11 @@ def _codec(cls: type, descriptor: object) -> object:
         for part in field.parts or (field,):
             number, part_extra = part.descriptor.number, _extra(part) if field.parts else extra
             table.append((number, field.name, place, field.kind, part.descriptor.type, field.optional, part_extra))
-    return Codec(cls, tuple(sorted(table, key=lambda each: each[0])), tuple(absent), cls in SHARED)
+    return Codec(cls, tuple(sorted(table, key=lambda row: row[0])), tuple(absent), cls in SHARED)
 
 
 def _extra(field: Field) -> object:
-    """Extra data for the field's kind: an enum's members by number, or a nested message's codec."""
+    """Returns the codec's extra data for a field: an enum's members by number, or a nested message's codec."""
     if field.kind == "enum":
         _, members = enum_tables(field.cls, field.descriptor.enum_type)
         return tuple([members.get(number) for number in range(max(members) + 1)])
@@ -108,7 +113,7 @@ def _extra(field: Field) -> object:
 
 
 def _absent(field: Field, extra: Any) -> object:
-    """The attribute's value if the message lacks the field. Ellipsis means a new dict."""
+    """Returns the attribute's value if the message lacks the field. Ellipsis means a new dict."""
     if field.kind == "enum":
         return extra[0]
     if field.optional or field.kind == "oneof":

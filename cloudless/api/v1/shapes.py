@@ -33,8 +33,8 @@ SHARED: Final = (WorkloadSpec, FilterRejection)
 
 @quick_frozen
 class Field:
-    """A field of a class and its counterpart in the message. `cls` is the enum or the nested message's class. For a
-    oneof, `descriptor` is the oneof's and `parts` are its fields."""
+    """Pairs a field of a class with its counterpart in the message. `cls` is the enum or the nested message's class.
+    For a oneof, `descriptor` is the oneof's and `parts` are its fields."""
 
     name: str
     kind: Kind
@@ -45,11 +45,11 @@ class Field:
 
 
 def fields(cls: type, descriptor: Any) -> Iterator[Field]:
-    """In the order of the class. Raises TypeError when the two shapes do not match."""
+    """Yields each field of the class, in order, with its counterpart. Raises TypeError if the shapes do not match."""
     hints = field_hints(cls)
     for field in dataclasses.fields(cls):
         name, hint = field.name, hints[field.name]
-        classes = [each for each in typing.get_args(hint) if each is not type(None)] if _is_union(hint) else [hint]
+        classes = [arg for arg in typing.get_args(hint) if arg is not type(None)] if _is_union(hint) else [hint]
         own = (descriptor.fields_by_name if len(classes) == 1 else descriptor.oneofs_by_name).get(name)
         if own is None:
             raise TypeError(f"{descriptor.full_name} has no field {name!r} for {cls.__name__}")
@@ -61,6 +61,7 @@ def fields(cls: type, descriptor: Any) -> Iterator[Field]:
 
 
 def _parts(oneof: Any, classes: list[Any]) -> Iterator[Field]:
+    """Yields a Field for each alternative of the oneof whose message is named like one of the classes."""
     by_name = {cls.__name__: cls for cls in classes}
     for part in oneof.fields:
         if part.message_type.name in by_name:
@@ -72,6 +73,7 @@ def _is_union(hint: object) -> bool:
 
 
 def _kind(hint: object) -> tuple[Kind, object]:
+    """Returns the kind of field for a type hint, and its enum or dataclass if it has one."""
     origin = typing.get_origin(hint)
     if origin is tuple:
         item = typing.get_args(hint)[0]
@@ -87,7 +89,7 @@ def _kind(hint: object) -> tuple[Kind, object]:
 
 @cache
 def enum_tables(cls: type[StrEnum], descriptor: EnumDescriptor) -> tuple[dict[Any, int], dict[int, Any]]:
-    """The number of each member, and the member of each number."""
+    """Returns the number of each member, and the member of each number."""
     first = descriptor.values_by_number[0].name
     prefix = first.removesuffix("UNSPECIFIED")
     to_number = {member: descriptor.values_by_name[prefix + member.name].number for member in cls}

@@ -1,4 +1,4 @@
-"""The backup file format: the whole state and identity of a fabric in one checksummed file.
+"""Reads and writes the backup format: the whole state and identity of a fabric in one checksummed file.
 
     offset      size  field (little-endian)
          0         8  magic
@@ -68,9 +68,9 @@ _REMEDY: Final = "use another backup of the fabric; nothing was restored from th
 
 @dataclass(frozen=True, slots=True)
 class BackupInfo:
-    """A backup's header. `index` and `term` identify its newest log entry. `state_hash` is the state's SHA-256 in hex.
-    `version` is that of the coordinator that wrote it, `schema` the log schema needed to restore it, and `engine` the
-    engine that replicated the log."""
+    """Holds a backup's header. `index` and `term` identify its newest log entry. `state_hash` is the state's SHA-256 in
+    hex. `version` is that of the coordinator that wrote it, `schema` the log schema needed to restore it, and `engine`
+    the engine that replicated the log."""
 
     trust_domain: str
     index: int
@@ -89,12 +89,13 @@ class Sink(Protocol):
 def pieces(
     info: BackupInfo, state: bytes, identity: Mapping[str, bytes], tables: Path | None = None
 ) -> Iterator[bytes]:
-    """The file, in order, in pieces of at most `PIECE_BYTES`. `state` has `info.state_hash` (ValueError otherwise);
+    """Yields a backup file in pieces of at most `PIECE_BYTES`. `state` has `info.state_hash` (ValueError otherwise);
     `identity` maps paths below the data directory to contents; `tables` is a file that does not change meanwhile.
     Blocks while it reads and hashes."""
     whole = hashlib.sha256()
 
     def hashed(piece: bytes) -> bytes:
+        """Adds the piece to the file's checksum, and returns it unchanged."""
         whole.update(piece)
         return piece
 
@@ -161,7 +162,7 @@ class BackupWriter:
     """
 
     def __init__(self, path: Path) -> None:
-        """Raises OSError if the directory is not writable."""
+        """Opens a temporary file beside `path`. Raises OSError if the directory is not writable."""
         self._path = path
         try:
             descriptor, name = tempfile.mkstemp(prefix=f".{path.name[:100]}.", dir=path.parent)
@@ -188,7 +189,7 @@ class BackupWriter:
             os.fchown(self._file.fileno(), owner.st_uid, owner.st_gid)
 
     def write(self, piece: bytes) -> None:
-        """Raises DiskFull, OSError."""
+        """Appends a piece to the temporary file. Raises DiskFull, OSError."""
         try:
             self._file.write(piece)
         except OSError as error:
@@ -274,7 +275,7 @@ def extract(path: Path, directory: Path) -> BackupInfo:
     def open_section(name: str, length: int) -> Sink:
         _close_durably(writing)
         target = directory / name
-        for folder in reversed([p for p in target.parents if directory in p.parents]):
+        for folder in reversed([parent for parent in target.parents if directory in parent.parents]):
             folder.mkdir(mode=PRIVATE_DIRECTORY, exist_ok=True)
         descriptor = os.open(target, os.O_WRONLY | os.O_CREAT | os.O_EXCL, PRIVATE_FILE)
         writing.append(os.fdopen(descriptor, "wb"))
@@ -284,7 +285,7 @@ def extract(path: Path, directory: Path) -> BackupInfo:
         with _opened(path) as file:
             info = read_backup(file, open_section, source=str(path))
         _close_durably(writing)
-        for folder in (directory, *(p for p in directory.rglob("*") if p.is_dir())):
+        for folder in (directory, *(entry for entry in directory.rglob("*") if entry.is_dir())):
             sync_directory(folder)
         sync_directory(directory.parent)
     except BaseException as error:
@@ -319,7 +320,7 @@ def place(path: Path, data_dir: Path, *, beside: str = "") -> BackupInfo:
 
 def refuse_used(data_dir: Path, *, except_for: frozenset[str] = frozenset()) -> None:
     """Raises FailedPrecondition (DataDirNotEmpty) if the directory holds anything but these names."""
-    found = sorted(p.name for p in data_dir.iterdir() if p.name not in except_for)
+    found = sorted(entry.name for entry in data_dir.iterdir() if entry.name not in except_for)
     if found:
         shown = ", ".join(found[:5]) + (", ..." if len(found) > 5 else "")
         raise FailedPrecondition(
@@ -330,7 +331,7 @@ def refuse_used(data_dir: Path, *, except_for: frozenset[str] = frozenset()) -> 
 
 
 def decode_header(data: bytes) -> BackupInfo:
-    """Raises ValueError for anything that `encode_header` did not make."""
+    """Parses a backup's header. Raises ValueError for anything that `encode_header` did not make."""
     fields: Any = json.loads(data)
     if not isinstance(fields, dict):
         raise ValueError("it is not a JSON object")
@@ -397,6 +398,7 @@ def _check_name(name: str, before: list[str], leading: tuple[str, ...], reader: 
 
 
 def _read_section(name: str, reader: _Reader, open_section: Callable[[str, int], Sink] | None) -> bytes:
+    """Copies one section to its sink, verifies its checksum, and returns that."""
     what = f"the section {name}"
     (length,) = _LENGTH.unpack(reader.take(_LENGTH.size, f"the header of {what}"))
     if length > reader.left:

@@ -1,4 +1,4 @@
-"""The connection on which a node hands out its recovery copy. All functions block.
+"""Implements the connection on which a node hands out its recovery copy. All functions block.
 
 It is TLS 1.3 on the TCP port with the number of the node's overlay port. The node accepts only a client certificate
 that a recovery key has signed. The client has no CA yet, so it accepts any node: the files authenticate themselves.
@@ -43,14 +43,15 @@ _PEM: Final = serialization.Encoding.PEM
 
 
 def accepting(chain_and_key_pem: bytes, verify_keys: Iterable[bytes]) -> ssl.SSLContext:
-    """Raises ValueError, ssl.SSLError for unusable keys."""
+    """Returns a TLS server context that accepts only clients whose certificate one of these recovery keys has signed.
+    Raises ValueError, ssl.SSLError for unusable keys."""
     context = _context(ssl.PROTOCOL_TLS_SERVER, chain_and_key_pem)
     context.verify_mode, context.num_tickets = ssl.CERT_REQUIRED, 0
     # TLS wants a trust anchor as a certificate. Only its name and key count, so any key may sign it.
     context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
-    for each in verify_keys:
-        public = Ed25519PublicKey.from_public_bytes(each)
-        anchor = _certificate(key_id(each), public, issuer="anchor", signer=Ed25519PrivateKey.generate(), ca=True)
+    for verify_key in verify_keys:
+        public = Ed25519PublicKey.from_public_bytes(verify_key)
+        anchor = _certificate(key_id(verify_key), public, issuer="anchor", signer=Ed25519PrivateKey.generate(), ca=True)
         context.load_verify_locations(cadata=anchor.decode())
     return context
 
@@ -68,7 +69,7 @@ def serve(
         made.names[:] = sorted(names)
         _send(link, made.SerializeToString())
         try:
-            wanted = RecoveryWanted.FromString(_message(link))
+            wanted = RecoveryWanted.FromString(_read_message(link))
         except (DecodeError, EOFError):
             return
         for name in wanted.names:
@@ -82,7 +83,7 @@ def serve(
 
 @dataclass(frozen=True)
 class NodeSource:
-    """A `retrieval.Source`. `address` is the IP address and port at which the node answered."""
+    """Implements `retrieval.Source` for a node. `address` is the IP address and port at which it answered."""
 
     address: str
     offer: RecoveryOffer
@@ -90,7 +91,8 @@ class NodeSource:
 
     @classmethod
     def ask(cls, address: str, key: RecoveryKey) -> NodeSource:
-        """Raises Unavailable, PermissionDenied (WrongRecoveryKey)."""
+        """Connects to a node, and returns it with its offer. Raises Unavailable, PermissionDenied
+        (WrongRecoveryKey)."""
         with _connected(address, key) as (link, offer):
             return cls(at_host(address, link.getpeername()[0]), offer, key)
 
@@ -105,8 +107,8 @@ class NodeSource:
                 yield self._file(link)
 
     def _file(self, link: ssl.SSLSocket) -> Iterator[bytes]:
-        with _translated(self.address):
-            yield from _pieces(link, _length(link))
+        with _translating_errors(self.address):
+            yield from _pieces(link, _read_length(link))
 
 
 @contextmanager
@@ -117,16 +119,16 @@ def _connected(address: str, key: RecoveryKey) -> Iterator[tuple[ssl.SSLSocket, 
     context = _context(ssl.PROTOCOL_TLS_CLIENT, pem)
     context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
     with (
-        _translated(address),
+        _translating_errors(address),
         socket.create_connection((host_of(address), int(address.rpartition(":")[2])), _HANDSHAKE_S) as plain,
         context.wrap_socket(plain) as link,
     ):
         link.settimeout(_SILENCE_S)
-        yield link, RecoveryOffer.FromString(_message(link))
+        yield link, RecoveryOffer.FromString(_read_message(link))
 
 
 @contextmanager
-def _translated(address: str) -> Iterator[None]:
+def _translating_errors(address: str) -> Iterator[None]:
     try:
         yield
     except (OSError, EOFError, ValueError, OverflowError, DecodeError) as error:
@@ -151,7 +153,7 @@ def _context(protocol: ssl._SSLMethod, chain_and_key_pem: bytes) -> ssl.SSLConte
 
 
 def _certificate(subject: str, key: Ed25519PublicKey, *, issuer: str, signer: Ed25519PrivateKey, ca: bool) -> bytes:
-    """Valid at any time, because clocks may be wrong after a disaster."""
+    """Returns a PEM certificate that is valid at any time, because clocks may be wrong after a disaster."""
     always = datetime.datetime(1960, 1, 1, tzinfo=datetime.UTC), datetime.datetime(9999, 1, 1, tzinfo=datetime.UTC)
     builder = x509.CertificateBuilder(_name(issuer), _name(subject), key, x509.random_serial_number())
     builder = builder.not_valid_before(always[0]).not_valid_after(always[1])
@@ -166,13 +168,13 @@ def _send(link: ssl.SSLSocket, message: bytes) -> None:
     link.sendall(len(message).to_bytes(8) + message)
 
 
-def _message(link: ssl.SSLSocket) -> bytes:
-    if (length := _length(link)) > _MESSAGE_BYTES_MAX:
+def _read_message(link: ssl.SSLSocket) -> bytes:
+    if (length := _read_length(link)) > _MESSAGE_BYTES_MAX:
         raise ValueError("its message is too long")
     return b"".join(_pieces(link, length))
 
 
-def _length(link: ssl.SSLSocket) -> int:
+def _read_length(link: ssl.SSLSocket) -> int:
     return int.from_bytes(b"".join(_pieces(link, 8)))
 
 

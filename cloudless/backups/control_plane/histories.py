@@ -20,7 +20,7 @@ _LAG_MAX: Final = 1_000_000  # a member that is less far behind is merely catchi
 
 
 def first_index(*, seen: int, now_ms: int) -> int:
-    """The index at which a recovered log continues. `seen` is the highest known index of any earlier history."""
+    """Returns the index at which a recovered log continues. `seen` is the highest known index of any history."""
     gaps, rest_ms = divmod(max(now_ms - _EPOCH_MS, 0), _GAP_MS)
     start = max(
         min(gaps * REVISION_GAP, INDEX_MAX), ((seen + _LAG_MAX) // REVISION_GAP + 1) * REVISION_GAP, RECOVERED_MIN
@@ -29,5 +29,5 @@ def first_index(*, seen: int, now_ms: int) -> int:
 
 
 def superseded(index: int, *, by: int) -> bool:
-    """Whether `by` belongs to a later recovery than the current `index` of a log. An empty log has no history."""
+    """Returns whether `by` belongs to a later recovery than a log's current `index`. An empty log has no history."""
     return by >= RECOVERED_MIN and 0 < index < by - _LAG_MAX

@@ -1,4 +1,4 @@
-"""The files of a recovery copy, and the copies that a list of names contains. Pure.
+"""Names the files of a recovery copy, and finds the copies that a list of names contains. Pure.
 
     KEY-CHAIN-NUMBER-INDEX-TIME.base    a backup (`file_format`)
     KEY-CHAIN-NUMBER-INDEX-TIME.log     a segment: the log entries since the previous segment (`RecoverySegment`)
@@ -25,8 +25,8 @@ _NAME: Final = re.compile(rf"([0-9a-f]{{24}})-([0-9a-f]{{16}})-([0-9]{{10}})-{_N
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Part:
-    """`index` is that of its last entry. With the parts before it, it holds every write that was acknowledged before
-    `at_ms`, by the leader's wall clock."""
+    """Describes one file of a copy. `index` is that of its last entry. With the parts before it, it holds every write
+    that was acknowledged before `at_ms`, by the leader's wall clock."""
 
     key_id: str
     chain: str
@@ -43,7 +43,8 @@ class Part:
 
 @dataclass(frozen=True, slots=True)
 class RecoveryCopy:
-    """Any prefix of `segments` gives an older, valid copy. The first segments may repeat entries that the base has."""
+    """Holds a base and the segments that follow it. Any prefix of `segments` gives an older, valid copy. The first
+    segments may repeat entries that the base has."""
 
     base: Part
     segments: tuple[Part, ...]
@@ -63,7 +64,7 @@ class RecoveryCopy:
 
 @lru_cache(maxsize=8192)  # the leader goes through the same names for every segment
 def parse(name: str) -> Part | None:
-    """None for any name that `Part.name` does not produce."""
+    """Parses a file name, or returns None for any name that `Part.name` does not produce."""
     if (found := _NAME.fullmatch(name)) is None:
         return None
     number, index, at_ms = map(int, found.group(3, 4, 5))
@@ -71,7 +72,7 @@ def parse(name: str) -> Part | None:
 
 
 def copies(names: Iterable[str]) -> list[RecoveryCopy]:
-    """The longest copy of each base, for any key; the highest index first. Other names are ignored."""
+    """Returns the longest copy of each base, for any key, with the highest index first. Other names are ignored."""
     parts = [part for part in map(parse, sorted(names)) if part is not None]
     segments = {(part.key_id, part.chain, part.number): part for part in parts if not part.is_base}
     found = []

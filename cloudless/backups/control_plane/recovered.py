@@ -1,4 +1,4 @@
-"""The files through which `cloudlessctl backup restore-fabric` hands a recovery copy to a coordinator's first start.
+"""Manages the files through which `cloudlessctl backup restore-fabric` hands a recovery copy to a coordinator.
 
 DATA_DIR/
   restore.segments   the copy's segments in plaintext: each a 4-byte length and a `RecoverySegment`
@@ -34,7 +34,7 @@ _LENGTH_BYTES: Final = 4
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Recovered:
-    """The copy ends at entry `index`, and has every write that was acknowledged before `at_ms`."""
+    """Describes a recovery, whose copy ends at entry `index` and has every write acknowledged before `at_ms`."""
 
     index: int
     at_ms: int
@@ -49,7 +49,7 @@ class Recovered:
 
 
 def read(data_dir: Path) -> Recovered | None:
-    """None if this coordinator did not begin with a recovery. Raises Corrupt, OSError."""
+    """Returns the record of the recovery that this coordinator began with, or None. Raises Corrupt, OSError."""
     try:
         found = Recovered(**json.loads((data_dir / FILE).read_bytes()))
     except FileNotFoundError:
@@ -65,8 +65,8 @@ def read(data_dir: Path) -> Recovered | None:
 
 @contextmanager
 def staging(data_dir: Path) -> Iterator[Path]:
-    """A temporary directory for the plaintext. `data_dir` must be absent, empty, or have only an earlier attempt.
-    Raises FailedPrecondition (DataDirNotEmpty), OSError."""
+    """Yields the path of a temporary directory for the plaintext. `data_dir` must be absent, empty, or have only an
+    earlier attempt. Raises FailedPrecondition (DataDirNotEmpty), OSError."""
     make_private_directory(data_dir.resolve())  # systemd makes it a symlink, whose target may have been removed
     earlier = {FILE, SEGMENTS_FILE, REQUEST_FILE} if (data_dir / SEGMENTS_FILE).exists() else set()
     refuse_used(data_dir, except_for=frozenset({LOCK_FILE, FORCE_FILE, STAGING, *earlier}))
@@ -84,7 +84,7 @@ def place(plaintext: Path, data_dir: Path, record: Recovered, *, force: bool) ->
     (plaintext / FORCE_FILE).touch()
     (data_dir / REQUEST_FILE).unlink(missing_ok=True)
     owner = data_dir.stat()
-    for name in (SEGMENTS_FILE, FILE, *[FORCE_FILE] * force, REQUEST_FILE):
+    for name in (SEGMENTS_FILE, FILE, *([FORCE_FILE] if force else []), REQUEST_FILE):
         (plaintext / name).chmod(PRIVATE_FILE)
         if portable.POSIX and os.geteuid() == 0:
             os.chown(plaintext / name, owner.st_uid, owner.st_gid)
@@ -96,7 +96,7 @@ def framed(segment: bytes) -> bytes:
 
 
 def segments(path: Path) -> Iterator[RecoverySegment]:
-    """Raises Corrupt, OSError."""
+    """Yields the segments in a file of length-prefixed ones. Raises Corrupt, OSError."""
     with path.open("rb") as file:
         while length := file.read(_LENGTH_BYTES):
             try:

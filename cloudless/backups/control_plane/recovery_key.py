@@ -1,4 +1,4 @@
-"""The recovery key: the only secret that opens a recovery copy. A user keeps it; the fabric keeps its `SealingKey`.
+"""Defines the recovery key, the only secret that opens a recovery copy. The fabric keeps only its `SealingKey`.
 
 Its text is `CLRK1-` and eight groups of five characters in Crockford's base32: 22 random bytes and a 3-byte checksum.
 """
@@ -33,7 +33,7 @@ _TEXT: Final = re.compile(rf"{PREFIX.translate(_LOOKALIKES)}([{_CROCKFORD}]{{40}
 
 @quick_frozen
 class SealingKey:
-    """The part of a recovery key that a coordinator needs to write copies. It cannot read them."""
+    """Holds the part of a recovery key that a coordinator needs to write copies. It cannot read them."""
 
     public_key: bytes = b""  # X25519
     verify_key: bytes = b""  # Ed25519; verifies the signatures of the key's holder
@@ -48,8 +48,7 @@ class SealingKey:
 
 
 def key_id(verify_key: bytes) -> str:
-    """The public name of a recovery key. It commits to `verify_key`, so a node can check a key against the names of its
-    files."""
+    """Returns a recovery key's public name, a hash of `verify_key`, so that a node can check it against file names."""
     return hashlib.sha256(b"cloudless recovery key id\n" + verify_key).hexdigest()[:24]
 
 
@@ -63,8 +62,8 @@ class RecoveryKey:
 
     @classmethod
     def parse(cls, text: str) -> RecoveryKey:
-        """Ignores case, punctuation and surrounding text, and reads O as 0, and I and L as 1. Raises InvalidArgument
-        (BadRecoveryKey), which never quotes the text."""
+        """Parses a recovery key. Ignores case, punctuation and surrounding text, and reads O as 0, and I and L as 1.
+        Raises InvalidArgument (BadRecoveryKey), which never quotes the text."""
         plain = re.sub("[^0-9A-Za-z]", "", text).upper().translate(_LOOKALIKES)
         found = set(_TEXT.findall(plain))
         if len(found) > 1:
@@ -99,7 +98,7 @@ class RecoveryKey:
 
     @property
     def signing_key(self) -> Ed25519PrivateKey:
-        """Proves possession of the recovery key."""
+        """Returns the key whose signatures prove possession of the recovery key."""
         return Ed25519PrivateKey.from_private_bytes(self._derive("signing"))
 
     @property

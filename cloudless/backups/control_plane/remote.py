@@ -1,5 +1,5 @@
-"""Coordinator backups in an external S3 bucket. A backup holds the fabric's CA and secrets, so the endpoint gets only
-ciphertext. Format 1:
+"""Encrypts coordinator backups for an external S3 bucket. A backup holds the fabric's CA and secrets, so the endpoint
+gets only ciphertext. Format 1:
 
     "CLBE", format (1 byte), salt (16 bytes), then each MiB of the backup under ChaCha20-Poly1305
 
@@ -46,8 +46,8 @@ class Destination:
 def destination(
     *, endpoint: str, bucket: str, prefix: str, region: str, credentials_file: Path, ca_file: Path | None
 ) -> Destination:
-    """`credentials_file` has lines of NAME=VALUE, as in a shell script or the AWS CLI's file. Raises InvalidArgument,
-    which never quotes the file."""
+    """Returns the bucket's location and the backup password. `credentials_file` has lines of NAME=VALUE, as in a shell
+    script or the AWS CLI's file. Raises InvalidArgument, which never quotes the file."""
     _, secret_key, password = _variables(credentials_file, _VARIABLES)
     if len(password) < PASSWORD_LENGTH_MIN or password == secret_key:
         raise InvalidArgument(
@@ -70,7 +70,7 @@ def destination(
 def location(
     *, endpoint: str, bucket: str, prefix: str, region: str, credentials_file: Path, ca_file: Path | None
 ) -> S3Location:
-    """As `destination`, without the password."""
+    """Returns the bucket's location and keys as `destination` does, but needs no password."""
     key_id, secret_key = _variables(credentials_file, _VARIABLES[:2])
     return S3Location(
         endpoint=endpoint,
@@ -84,6 +84,7 @@ def location(
 
 
 def _variables(credentials_file: Path, required: tuple[str, ...]) -> list[str]:
+    """Reads the values of the required variables from a credentials file. Raises InvalidArgument."""
     found: dict[str, str] = {}
     text = read_file(credentials_file, remedy=f"it needs the lines {', '.join(f'{name}=VALUE' for name in required)}")
     for number, line in enumerate(text.splitlines(), 1):
@@ -120,7 +121,7 @@ def encrypt(pieces: Iterable[bytes], password: str) -> Iterator[bytes]:
 
 
 def decrypt(pieces: Iterable[bytes], password: str) -> Iterator[bytes]:
-    """Raises Corrupt, possibly after it has yielded the first blocks."""
+    """Yields the decrypted blocks of a backup. Raises Corrupt, possibly after it has yielded the first ones."""
     rest, start = iter(pieces), bytearray()
     while len(start) < _HEADER_BYTES and (piece := next(rest, None)) is not None:
         start += piece

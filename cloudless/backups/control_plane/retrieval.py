@@ -27,7 +27,7 @@ _COPIES_MAX: Final = 8  # tried for each source
 
 
 class Source(Protocol):
-    """A node, a bucket or a directory. Only a node has an `address`."""
+    """Offers recovery copies from a node, a bucket or a directory. Only a node has an `address`."""
 
     @property
     def label(self) -> str: ...
@@ -39,13 +39,13 @@ class Source(Protocol):
     def offer(self) -> RecoveryOffer: ...
 
     def fetch(self, names: Sequence[str]) -> Iterator[Iterable[bytes]]:
-        """A generator of the files, each of which is read before the next. Both levels raise CloudlessError."""
+        """Yields the files, each of which is read before the next. Both levels raise CloudlessError."""
         ...
 
 
 @dataclass(frozen=True, slots=True)
 class Verified:
-    """It has every write that was acknowledged before `at_ms`. `directory` has its plaintext (`recovered`)."""
+    """Describes a verified copy, which has every write acknowledged before `at_ms`. `directory` has its plaintext."""
 
     source: Source
     index: int
@@ -56,7 +56,7 @@ class Verified:
 
 @dataclass(frozen=True, slots=True)
 class Doubt:
-    """A reason not to recover."""
+    """Describes a reason not to recover."""
 
     text: str
     remedy: str
@@ -64,8 +64,8 @@ class Doubt:
 
 @dataclass(eq=False)
 class Retrieval:
-    """`ask` returns the nodes that answer at these addresses. The plaintext goes below `scratch`; None: it is
-    discarded. `progress` gets a source and the bytes received from it."""
+    """Searches sources for the newest copy. `ask` returns the nodes that answer at these addresses. The plaintext goes
+    below `scratch`; None: it is discarded. `progress` gets a source and the bytes received from it."""
 
     key: RecoveryKey
     sources: list[Source]
@@ -81,7 +81,7 @@ class Retrieval:
         self._best: Verified | None = None
 
     def newest(self) -> Verified:
-        """Raises NotFound (NoRecoveryCopy), DiskFull, OSError."""
+        """Returns the newest copy that can be verified. Raises NotFound (NoRecoveryCopy), DiskFull, OSError."""
         self._ask_holders()
         for _ in range(_ROUNDS_MAX):
             self._try_newer()
@@ -98,6 +98,7 @@ class Retrieval:
         return self._best
 
     def _ask_holders(self) -> bool:
+        """Adds the holders that cards name and that were not asked yet, and returns whether there were any."""
         cards = [source.offer.card for source in self.sources] + ([self._best.card] if self._best else [])
         named = (card.contacts.get(name, "") for card in cards for name in card.holders[:_HOLDERS_MAX])
         new = [address for address in dict.fromkeys(named) if address and address not in self._asked]
@@ -106,6 +107,7 @@ class Retrieval:
         return bool(new)
 
     def _try_newer(self) -> None:
+        """Reads each copy that claims to be newer than the best one so far, and keeps the best."""
         own = f"{self.key.id}-"
         claims = [
             (copy, source)
@@ -124,7 +126,7 @@ class Retrieval:
                 shutil.rmtree(directory)
 
     def _read(self, source: Source, copy: parts.RecoveryCopy, directory: Path | None) -> Verified | None:
-        """The longest prefix of the copy that is intact."""
+        """Downloads and decrypts a copy, and returns its longest intact prefix, or None."""
         found, received_bytes = None, 0
 
         def unsealed(part: parts.Part) -> Iterator[bytes]:
@@ -159,7 +161,7 @@ class Retrieval:
         return found
 
     def connected(self) -> list[Doubt]:
-        """The signs that the fabric still has a coordinator."""
+        """Returns the signs that the fabric still has a coordinator."""
         return [
             Doubt(
                 f"{source.label} is still connected to a coordinator at {source.offer.coordinator[:300]}",
@@ -170,7 +172,7 @@ class Retrieval:
         ]
 
     def doubts(self, copy: Verified) -> list[Doubt]:
-        """The signs that a newer copy exists."""
+        """Returns the signs that a newer copy exists."""
         found = [
             Doubt(f"{source.label} knows a later recovery key", "use the latest recovery key")
             for source in self.sources
@@ -191,7 +193,7 @@ class Retrieval:
         return found
 
     def silent_holders(self, copy: Verified) -> list[str]:
-        """A node counts as heard only at an address from the user or from the verified copy."""
+        """Returns the holders of the copy that did not answer at an address from the user or from the copy itself."""
         heard = {source.offer.node_id for source in self.sources[: self._named]}
         addresses = {source.address for source in self.sources if source.address}
         return [
@@ -199,24 +201,26 @@ class Retrieval:
         ]
 
     def highest_index(self, copy: Verified) -> int:
-        """Of any history that a source knows. An unverified claim can only waste indexes, so it counts."""
+        """Returns the highest log index that any source claims. An unverified one can only waste indexes, so it
+        counts."""
         claims = [source.offer.revision for source in self.sources]
         claims += [part.index for source in self.sources for part in map(parts.parse, source.offer.names) if part]
         return max([copy.index, *(index for index in claims if index < histories.INDEX_MAX)])
 
     def contacts(self, copy: Verified) -> Mapping[str, str]:
-        """The address of each node, by id."""
+        """Returns the address of each node, by id."""
         named = {source.offer.node_id: source.address for source in self.sources[: self._named] if source.address}
         return {**copy.card.contacts, **named}
 
 
 def _age(copy: parts.RecoveryCopy | Verified) -> tuple[int, int]:
-    """The index decides: clocks can be wrong, and a superseded coordinator may have written later."""
+    """Returns a sort key that is higher for newer copies. The index decides: clocks can be wrong, and a superseded
+    coordinator may have written later."""
     return copy.index, copy.at_ms
 
 
 def _continued(copy: Verified, part: parts.Part, segment: RecoverySegment) -> Verified:
-    """Raises Corrupt unless the segment's new entries follow the copy without a gap."""
+    """Returns the copy extended by a segment. Raises Corrupt unless its new entries follow without a gap."""
     indexes = [entry.index for entry in segment.entries if entry.index > copy.index]
     if indexes != list(range(copy.index + 1, part.index + 1)):
         raise Corrupt(f"{part.name} does not continue entry {copy.index}", reason="RecoveryCopyDamaged")

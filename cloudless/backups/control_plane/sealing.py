@@ -34,7 +34,7 @@ _HEADER_BYTES: Final = len(_MAGIC) + KEY_BYTES
 
 
 def seal(pieces: Iterable[bytes], key: SealingKey, name: str) -> Iterator[bytes]:
-    """Uses constant memory. Raises ValueError for an invalid key."""
+    """Compresses and encrypts a file, in constant memory. Raises ValueError for an invalid key."""
     ephemeral = X25519PrivateKey.generate()
     header = _MAGIC + ephemeral.public_key().public_bytes_raw()
     cipher = _cipher(ephemeral.exchange(X25519PublicKey.from_public_bytes(key.public_key)), key, header, name)
@@ -44,7 +44,8 @@ def seal(pieces: Iterable[bytes], key: SealingKey, name: str) -> Iterator[bytes]
 
 
 def unseal(pieces: Iterable[bytes], key: RecoveryKey, name: str) -> Iterator[bytes]:
-    """Uses constant memory. Raises Corrupt (RecoveryCopyDamaged), possibly after it has yielded the first pieces."""
+    """Decrypts and decompresses a file, in constant memory. Raises Corrupt (RecoveryCopyDamaged), possibly after it has
+    yielded the first pieces."""
     rest, start = iter(pieces), bytearray()
     while len(start) < _HEADER_BYTES and (piece := next(rest, None)) is not None:
         start += piece

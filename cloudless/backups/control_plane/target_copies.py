@@ -1,4 +1,4 @@
-"""The coordinators' backups at the off-site target. They are uploaded backups (`remote`) with names of their own:
+"""Manages the coordinators' backups at the off-site target: uploaded backups (`remote`) with names of their own:
 
     fabric-TIME-target.FABRIC.INDEX.backup.enc
 
@@ -36,7 +36,7 @@ class Copy(NamedTuple):
 
 
 def fabric_of(credentials_name: str) -> str:
-    """Derived from the random name of the target's sealed credentials, which a restore keeps."""
+    """Returns the fabric's id in names: a hash of the random name of its sealed credentials, which a restore keeps."""
     return hashlib.sha256(credentials_name.encode()).hexdigest()[:8]
 
 
@@ -49,16 +49,16 @@ def parse(name: str) -> Copy | None:
 
 
 def listed(objects: S3Directory) -> list[Copy]:
-    """The copies of all fabrics, each fabric's newest last."""
+    """Lists the copies of all fabrics, each fabric's newest last."""
     return sorted(filter(None, map(parse, objects.sizes("fabric-"))))
 
 
 def surplus(copies: Iterable[Copy], written: Copy) -> list[Copy]:
-    """The copies to delete once `written` is stored. Those of another fabric, or from before a restore, all stay."""
+    """Returns the copies to delete once `written` is stored. Those of other fabrics, or from before a restore, stay."""
     history = (written.fabric, written.entry // REVISION_GAP)
-    own = sorted(each for each in copies if (each.fabric, each.entry // REVISION_GAP) == history and each <= written)
-    first_of_day = {each.time[:8]: each for each in reversed(own)}
-    return [each for each in own[:-KEEP_RECENT] if each not in list(first_of_day.values())[:KEEP_DAYS]]
+    own = sorted(copy for copy in copies if (copy.fabric, copy.entry // REVISION_GAP) == history and copy <= written)
+    first_of_day = {copy.time[:8]: copy for copy in reversed(own)}
+    return [copy for copy in own[:-KEEP_RECENT] if copy not in list(first_of_day.values())[:KEEP_DAYS]]
 
 
 def store(objects: S3Directory, copy: Copy, pieces: Iterable[bytes], password: str) -> None:
@@ -66,8 +66,8 @@ def store(objects: S3Directory, copy: Copy, pieces: Iterable[bytes], password: s
     objects.upload(copy.name, remote.encrypt(pieces, password))
     for _ in remote.decrypt(objects.download(copy.name), password):
         pass
-    for each in surplus(listed(objects), copy):
-        objects.delete(each.name)
+    for old in surplus(listed(objects), copy):
+        objects.delete(old.name)
 
 
 def fetch(objects: S3Directory, copy: Copy, password: str, path: Path) -> BackupInfo:

@@ -1,4 +1,4 @@
-"""The copies of the control plane, of a volume and of a bucket, and which of them outlive some machines."""
+"""Lists the copies of the control plane, volumes and buckets, and finds which outlive the loss of some machines."""
 
 from __future__ import annotations
 
@@ -38,24 +38,27 @@ class Data:
     message: Any  # ProtectedData, without `protection`
 
     def loss(self, lost: Machines) -> Loss | None:
-        """None: no write is lost."""
+        """Returns what losing these machines would cost this data, or None if no write is lost."""
         raise NotImplementedError
 
 
 def _newest(copies: Iterable[pb.DataCopy], cause: str) -> Loss:
-    copy = max(copies, key=lambda each: each.current_at_ms, default=None)
+    """Returns the loss that falls back to the newest of the copies, or has `cause` if there is none."""
+    copy = max(copies, key=lambda candidate: candidate.current_at_ms, default=None)
     return Loss(copy, "" if copy else cause)
 
 
 class ControlPlane(Data):
-    """The coordinators' state: resources, secrets, runs, and the metadata and keys of all objects."""
+    """Describes the coordinators' state: resources, secrets, runs, and the metadata and keys of all objects."""
 
     def __init__(self, statuses: Sequence[control_pb2.GetStatusResponse]) -> None:
-        self._coordinators = {each.coordinator_id for each in statuses}
-        self._in_etcd = any(each.store_engine == "etcd" for each in statuses)
+        self._coordinators = {status.coordinator_id for status in statuses}
+        self._in_etcd = any(status.store_engine == "etcd" for status in statuses)
         self._copies = [_backup(status, copy, statuses) for status in statuses for copy in status.backup_copies]
-        self._copies.sort(key=lambda each: (-each[0].current_at_ms, each[0].place))
-        failures = [*(text for each in statuses for text in (each.backup_failure, *each.recovery_failures) if text)]
+        self._copies.sort(key=lambda pair: (-pair[0].current_at_ms, pair[0].place))
+        failures = [
+            *(text for status in statuses for text in (status.backup_failure, *status.recovery_failures) if text)
+        ]
         self.message = pb.ProtectedData(
             kind=CONTROL_PLANE,
             location="etcd" if self._in_etcd else listed(sorted(self._coordinators)),
@@ -67,7 +70,7 @@ class ControlPlane(Data):
     def loss(self, lost: Machines) -> Loss | None:
         if not self._coordinators or self._coordinators - lost.coordinators:
             return None
-        left = (c for c, on in self._copies if not (on.nodes & lost.nodes or on.coordinators & lost.coordinators))
+        left = (copy for copy, on in self._copies if not (on.nodes & lost.nodes or on.coordinators & lost.coordinators))
         return _newest(left, "its CA and keys" if self._in_etcd else "every resource, secret and run")
 
 
@@ -76,24 +79,27 @@ def _backup(
     copy: control_pb2.BackupCopy,
     statuses: Sequence[control_pb2.GetStatusResponse],
 ) -> tuple[pb.DataCopy, Machines]:
-    """The copy, and the machines whose loss makes it useless."""
+    """Returns a control-plane copy as a DataCopy, and the machines whose loss makes it useless."""
     needs, place = Machines(), _PLACES.get(copy.place, copy.place)
     if copy.place == "node":  # its id is empty for a user who may not list nodes
-        beside = {each.coordinator_id for each in statuses if each.machine_id == copy.machine_id}
+        beside = {other.coordinator_id for other in statuses if other.machine_id == copy.machine_id}
         needs, place = Machines({copy.node_id}, beside), copy.node_id
     elif copy.place == "disk":
         needs, place = Machines(coordinators={status.coordinator_id}), f"coordinator {status.coordinator_id}"
     if copy.continuous:  # the user may not have its key yet
-        needs.coordinators.update(each.coordinator_id for each in statuses if each.recovery_key_file)
+        needs.coordinators.update(other.coordinator_id for other in statuses if other.recovery_key_file)
     kind = "recovery copy" if copy.continuous else "backup"
     return pb.DataCopy(kind=kind, place=place, current_at_ms=copy.current_at_ms, external=needs == Machines()), needs
 
 
 def _control_plane_step(statuses: Sequence[control_pb2.GetStatusResponse]) -> str:
-    for each in statuses:
-        if each.recovery_key_file:
-            return f"store the recovery key elsewhere, then delete {each.recovery_key_file} on {each.coordinator_id}"
-        if each.HasField("recovery_key_id") and not each.recovery_key_id:
+    """Returns the next step that would protect the control plane."""
+    for status in statuses:
+        if status.recovery_key_file:
+            return (
+                f"store the recovery key elsewhere, then delete {status.recovery_key_file} on {status.coordinator_id}"
+            )
+        if status.HasField("recovery_key_id") and not status.recovery_key_id:
             return "run `cloudlessctl backup key`"
     return "add a node on another machine, or run `cloudlessctl backup target --cover all`"
 
@@ -108,16 +114,19 @@ class ObjectStore:
     def of(cls, facts: Facts, control_plane: ControlPlane) -> ObjectStore:
         if facts.storage is None:
             return cls(control_plane)
-        holders = {each.node_id: each for each in facts.storage.holders}
-        return cls(control_plane, holders, {(each.namespace, each.name): each for each in facts.storage.buckets})
+        holders = {holder.node_id: holder for holder in facts.storage.holders}
+        return cls(
+            control_plane, holders, {(bucket.namespace, bucket.name): bucket for bucket in facts.storage.buckets}
+        )
 
     def loses_chunks(self, namespace: str, bucket: str, lost: Machines) -> bool:
-        """The survey counts copies without naming their nodes, so this errs towards True."""
+        """Returns whether losing the machines may lose chunks of the bucket. It errs towards True, because the survey
+        counts copies without naming their nodes."""
         health = self.health.get((namespace, bucket))
-        gone = [self.holders[each] for each in lost.nodes if each in self.holders]
+        gone = [self.holders[node] for node in lost.nodes if node in self.holders]
         if health is None:  # not surveyed yet
             return bool(gone) and len(gone) == len(self.holders)
-        gone = [each for each in gone if each.health.chunks]
+        gone = [holder for holder in gone if holder.health.chunks]
         if len(gone) == 1 and gone[0].state == "Online" and not gone[0].health.sole:
             return False
         return bool(health.chunks and gone) and len(gone) > health.survives_with_absent
@@ -133,20 +142,21 @@ class Volume(Data):
         *,
         machines: Mapping[str, str],
     ) -> None:
-        """`snapshots`: those of any volume with its name. `machines`: by node."""
+        """Collects a volume's copies and warnings. `snapshots`: those of any volume with its name. `machines`: by
+        node."""
         status, self._store = volume.status, store
         self._is_lost, self._node = status.phase == volume_pb2.VOLUME_PHASE_LOST, status.node_id
-        self._snapshots = sorted(_usable(volume, snapshots), key=lambda each: -each.status.started_at_ms)
+        self._snapshots = sorted(_usable(volume, snapshots), key=lambda snapshot: -snapshot.status.started_at_ms)
         is_heard = any(view.node.id == status.node_id and is_ready(view.node) for view in facts.nodes or ())
         current_at_ms = facts.now_ms if status.standby.current and is_heard else status.standby.synced_at_ms
         self._away = {view.node.id: view.node.state_since_ms for view in facts.nodes or () if not is_ready(view.node)}
         self._standby = self._on_node("standby", status.standby.node_id, current_at_ms)
         gap, check = gap_of(volume, machines), status.check
-        is_copied = any(each.snapshot_id for each in status.keepers)
+        is_copied = any(keeper.snapshot_id for keeper in status.keepers)
         self._is_lost = self._is_lost or bool(status.failed_at_ms)
-        newest = {copy.place: copy for each in reversed(self._snapshots) for copy in self._copies_of(each)}
-        copies = [each for each in (self._standby, *newest.values()) if each.current_at_ms]
-        copies.sort(key=lambda each: -each.current_at_ms)
+        newest = {copy.place: copy for snapshot in reversed(self._snapshots) for copy in self._copies_of(snapshot)}
+        copies = [copy for copy in (self._standby, *newest.values()) if copy.current_at_ms]
+        copies.sort(key=lambda copy: -copy.current_at_ms)
         namespace, schedule = volume.metadata.namespace, status.snapshots.schedule or volume.spec.snapshots.schedule
         if self._is_lost:
             step = f"see `cloudlessctl describe volume {volume.metadata.name} -n {namespace}`"
@@ -169,12 +179,12 @@ class Volume(Data):
         )
         paused = status.snapshot_obstacle not in ("", AWAITS_STANDBY)
         obstacle = f"it gets no default snapshots: {status.snapshot_obstacle}" if paused else ""
-        last = max(snapshots, key=lambda each: each.status.finished_at_ms, default=None)
+        last = max(snapshots, key=lambda snapshot: snapshot.status.finished_at_ms, default=None)
         failure = f"its last snapshot failed: {last.status.message}" if last and has_failed(last, volume) else ""
         lacks_standby = "" if is_copied and status.standby.by_default else status.standby.message
-        unread = unread_cause([each.status for each in self._snapshots], facts.now_ms)
+        unread = unread_cause([snapshot.status for snapshot in self._snapshots], facts.now_ms)
         why = "gets no newer snapshots: it is short of space, is draining, or may no longer have the data"
-        full = [f"{each.node_id} {why}" for each in status.keepers if each.full]
+        full = [f"{keeper.node_id} {why}" for keeper in status.keepers if keeper.full]
         warnings = (
             *full,
             failure,
@@ -189,7 +199,7 @@ class Volume(Data):
             namespace=namespace,
             name=volume.metadata.name,
             location="failed" if status.failed_at_ms else "lost" if self._is_lost else status.node_id,
-            size_bytes=status.used_bytes or next((each.status.size_bytes for each in self._snapshots), 0),
+            size_bytes=status.used_bytes or next((snapshot.status.size_bytes for snapshot in self._snapshots), 0),
             copies=copies,
             schedule=schedule,
             checked_at_ms=0 if check.failure else check.restored.at_ms or check.finished_at_ms,
@@ -201,16 +211,16 @@ class Volume(Data):
     def loss(self, lost: Machines) -> Loss | None:
         if not self._is_lost and self._node not in lost.nodes:
             return None
-        known = (each for each in self._snapshots if self._outlives(each, lost))
-        left = [copy for each in known for copy in self._copies_of(each) if copy.place not in lost.nodes]
+        known = (snapshot for snapshot in self._snapshots if self._outlives(snapshot, lost))
+        left = [copy for snapshot in known for copy in self._copies_of(snapshot) if copy.place not in lost.nodes]
         if self._standby.current_at_ms and self._standby.place not in lost.nodes:
             left.append(self._standby)
         return _newest(left, "all of its files")
 
     def _copies_of(self, snapshot: volumesnapshot_pb2.VolumeSnapshot) -> list[pb.DataCopy]:
-        """A local snapshot is a copy on each node that has it whole."""
+        """Returns the copies that a snapshot provides. A local one is a copy on each node that has it whole."""
         status = snapshot.status
-        return [self._on_node("snapshot", each, status.started_at_ms) for each in status.held_by] or [
+        return [self._on_node("snapshot", node, status.started_at_ms) for node in status.held_by] or [
             _snapshot(snapshot)
         ]
 
@@ -219,7 +229,8 @@ class Volume(Data):
         return pb.DataCopy(kind=kind, place=node_id, current_at_ms=current_at_ms, unreachable_since_ms=since_ms)
 
     def _outlives(self, snapshot: volumesnapshot_pb2.VolumeSnapshot, lost: Machines) -> bool:
-        """One in the object store needs its chunks, and a control plane that is recent enough to know them."""
+        """Returns whether a snapshot stays usable after the loss. One in the object store needs its chunks, and a
+        control plane that is recent enough to know them."""
         status, records = snapshot.status, self._store.control_plane.loss(lost)
         if status.location != _IN_FABRIC:
             return True
@@ -230,27 +241,32 @@ class Volume(Data):
 
 
 def _failed_check(check: volume_task_pb2.SnapshotCheck, now_ms: int) -> str:
-    passed = f" (a test restore last passed {span(now_ms - check.restored.at_ms)} ago)" * bool(check.restored.at_ms)
+    """Returns the failure of a volume's last check, with the age of its last good test restore, or ""."""
+    passed = f" (a test restore last passed {span(now_ms - check.restored.at_ms)} ago)" if check.restored.at_ms else ""
     return str(check.failure and check.failure + passed)
 
 
 def _unusable(snapshots: Sequence[volumesnapshot_pb2.VolumeSnapshot]) -> Iterable[str]:
-    stranded = [each for each in snapshots if each.status.root and each.status.reason == PASSWORD_CHANGED]
+    """Yields one warning for the snapshots that have an earlier password, and one for those that are lost."""
+    stranded = [
+        snapshot for snapshot in snapshots if snapshot.status.root and snapshot.status.reason == PASSWORD_CHANGED
+    ]
     for found in filter(None, (stranded, list(filter(is_lost, snapshots)))):
-        yield f"snapshot {listed([each.metadata.name for each in found], 3)}: {found[-1].status.message}"
+        yield f"snapshot {listed([snapshot.metadata.name for snapshot in found], 3)}: {found[-1].status.message}"
 
 
 def _usable(
     volume: volume_pb2.PersistentVolume, snapshots: Sequence[volumesnapshot_pb2.VolumeSnapshot]
 ) -> Iterable[volumesnapshot_pb2.VolumeSnapshot]:
-    """Those that its contents descend from. A ready snapshot has a message only if it may be damaged."""
+    """Yields the ready snapshots that the volume's contents descend from, except those with a message, which may be
+    damaged."""
     history = volume.status.history or volume.status.uid
-    for each in snapshots:
-        status = each.status
-        ready = status.phase == volumesnapshot_pb2.SNAPSHOT_PHASE_READY and not status.message and not each.deleting
+    for snapshot in snapshots:
+        status = snapshot.status
+        ready = status.phase == volumesnapshot_pb2.SNAPSHOT_PHASE_READY and not status.message and not snapshot.deleting
         descends = status.history == history or status.id == volume.status.fill.snapshot_id
         if ready and descends and status.trigger != volumesnapshot_pb2.SNAPSHOT_TRIGGER_MOVE:
-            yield each
+            yield snapshot
 
 
 def _snapshot(snapshot: volumesnapshot_pb2.VolumeSnapshot) -> pb.DataCopy:
@@ -264,7 +280,7 @@ def _snapshot(snapshot: volumesnapshot_pb2.VolumeSnapshot) -> pb.DataCopy:
 
 
 class Unmanaged(Data):
-    """A host path, or a directory of a container."""
+    """Describes data in a host path, or in a directory of a container."""
 
     def __init__(self, data: protection_pb2.UnmanagedData) -> None:
         self._node = data.node_id

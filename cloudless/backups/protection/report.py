@@ -1,4 +1,4 @@
-"""The one function behind `cloudlessctl backup status` and the console's Backups page."""
+"""Builds the report behind `cloudlessctl backup status` and the console's Backups page."""
 
 from __future__ import annotations
 
@@ -35,37 +35,37 @@ _EMPTY: Final = (volume_pb2.VOLUME_PHASE_PENDING, volume_pb2.VOLUME_PHASE_CREATI
 
 
 def backup_status(facts: Facts, visible: Callable[[str], bool] = lambda namespace: True) -> pb.GetBackupStatusResponse:
-    """A GetBackupStatusResponse. `visible` selects the namespaces to report; the empty one stands for the control
-    plane and the machines."""
+    """Returns the GetBackupStatusResponse for these facts. `visible` selects the namespaces to report; the empty one
+    stands for the control plane and the machines."""
     control_plane, machines = ControlPlane(facts.coordinators), machines_of(facts)
     store = ObjectStore.of(facts, control_plane)
     suspended = facts.offsite is not None and facts.offsite.suspended.covers_all
-    buckets = (Bucket(each, store, awaits_take_over=suspended) for each in facts.buckets if _needs_copies(each))
+    buckets = (Bucket(bucket, store, awaits_take_over=suspended) for bucket in facts.buckets if _needs_copies(bucket))
     shared: list[Data] = [control_plane, *buckets]
     on_node: dict[str, list[Data]] = defaultdict(list)
     for node_id, volume in _volumes(facts, store):
         on_node[node_id].append(volume)
     for item in facts.unmanaged.data if facts.unmanaged is not None else ():
         on_node[item.node_id].append(Unmanaged(item))
-    data = [*shared, *(volume for each in on_node.values() for volume in each)]
+    data = [*shared, *(volume for volumes in on_node.values() for volume in volumes)]
     # A volume that is lost already counts against no machine.
-    exposed = {id(each) for each in on_node[""] if not each.message.copies}
+    exposed = {id(unplaced) for unplaced in on_node[""] if not unplaced.message.copies}
     costs = []
     for machine in machines:
         has_shared = machine.coordinators or not machine.nodes.isdisjoint(store.holders)
-        held = [*(shared if has_shared else ()), *(each for node in machine.nodes for each in on_node[node])]
+        held = [*(shared if has_shared else ()), *(stored for node in machine.nodes for stored in on_node[node])]
         losses = _losses(held, machine)
-        exposed.update(id(each) for each, loss in losses if loss.copy is None)
+        exposed.update(id(affected) for affected, loss in losses if loss.copy is None)
         costs.append(_cost(machine.name, losses, facts.now_ms))
-    for each in data:
-        external = any(copy.external for copy in each.message.copies)
-        each.message.protection = EXTERNAL if external else UNPROTECTED if id(each) in exposed else IN_FABRIC
-        if each.message.protection != UNPROTECTED:
-            each.message.next_step = ""
-    shown = sorted((each.message for each in data if visible(each.message.namespace)), key=_rank)
+    for entry in data:
+        external = any(copy.external for copy in entry.message.copies)
+        entry.message.protection = EXTERNAL if external else UNPROTECTED if id(entry) in exposed else IN_FABRIC
+        if entry.message.protection != UNPROTECTED:
+            entry.message.next_step = ""
+    shown = sorted((entry.message for entry in data if visible(entry.message.namespace)), key=_rank)
     response = pb.GetBackupStatusResponse(data=shown[:DATA_MAX], omitted_data=len(shown[DATA_MAX:]))
     if visible(""):
-        costs.sort(key=lambda each: (not each.losses, [loss.since_ms for loss in each.losses[:1]], -len(each.losses)))
+        costs.sort(key=lambda cost: (not cost.losses, [loss.since_ms for loss in cost.losses[:1]], -len(cost.losses)))
         response.machines.extend(costs[:MACHINES_MAX])
         response.omitted_machines = len(costs[MACHINES_MAX:])
         response.all_machines.CopyFrom(_cost("all machines", _losses(data, together(machines)), facts.now_ms))
@@ -73,12 +73,12 @@ def backup_status(facts: Facts, visible: Callable[[str], bool] = lambda namespac
 
 
 def _needs_copies(bucket: bucket_pb2.Bucket) -> bool:
-    """The log archive counts only if an administrator has asked for its snapshots."""
+    """Returns True for every bucket, except for the log archive if nobody has asked for its snapshots."""
     return (bucket.metadata.namespace, bucket.metadata.name) != LOG_ARCHIVE or bool(bucket.spec.HasField("snapshots"))
 
 
 def _volumes(facts: Facts, store: ObjectStore) -> Iterator[tuple[str, Volume]]:
-    """Those that hold a user's data, each with its node; none if it is lost."""
+    """Yields each volume that holds a user's data, with its node, which is empty if the volume is lost."""
     by_volume, by_name, machines = defaultdict(list), {}, machines_by_node(facts.nodes)
     for snapshot in facts.snapshots:
         by_volume[snapshot.metadata.namespace, snapshot.spec.volume].append(snapshot)
@@ -93,26 +93,29 @@ def _volumes(facts: Facts, store: ObjectStore) -> Iterator[tuple[str, Volume]]:
 
 
 def _losses(data: Iterable[Data], lost: Machines) -> list[tuple[Data, Loss]]:
-    return [(each, loss) for each in data if (loss := each.loss(lost)) is not None]
+    return [(item, loss) for item in data if (loss := item.loss(lost)) is not None]
 
 
 def _cost(name: str, losses: list[tuple[Data, Loss]], now_ms: int) -> Any:
     found = [
         pb.DataLoss(
-            kind=each.message.kind,
-            namespace=each.message.namespace,
-            name=each.message.name,
+            kind=item.message.kind,
+            namespace=item.message.namespace,
+            name=item.message.name,
             since_ms=loss.copy.current_at_ms if loss.copy else 0,
             description=loss.cause or _since(loss.copy, now_ms),
         )
-        for each, loss in losses
+        for item, loss in losses
     ]
-    found.sort(key=lambda each: (each.since_ms, each.namespace, each.name))
+    found.sort(key=lambda loss: (loss.since_ms, loss.namespace, loss.name))
     return pb.MachineLoss(name=name, losses=found[:LOSSES_MAX], omitted_losses=len(found[LOSSES_MAX:]))
 
 
 def _since(copy: pb.DataCopy, now_ms: int) -> str:
-    away = f", unreachable for {span(max(1000, now_ms - copy.unreachable_since_ms))}" * bool(copy.unreachable_since_ms)
+    """Describes the writes that are newer than a copy, and so would be lost."""
+    away = ""
+    if copy.unreachable_since_ms:
+        away = f", unreachable for {span(max(1000, now_ms - copy.unreachable_since_ms))}"
     return f"the writes of the last {span(max(1000, now_ms - copy.current_at_ms))} ({copy.kind}: {copy.place}{away})"
 
 

@@ -1,4 +1,4 @@
-"""The stored format of snapshots, which nodes write and `cloudlessctl` reads without a fabric.
+"""Implements the stored format of snapshots, which nodes write and `cloudlessctl` reads without a fabric.
 
 `cipher` encrypts a chunk, `repository` packs chunks and writes a snapshot's root, and `manifest` lists a volume's
 files. `about` describes a snapshot, and `prune` deletes unreferenced objects. With only a bucket and its password,

@@ -1,4 +1,4 @@
-"""What makes a snapshot usable without the coordinators: its description, and the key that a password gives."""
+"""Defines what makes a snapshot usable without the coordinators: its description, and the key from a password."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ _Amount = Annotated[int, msgspec.Meta(ge=0, le=2**63 - 1)]
 
 
 class About(msgspec.Struct, frozen=True, kw_only=True):
-    """Stored in a snapshot's root. Readers ignore the fields that they do not know."""
+    """Describes a snapshot, in its root. Readers ignore the fields that they do not know."""
 
     kind: _Name = VOLUME
     fabric: _Name = ""  # its trust domain
@@ -38,10 +38,10 @@ class About(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def external_key(password: bytes, repository: str) -> bytes:
-    """The key of a repository outside the fabric. It needs nothing from the coordinators, so it outlives them."""
+    """Derives the key of a repository outside the fabric from its password alone, so it outlives the coordinators."""
     return hashlib.scrypt(password, salt=repository.encode(), n=2**14, r=8, p=1, dklen=32)
 
 
 def key_check(key: bytes) -> str:
-    """Tells the keys of one repository apart. Testing a password against it is as slow as against the bucket."""
+    """Returns a fingerprint of a repository's key. Testing a password against it is as slow as against the bucket."""
     return hashlib.sha256(b"cloudless repository key check v1" + key).hexdigest()[:16]

@@ -1,4 +1,4 @@
-"""The copies of one app in a repository. Each is a root without files, whose note `app` is an AppBackup message."""
+"""Stores the copies of one app in a repository. Each is a root without files, whose note `app` is an AppBackup."""
 
 from __future__ import annotations
 
@@ -20,21 +20,21 @@ KEEP: Final = 60
 
 
 def write(repository: Repository, data: bytes, about: About, *, spared: Container[Reference] | None = ()) -> Reference:
-    """Also deletes the oldest copies, without counting the `spared` ones; None spares all. Blocks. Raises the errors of
-    the repository."""
+    """Writes a copy of an app, and deletes the oldest beyond KEEP, without counting the `spared` ones; None spares all.
+    Blocks. Raises the errors of the repository."""
     earlier = repository.references()
     with contextlib.closing(
-        SnapshotWriter(repository, max([about.taken_at_ms, *(each.id + 1 for each in earlier)]))
+        SnapshotWriter(repository, max([about.taken_at_ms, *(reference.id + 1 for reference in earlier)]))
     ) as writer:
         written = writer.finish_list((), (), {NOTE: data}, about)
     repository.root(written)  # older copies go only when the bucket returns this one
-    for each in [each for each in earlier if spared is not None and each not in spared][: -KEEP + 1]:
-        repository.objects.delete(each.object_name)
+    for old in [reference for reference in earlier if spared is not None and reference not in spared][: -KEEP + 1]:
+        repository.objects.delete(old.object_name)
     return written
 
 
 def read(root: Root) -> AppBackup:
-    """Raises Corrupt."""
+    """Decodes the app in a copy's root. Raises Corrupt."""
     try:
         backup: AppBackup = AppBackup.FromString(root.notes[NOTE])
     except (KeyError, DecodeError):
@@ -43,7 +43,7 @@ def read(root: Root) -> AppBackup:
 
 
 def read_back(repository: Repository, *, since_ms: int) -> tuple[AppBackup, About] | None:
-    """The latest copy, if it is readable and that recent. Blocks. Raises the errors of the bucket."""
+    """Returns the latest copy if it is readable and not older than `since_ms`. Blocks. Raises the bucket's errors."""
     with contextlib.suppress(Corrupt, NotFound):
         for latest in repository.references()[-1:]:
             root = repository.root(latest)

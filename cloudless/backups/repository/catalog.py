@@ -30,7 +30,7 @@ _NAMED_MAX: Final = 10
 
 @dataclass(frozen=True, slots=True)
 class Stored:
-    """A snapshot in a bucket."""
+    """Describes a snapshot in a bucket."""
 
     directory: str  # of its repository, below the searched prefix; empty, or ends with a slash
     repository_id: str
@@ -47,24 +47,24 @@ class Stored:
 
     @property
     def source(self) -> str:
-        """Such as volume/default/pgdata; empty if it is unknown."""
+        """Returns what the snapshot is of, such as volume/default/pgdata, or an empty string if that is unknown."""
         about = self.about
         return "/".join(filter(None, (about.kind, about.namespace, about.source))) if about.source else ""
 
     @property
     def history(self) -> object:
-        """Equal for the snapshots of one volume or bucket, which may be in several repositories."""
+        """Returns a key that is equal for the snapshots of one volume or bucket, also in several repositories."""
         created_at_ms = self.about.source_created_at_ms
         return (self.about.fabric, self.source, created_at_ms) if created_at_ms else self.repository_id
 
     def root(self) -> Root:
-        """Raises Corrupt."""
+        """Downloads and decrypts the snapshot's root. Raises Corrupt."""
         return self.repository.root(self.reference)
 
 
 @dataclass(frozen=True, slots=True)
 class _Below:
-    """The objects of one repository, for reading."""
+    """Gives read-only access to the objects of one repository."""
 
     objects: S3Directory
     directory: str
@@ -83,13 +83,13 @@ class _Below:
 
 
 def find(objects: S3Directory, password: str, *, on_found: Callable[[int], object] = int) -> list[Stored]:
-    """The snapshots at any depth below `objects`, oldest first. `on_found` gets their number so far. Blocks. Raises the
-    errors of S3Directory."""
+    """Returns the snapshots at any depth below `objects`, oldest first. `on_found` gets their number so far. Blocks.
+    Raises the errors of S3Directory."""
     found: list[Stored] = []
     for directory, name in _repositories(objects):
         found += _snapshots(objects, directory, name, external_key(password.encode().strip(), name))
         on_found(len(found))
-    return sorted(found, key=lambda each: (each.about.taken_at_ms, each.reference))
+    return sorted(found, key=lambda stored: (stored.about.taken_at_ms, stored.reference))
 
 
 def _repositories(objects: S3Directory) -> Iterator[tuple[str, str]]:
@@ -117,6 +117,7 @@ def _snapshots(objects: S3Directory, directory: str, name: str, key: bytes) -> l
     written_at_ms = objects.times(directory + ROOTS)
 
     def read(reference: Reference) -> Stored | None:
+        """Describes one snapshot from its root, or returns None if it is partial or was just pruned."""
         about = About(id=reference.id, taken_at_ms=written_at_ms.get(directory + reference.object_name, 0))
         stored = Stored(directory, name, repository, reference, about)
         try:
@@ -134,21 +135,23 @@ def _snapshots(objects: S3Directory, directory: str, name: str, key: bytes) -> l
         return replace(stored, about=root.about, described=True) if root.about else stored
 
     with ThreadPoolExecutor(_READERS) as threads:
-        found = [each for each in threads.map(read, repository.references()) if each]
+        found = [snapshot for snapshot in threads.map(read, repository.references()) if snapshot]
     # A repository has one source, so any description names the source of the snapshots without one.
-    known = next((each.about for each in reversed(found) if each.described), About())
+    known = next((snapshot.about for snapshot in reversed(found) if snapshot.described), About())
     fields = ("kind", "fabric", "namespace", "source", "source_created_at_ms")
     source = {name: getattr(known, name) for name in fields}
     return [one if one.described else replace(one, about=msgspec.structs.replace(one.about, **source)) for one in found]
 
 
 def matching(snapshots: Sequence[Stored], wanted: str) -> list[Stored]:
-    """`wanted` is an id, a snapshot's name, KIND/NAME or KIND/NAMESPACE/NAME. Raises NotFound."""
+    """Returns the snapshots that `wanted` names: by id, name, KIND/NAME or KIND/NAMESPACE/NAME. Raises NotFound."""
 
-    def matches(each: Stored) -> bool:
+    def matches(stored: Stored) -> bool:
         if "/" in wanted:
-            return wanted in (each.source, f"{each.about.kind}/{each.about.source}")
-        return wanted == each.about.name != "" or bool(_ID.fullmatch(wanted) and each.reference.root.startswith(wanted))
+            return wanted in (stored.source, f"{stored.about.kind}/{stored.about.source}")
+        return wanted == stored.about.name != "" or bool(
+            _ID.fullmatch(wanted) and stored.reference.root.startswith(wanted)
+        )
 
     if found := list(filter(matches, snapshots)):
         return found
@@ -160,16 +163,18 @@ def matching(snapshots: Sequence[Stored], wanted: str) -> list[Stored]:
 
 
 def choose(snapshots: Sequence[Stored], wanted: str) -> Stored:
-    """The latest that matches. Raises NotFound, FailedPrecondition (SnapshotAmbiguous), Corrupt.
+    """Returns the latest snapshot that matches. Raises NotFound, FailedPrecondition (SnapshotAmbiguous), Corrupt.
 
     It never chooses between histories: the newer one may be of an empty volume that a new fabric has created under
-    the same name. Nor does it pass over an unreadable snapshot: its error names an older one."""
+    the same name. Nor does it pass over an unreadable snapshot: its error names an older one.
+    """
     return only(snapshots, matching(snapshots, wanted), wanted)
 
 
 def latest_of_histories(snapshots: Sequence[Stored]) -> list[Stored]:
-    """The latest of each history, except of an app that was restored later, or deleted beside one that was not."""
-    latest = {each.history: each for each in sorted(snapshots, key=lambda each: each.reference)}.values()
+    """Returns the latest snapshot of each history, except of an app that was restored later, or deleted beside one that
+    was not."""
+    latest = {stored.history: stored for stored in sorted(snapshots, key=lambda snapshot: snapshot.reference)}.values()
 
     def is_superseded(old: About, by: About) -> bool:
         # While the original still gets copies, the other one is a rehearsal, and the user must choose.
@@ -186,7 +191,7 @@ def latest_of_histories(snapshots: Sequence[Stored]) -> list[Stored]:
 def only(snapshots: Sequence[Stored], found: Sequence[Stored], wanted: str) -> Stored:
     """Returns the latest of `found`. Raises as `choose`."""
     if len(latest := latest_of_histories(found)) > 1:
-        choices = ", ".join(f"{each.id} ({each.source or 'unknown source'})" for each in latest[:_NAMED_MAX])
+        choices = ", ".join(f"{stored.id} ({stored.source or 'unknown source'})" for stored in latest[:_NAMED_MAX])
         raise FailedPrecondition(
             f"{wanted!r} matches snapshots with different histories; the latest of each: {choices}",
             reason="SnapshotAmbiguous",
@@ -206,11 +211,17 @@ def only(snapshots: Sequence[Stored], found: Sequence[Stored], wanted: str) -> S
 
 
 def fallback(snapshots: Sequence[Stored], unreadable: Stored) -> str:
-    """A remedy that names the newest older snapshot of the same source whose file list is readable. Blocks."""
-    older = [each for each in snapshots if each.history == unreadable.history and each.reference < unreadable.reference]
-    for each in sorted(older, key=lambda each: each.reference, reverse=True):
+    """Returns a remedy that names the newest older snapshot of the source whose file list is readable. Blocks."""
+    older = [
+        stored
+        for stored in snapshots
+        if stored.history == unreadable.history and stored.reference < unreadable.reference
+    ]
+    for candidate in sorted(older, key=lambda stored: stored.reference, reverse=True):
         with contextlib.suppress(Corrupt):
-            if not each.problem:
-                each.repository.lines(each.root())
-                return f"use the older snapshot {each.id}" + (f" ({each.about.name})" if each.about.name else "")
+            if not candidate.problem:
+                candidate.repository.lines(candidate.root())
+                return f"use the older snapshot {candidate.id}" + (
+                    f" ({candidate.about.name})" if candidate.about.name else ""
+                )
     return "no older snapshot of it is readable; if the bucket keeps versions, try --include-deleted"

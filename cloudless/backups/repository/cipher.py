@@ -1,4 +1,4 @@
-"""The chunk format. Stored chunks must stay readable in every release.
+"""Encrypts and decrypts chunks. Stored chunks must stay readable in every release.
 
     format (1 byte: 1) | seed (32 bytes) | ChaCha20-Poly1305 of: encoding (1 byte: 0 plain, 1 zstd), data
 
@@ -50,7 +50,7 @@ class ChunkCipher:
         return header + self._cipher(header).encrypt(_NONCE, payload, header)
 
     def decrypt(self, chunk: bytes, size: int) -> bytes:
-        """`size` is the plaintext size recorded in the metadata. Raises Corrupt."""
+        """Returns a chunk's plaintext, whose `size` is recorded in the metadata. Raises Corrupt."""
         header = chunk[:_HEADER_BYTES]
         try:
             payload = self._cipher(header).decrypt(_NONCE, memoryview(chunk)[_HEADER_BYTES:], header)
@@ -68,7 +68,7 @@ class ChunkCipher:
 
 
 def _encode(data: bytes) -> bytes:
-    """Compresses only if a sample shrinks, because most large files are compressed already."""
+    """Returns the data behind its encoding byte, compressed only if a sample shrinks, as most large files do not."""
     middle = max(0, (len(data) - _SAMPLE_BYTES) // 2)
     sample = data[middle : middle + _SAMPLE_BYTES]
     packed = zstd.compress(sample, 1)

@@ -1,4 +1,4 @@
-"""What a restore does with a file that it cannot read in full.
+"""Finds and renames the files that a restore cannot read in full.
 
 The file gets the name NAME.damaged, and zeros in place of each unreadable chunk. So its readable parts are not lost,
 and no application takes it for the original.
@@ -17,25 +17,25 @@ _NAME_BYTES_MAX: Final = 255
 
 
 def touched(entries: Sequence[Entry], chunk_ids: Container[str]) -> list[Entry]:
-    """The files that use one of these chunks, and their hard links, in the order of `entries`."""
+    """Returns the files that use one of these chunks, and their hard links, in the order of `entries`."""
     files = {index for index, entry in enumerate(entries) if any(piece.id in chunk_ids for piece in entry.pieces)}
     return [entry for index, entry in enumerate(entries) if index in files or entry.link in files]
 
 
 def name_aside(entry: Entry, taken: set[Parents]) -> bytes:
-    """The name for a damaged file. `taken` has the paths of all entries, and gets the new one."""
+    """Returns an unused name for a damaged file. `taken` has the paths of all entries, and gets the new one."""
     suffixes = (SUFFIX if number == 1 else b".%d%s" % (number, SUFFIX) for number in itertools.count(1))
     names = (entry.name[: _NAME_BYTES_MAX - len(suffix)] + suffix for suffix in suffixes)
-    name = next(each for each in names if (*entry.parents, each) not in taken)
+    name = next(candidate for candidate in names if (*entry.parents, candidate) not in taken)
     taken.add((*entry.parents, name))
     return name
 
 
 def shown(entry: Entry) -> str:
-    """Its path in the volume."""
+    """Returns the entry's path in the volume, as printable text."""
     return printable(b"/".join(entry.path[1:]).decode(errors="backslashreplace"))
 
 
 def printable(text: str) -> str:
-    """On one line, and without control characters."""
-    return "".join(each if each.isprintable() else ascii(each)[1:-1] for each in text)
+    """Returns the text with line breaks and other unprintable characters escaped."""
+    return "".join(char if char.isprintable() else ascii(char)[1:-1] for char in text)

@@ -1,4 +1,4 @@
-"""The copies of built and imported images. Each is a snapshot whose files are an OCI image layout.
+"""Stores copies of built and imported images. Each is a snapshot whose files are an OCI image layout.
 
 One repository has the images of one name, so that they share their layers. Everything here blocks.
 """
@@ -35,9 +35,9 @@ class ImageRepository(Repository):
                 yield self.root(reference)
 
     def has(self, reference: str, digest: str) -> bool:
-        """Whether the newest copy of the reference for some architecture has this digest, and all of its packs."""
+        """Returns whether the reference's newest copy for some architecture has this digest, and all of its packs."""
         replaced = set[bytes]()
-        for root in (each for each in self.newest_roots() if each.about and each.about.name == reference):
+        for root in (found for found in self.newest_roots() if found.about and found.about.name == reference):
             if root.notes[DIGEST] == digest.encode() and root.notes[ARCH] not in replaced:
                 present = self.objects.sizes(PACKS)
                 return all(present.get(PACKS + pack) == size for pack, size in root.packs.items())
@@ -46,10 +46,11 @@ class ImageRepository(Repository):
 
 
 class ImageWriter(SnapshotWriter):
-    """`blobs` has the pieces of the image's blobs by digest. `stored` has those that earlier copies have uploaded."""
+    """Writes the copy of one image. `blobs` has the pieces of the image's blobs by digest. `stored` has those that
+    earlier copies have uploaded."""
 
     def __init__(self, repository: ImageRepository, *, now_ms: int) -> None:
-        super().__init__(repository, max([now_ms, *(each.id + 1 for each in repository.references())]))
+        super().__init__(repository, max([now_ms, *(reference.id + 1 for reference in repository.references())]))
         self.blobs: dict[str, Sequence[Piece]] = {}
         self.stored: dict[str, Sequence[Piece]] = {}
         for root in repository.newest_roots():
@@ -60,10 +61,12 @@ class ImageWriter(SnapshotWriter):
                         self.stored[f"sha256:{entry.name.decode()}"] = entry.pieces
 
     def finish_image(self, descriptor: Mapping[str, Any], arch: str, about: About) -> None:
-        """`descriptor` names the image's manifest or index, which is among `blobs`."""
+        """Completes the snapshot as an OCI layout. `descriptor` names the image's manifest or index among `blobs`."""
 
         def file(parents: tuple[bytes, ...], name: str, pieces: Sequence[Piece]) -> Entry:
-            return Entry(parents, name.encode(), stat.S_IFREG | 0o644, size=sum(p.size for p in pieces), pieces=pieces)
+            return Entry(
+                parents, name.encode(), stat.S_IFREG | 0o644, size=sum(piece.size for piece in pieces), pieces=pieces
+            )
 
         named = {**descriptor, "annotations": {"io.containerd.image.name": about.name}}
         documents = {
@@ -73,5 +76,7 @@ class ImageWriter(SnapshotWriter):
         path = (ROOT, b"blobs", b"sha256")
         entries = [Entry(path[:depth], name, stat.S_IFDIR | 0o755) for depth, name in enumerate(path)]
         entries += (file(path, digest.removeprefix("sha256:"), pieces) for digest, pieces in sorted(self.blobs.items()))
-        entries += (file(path[:1], name, self.add([json.dumps(each).encode()])) for name, each in documents.items())
+        entries += (
+            file(path[:1], name, self.add([json.dumps(document).encode()])) for name, document in documents.items()
+        )
         self.finish(entries, {DIGEST: descriptor["digest"].encode(), ARCH: arch.encode()}, about)

@@ -1,4 +1,4 @@
-"""The list of a snapshot's files, format 1. Stored snapshots must stay readable in every release.
+"""Encodes and decodes a snapshot's file list, format 1. Stored snapshots must stay readable in every release.
 
 One line of JSON for each entry; a directory comes before its contents, and the first entry is the volume's root. Names,
 link targets and attributes are bytes, written as Latin-1.
@@ -37,7 +37,7 @@ Parents = tuple[bytes, ...]  # directory names, from the volume's file system do
 
 
 class Piece(NamedTuple):
-    """A range of a file, and the keyed hash of its bytes."""
+    """Describes a range of a file, and the keyed hash of its bytes."""
 
     offset: int
     size: int
@@ -74,7 +74,7 @@ ROOT: Final = b"data"  # the directory of a volume's file system that containers
 
 
 def is_kept(xattr: bytes) -> bool:
-    """Security labels belong to a node's policy, not to the data."""
+    """Returns whether snapshots keep this extended attribute. Security labels belong to a node, not to the data."""
     return xattr.startswith(XATTR_PREFIXES)
 
 
@@ -104,7 +104,7 @@ def encode_pieces(pieces: Iterable[Piece], locations: Mapping[str, Location]) ->
 
 
 def decode(lines: Iterable[bytes], locations: dict[str, Location]) -> list[Entry]:
-    """Adds the location of each chunk to `locations`. Raises Corrupt."""
+    """Parses and validates a file list, and adds the location of each chunk to `locations`. Raises Corrupt."""
     entries: list[Entry] = []
     above: list[tuple[Parents, set[bytes]]] = [((), set())]  # the open directories, and the names in each
     for line in lines:
@@ -130,7 +130,8 @@ def decode(lines: Iterable[bytes], locations: dict[str, Location]) -> list[Entry
 
 
 def decode_pieces(fields: Any, size: int, locations: dict[str, Location]) -> list[Piece]:
-    """In order, and within `size`. Raises ValueError, TypeError."""
+    """Parses a file's pieces, which must be in order and within `size`, and adds them to `locations`. Raises
+    ValueError, TypeError."""
     pieces, end = [], 0
     for offset, length, chunk_id, pack, pack_offset, stored in fields:
         end = number(offset, size, least=end) + number(length, CHUNK_BYTES, least=1)
@@ -142,6 +143,7 @@ def decode_pieces(fields: Any, size: int, locations: dict[str, Location]) -> lis
 
 
 def number(value: object, most: int, *, least: int = 0) -> int:
+    """Returns the value if it is an integer from `least` to `most`. Raises ValueError otherwise."""
     if type(value) is not int or not least <= value <= most:
         raise ValueError
     return value
@@ -172,6 +174,7 @@ def _entry(fields: Any, parents: Parents, earlier: Sequence[Entry], locations: d
 
 
 def _string(value: str, bytes_max: int) -> bytes:
+    """Returns the Latin-1 bytes of a text. Raises ValueError if it is empty, is too long, or has a NUL."""
     if not 0 < len(value) <= bytes_max or "\0" in value:
         raise ValueError
     return value.encode("latin-1")

@@ -16,13 +16,15 @@ OTHER_KEYS: Final = b"_other_keys"  # the directory of the objects whose keys ar
 
 
 def current(listed: Sequence[Listed], prefix: str) -> list[Listed]:
+    """Returns the newest version of each object below the prefix, unless that is a delete marker."""
     newest = (history[0] for history in object_list.histories(listed))
-    return [each for each in newest if each.version.data_id and each.version.key.startswith(prefix)]
+    return [item for item in newest if item.version.data_id and item.version.key.startswith(prefix)]
 
 
 def entries(objects: Sequence[Listed], *, directory_time_ms: int) -> list[Entry]:
-    """A directory comes directly before its contents. No object is left out, and none leaves the top directory."""
-    paths = [(_path(each), each) for each in objects if not each.version.unreadable]
+    """Returns the objects as file entries, each directory directly before its contents. No readable object is left out,
+    and none leaves the top directory."""
+    paths = [(_path(listed), listed) for listed in objects if not listed.version.unreadable]
     directories = {path[:depth] for path, _ in paths for depth in range(1, len(path))}
     found: dict[tuple[bytes, ...], Entry] = {}
     for path, (version, pieces) in paths:
@@ -41,7 +43,7 @@ def entries(objects: Sequence[Listed], *, directory_time_ms: int) -> list[Entry]
 
 
 def _path(listed: Listed) -> tuple[bytes, ...]:
-    """Its last name is empty for the marker of a directory, as S3 consoles create it."""
+    """Returns an object's path as a file. Its last name is empty for a directory marker, as S3 consoles make it."""
     names = listed.version.key.encode().split(b"/")
     checked = names[:-1] if not names[-1] and not listed.version.size else names
     valid = all(name not in (b"", b".", b"..") and len(name) <= 255 and b"\0" not in name for name in checked)
@@ -51,5 +53,6 @@ def _path(listed: Listed) -> tuple[bytes, ...]:
 
 
 def _other(key: str) -> tuple[bytes, ...]:
+    """Returns the path below OTHER_KEYS for an object whose key cannot be its path."""
     name = f"{hashlib.sha256(key.encode()).hexdigest()[:16]}-{quote(key, safe='')[-200:]}"
     return manifest.ROOT, OTHER_KEYS, name.encode()

@@ -1,4 +1,4 @@
-"""The list of the objects in a bucket's snapshot, format 1. Stored snapshots must stay readable in every release.
+"""Encodes and reads a bucket snapshot's object list, format 1. Stored ones must stay readable in every release.
 
 One line of JSON for each version, by key, and newest first within a key. docs/snapshot-format.md has the fields.
 """
@@ -42,7 +42,7 @@ def encode(listed: Iterable[Listed], locations: Mapping[str, Location]) -> Itera
 
 
 def read(repository: Repository, root: Root) -> list[Listed]:
-    """Adds the location of each chunk to `root.locations`. Raises Corrupt."""
+    """Reads a snapshot's object list, and adds the location of each chunk to `root.locations`. Raises Corrupt."""
     found: list[Listed] = []
     partial = root.about is not None and root.about.partial
     for line in repository.lines(root):
@@ -60,5 +60,5 @@ def read(repository: Repository, root: Root) -> list[Listed]:
 
 
 def histories(listed: Iterable[Listed]) -> Iterator[list[Listed]]:
-    """The versions of each key, newest first."""
-    return (list(versions) for _, versions in itertools.groupby(listed, lambda each: each.version.key))
+    """Yields the versions of each key as one list, newest first."""
+    return (list(versions) for _, versions in itertools.groupby(listed, lambda item: item.version.key))

@@ -18,7 +18,7 @@ _TIME_MS_MAX: Final = 2**47
 
 
 def find(entries: Sequence[Entry], path: str) -> Entry:
-    """For a hard link, with the contents and metadata of its file. Raises NotFound (PathNotFound)."""
+    """Returns the entry at a path, for a hard link with its file's contents. Raises NotFound (PathNotFound)."""
     names = posixpath.normpath(f"/{path}").encode(errors="surrogateescape").split(b"/")
     wanted = (ROOT, *filter(None, names))
     for entry in entries:
@@ -32,17 +32,17 @@ def find(entries: Sequence[Entry], path: str) -> Entry:
 
 
 def listing(entries: Sequence[Entry], path: str) -> list[SnapshotFile]:
-    """The entries of a directory by name, or the file itself. Raises NotFound."""
+    """Returns the entries of a directory by name, or the file itself. Raises NotFound."""
     found = find(entries, path)
     below = found.path
-    listed = [each for each in entries if each.parents == below] if stat.S_ISDIR(found.mode) else [found]
-    return [_described(_resolved(each, entries)) for each in sorted(listed, key=lambda each: each.name)]
+    listed = [entry for entry in entries if entry.parents == below] if stat.S_ISDIR(found.mode) else [found]
+    return [_described(_resolved(entry, entries)) for entry in sorted(listed, key=lambda child: child.name)]
 
 
 def subtree(entries: Sequence[Entry], path: str, *, exact: bool) -> list[Entry]:
-    """The list of a volume that has only this path, at its top. A path that ends in no name, such as `/` or `a/.`,
-    stands for a directory's contents. Only with `exact` does the list have hard links, and then that directory
-    itself. Raises NotFound, InvalidArgument."""
+    """Returns the file list of a volume that has only this path, at its top. A path that ends in no name, such as `/`
+    or `a/.`, stands for a directory's contents. Only with `exact` does the list have hard links, and then that
+    directory itself. Raises NotFound, InvalidArgument."""
     top = find(entries, path)
     is_named, above = bool(last_name(path)), top.path
     if not is_named and not stat.S_ISDIR(top.mode):
@@ -60,6 +60,7 @@ def subtree(entries: Sequence[Entry], path: str, *, exact: bool) -> list[Entry]:
 
 
 def _resolved(entry: Entry, entries: Sequence[Entry]) -> Entry:
+    """Returns a hard link's entry with the contents and metadata of its file, and any other entry unchanged."""
     if entry.link is None:
         return entry
     return dataclasses.replace(entries[entry.link], parents=entry.parents, name=entry.name)

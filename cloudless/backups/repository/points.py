@@ -26,32 +26,36 @@ def as_of(found: Sequence[Stored], at_ms: int) -> list[Stored]:
     names may hold later writes."""
 
     def named(copies: Iterator[Stored]) -> set[Reference]:
+        """Returns the snapshots that these copies of apps name as their parts."""
         return {Reference(part.id, part.root) for copy in copies for part in copy.parts}
 
-    earlier = [each for each in found if each.about.taken_at_ms <= at_ms]
-    unfinished = named(each for each in found if each.about.taken_at_ms > at_ms) - named(iter(earlier))
-    return [each for each in earlier if each.reference not in unfinished]
+    earlier = [stored for stored in found if stored.about.taken_at_ms <= at_ms]
+    unfinished = named(stored for stored in found if stored.about.taken_at_ms > at_ms) - named(iter(earlier))
+    return [stored for stored in earlier if stored.reference not in unfinished]
 
 
 def named_by(found: Sequence[Stored], copy: Stored) -> Iterator[tuple[AppBackupSnapshot, Stored | None]]:
     """Yields each part of a point with its snapshot, or with None if the bucket does not have that."""
     for part in copy.parts:
-        yield part, next((each for each in found if each.reference == (part.id, part.root)), None)
+        yield part, next((stored for stored in found if stored.reference == (part.id, part.root)), None)
 
 
 def expired_volumes(found: Sequence[Stored], copy: Stored) -> list[str]:
     """Returns the volumes that have snapshots in this bucket, but no longer the one of this point."""
-    sources = {each.source for each in found}
+    sources = {stored.source for stored in found}
     missing = (part.volume for part, snapshot in named_by(found, copy) if snapshot is None)
     return [name for name in missing if f"{VOLUME}/{copy.about.namespace}/{name}" in sources]
 
 
 def newest_whole(found: Sequence[Stored], copy: Stored) -> Stored:
     """Returns the newest copy of the app, up to this one, that still has its snapshots; if none has, this one."""
-    earlier = (each for each in found if each.history == copy.history and each.reference <= copy.reference)
-    ordered = sorted(earlier, key=lambda each: each.reference, reverse=True)
-    whole = (each for each in ordered if not each.problem and not expired_volumes(found, each))
-    return next((each for each in whole if all(_has_list(one) for _, one in named_by(found, each) if one)), copy)
+    earlier = (stored for stored in found if stored.history == copy.history and stored.reference <= copy.reference)
+    ordered = sorted(earlier, key=lambda stored: stored.reference, reverse=True)
+    whole = (stored for stored in ordered if not stored.problem and not expired_volumes(found, stored))
+    return next(
+        (stored for stored in whole if all(_has_list(snapshot) for _, snapshot in named_by(found, stored) if snapshot)),
+        copy,
+    )
 
 
 def _has_list(snapshot: Stored) -> bool:
@@ -68,20 +72,21 @@ def data_of(found: Sequence[Stored], copy: Stored, source: str, *, created_at_ms
     because the fabric may have ended before it could record another point. Raises as `catalog.choose`."""
     kind, _, name = source.partition("/")
     own = [
-        each
-        for each in found
-        if each.source == f"{kind}/{copy.about.namespace}/{name}"
-        if created_at_ms in (0, each.about.source_created_at_ms)
+        stored
+        for stored in found
+        if stored.source == f"{kind}/{copy.about.namespace}/{name}"
+        if created_at_ms in (0, stored.about.source_created_at_ms)
     ]
-    part = next((each for each in copy.parts if (VOLUME, each.volume) == (kind, name)), None)
+    part = next((named_part for named_part in copy.parts if (VOLUME, named_part.volume) == (kind, name)), None)
     later = [
-        each
-        for each in own
-        if each.about.taken_at_ms > copy.about.taken_at_ms or (part is not None and each.reference.id > part.newest_id)
+        stored
+        for stored in own
+        if stored.about.taken_at_ms > copy.about.taken_at_ms
+        or (part is not None and stored.reference.id > part.newest_id)
     ]
-    named = [each for each in own if part is not None and each.reference == (part.id, part.root)]
-    earlier = [each for each in own if each not in later and (part is None or each.reference.id < part.id)]
-    is_exact |= any(each.history == copy.history and each.reference > copy.reference for each in found)
+    named = [stored for stored in own if part is not None and stored.reference == (part.id, part.root)]
+    earlier = [stored for stored in own if stored not in later and (part is None or stored.reference.id < part.id)]
+    is_exact |= any(stored.history == copy.history and stored.reference > copy.reference for stored in found)
     if later and not is_exact and named and not _has_list(later[-1]):
         warning = f"the later snapshot {later[-1].id} of {source} is damaged, so that of the restore point is used"
         return Paired(catalog.only(found, named, source), warning)
@@ -103,8 +108,8 @@ def data_of(found: Sequence[Stored], copy: Stored, source: str, *, created_at_ms
 
 
 def real_size(volume: AppBackupVolume, source: Stored | None) -> int:
-    """Returns 0 for a volume that grows as it fills. A deployment states the size of its files again, although a volume
-    that was resized keeps its space."""
+    """Returns the size that a restored volume needs, or 0 if it grows as it fills. A deployment states the size of its
+    files again, although a volume that was resized keeps its space."""
     if not volume.spec.size_bytes:
         return 0
     return max(volume.spec.size_bytes, volume.size_bytes, source.about.volume_size_bytes if source else 0)
@@ -117,9 +122,9 @@ def lacking(found: Sequence[Stored], copy: Stored, *, is_exact: bool) -> list[st
     for volume in backup.volumes:
         if volume.has_snapshots and backup.location in ("", volume.location):
             source = f"{VOLUME}/{copy.about.namespace}/{(name := volume.metadata.name)}"
-            own = [each for each in found if each.source == source]
-            own = [each for each in own if volume.created_at_ms in (0, each.about.source_created_at_ms)]
-            has_later = not is_exact and any(each.about.taken_at_ms > copy.about.taken_at_ms for each in own)
+            own = [stored for stored in found if stored.source == source]
+            own = [stored for stored in own if volume.created_at_ms in (0, stored.about.source_created_at_ms)]
+            has_later = not is_exact and any(stored.about.taken_at_ms > copy.about.taken_at_ms for stored in own)
             is_unnamed = bool(copy.parts) and all(part.volume != name for part in copy.parts)
             names += [name] if not own or ((name in gone or is_unnamed) and not has_later) else []
     return names

@@ -1,4 +1,4 @@
-"""A worker's progress report on its task."""
+"""Defines a worker's progress report on its task."""
 
 from __future__ import annotations
 

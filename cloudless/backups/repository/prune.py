@@ -18,8 +18,8 @@ _OURS: Final = re.compile(r"(?:packs|roots)/([0-9]{19})-[0-9a-f]{16,64}")
 
 
 def prune(repository: Repository, *, horizon: int, keep: Sequence[Reference]) -> int:
-    """Returns the bytes freed. Idempotent. If the root of a kept snapshot is unreadable, it raises Corrupt and deletes
-    nothing: a later snapshot may use that root's packs."""
+    """Deletes the unused roots and packs from before `horizon`, and returns the bytes freed. Idempotent. If the root of
+    a kept snapshot is unreadable, it raises Corrupt and deletes nothing: a later snapshot may use that root's packs."""
     running = {snapshot.id for snapshot in keep if not snapshot.root}
     needed: set[str] = set()
     for snapshot in keep:

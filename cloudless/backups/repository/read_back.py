@@ -36,8 +36,8 @@ class Known(NamedTuple):
 
 @dataclass(eq=False)
 class Reading:
-    """One listing of a repository. `earlier` is `known` of the previous reading, and `suspects` are the packs that any
-    reading has found altered."""
+    """Checks snapshots against one listing of a repository. `earlier` is `known` of the previous reading, and
+    `suspects` are the packs that any reading has found altered."""
 
     repository: Callable[[], Repository]
     stamps: Stamps
@@ -50,7 +50,8 @@ class Reading:
         self._altered: set[str] = set()
 
     def find(self, snapshot: Reference) -> Finding:
-        """Call it for the oldest snapshot first. Blocks. Raises OtherKey, and the errors of the bucket."""
+        """Returns which of a snapshot's objects, if any, is missing or altered. Call it for the oldest snapshot first.
+        Blocks. Raises OtherKey, and the errors of the bucket."""
         if snapshot.object_name not in self.stamps:
             return Finding(snapshot.object_name)
         known = self.earlier.get(snapshot)
@@ -62,9 +63,11 @@ class Reading:
         return known.finding
 
     def _digest(self, names: array[int]) -> int:
+        """Returns a hash of the current sizes and times of the objects with these name hashes."""
         return hash(tuple(map(self._by_hash.get, names)))
 
     def _read(self, snapshot: Reference) -> tuple[Collection[str], Finding]:
+        """Downloads a snapshot's root, checks its packs, and returns their names and the finding."""
         try:
             root = self.repository().root(snapshot)
         except OtherKey:
@@ -83,9 +86,9 @@ class Reading:
     def _first_altered(self, root: Root, suspects: Collection[str]) -> str:
         if not suspects:
             return ""
-        repository, sizes = self.repository(), {each.id: each.size for each in root.manifest}
+        repository, sizes = self.repository(), {piece.id: piece.size for piece in root.manifest}
         with contextlib.suppress(Corrupt):  # the chunks of the list are checked below
             sizes |= repository.chunk_sizes(root) if sum(sizes.values()) <= _LIST_BYTES_MAX else {}
-        sizes = {one: size for one, size in sizes.items() if PACKS + root.locations[one].pack in suspects}
-        bad = (one for one, data in repository.salvage(sizes, root.locations) if isinstance(data, Corrupt))
-        return next((PACKS + root.locations[one].pack for one in bad), "")
+        sizes = {chunk: size for chunk, size in sizes.items() if PACKS + root.locations[chunk].pack in suspects}
+        bad = (chunk for chunk, data in repository.salvage(sizes, root.locations) if isinstance(data, Corrupt))
+        return next((PACKS + root.locations[chunk].pack for chunk in bad), "")

@@ -1,4 +1,4 @@
-"""The objects of one volume's snapshots, format 1. Stored snapshots must stay readable in every release.
+"""Reads and writes the objects of one volume's snapshots, format 1, which must stay readable in every release.
 
     packs/ID-RANDOM   chunks in the format of `cipher`, one after another
     roots/ID-DIGEST   "CLSN", format (1 byte), then frames: plain size, stored size (4 bytes each), chunk
@@ -51,7 +51,7 @@ _GAP_BYTES_MAX: Final = 64 * 2**10  # downloading a gap of this size is cheaper 
 
 
 class Objects(Protocol):
-    """The part of `S3Directory` that snapshots use."""
+    """Declares the part of `S3Directory` that snapshots use."""
 
     def put(self, name: str, data: bytes) -> None: ...
 
@@ -93,7 +93,7 @@ class ListedChunk(msgspec.Struct, array_like=True, gc=False):
 
 
 class Line(msgspec.Struct, gc=False, rename={"chunks": "c", "link": "h"}):
-    """What a writer needs of a line of its parent's list. It decodes ten times faster than an entry."""
+    """Holds what a writer needs of a line of its parent's list. It decodes ten times faster than an entry."""
 
     chunks: tuple[ListedChunk, ...] = ()
     link: Any = None
@@ -104,7 +104,8 @@ class OtherKey(Corrupt):
 
 
 class Repository:
-    """Every method blocks, and raises Corrupt (SnapshotCorrupt) and the errors of `objects`."""
+    """Reads the snapshots in one repository. Every method blocks, and raises Corrupt (SnapshotCorrupt) and the errors
+    of `objects`."""
 
     def __init__(self, objects: Objects, key: bytes) -> None:
         self.objects = objects
@@ -135,10 +136,10 @@ class Repository:
             yield from self._cut(bytes(pending))
 
     def _cut(self, data: bytes) -> list[bytes]:
-        return [data] if len(data) <= _CHUNK_BYTES_MIN else [bytes(one.data) for one in self._chunker.cut_buf(data)]
+        return [data] if len(data) <= _CHUNK_BYTES_MIN else [bytes(chunk.data) for chunk in self._chunker.cut_buf(data)]
 
     def references(self) -> list[Reference]:
-        """The snapshots whose roots are in the bucket, by id."""
+        """Lists the snapshots whose roots are in the bucket, by id."""
         return references_in(self.objects.sizes(ROOTS))
 
     def root(self, snapshot: Reference) -> Root:
@@ -167,11 +168,11 @@ class Repository:
         return Root(pieces, locations, packs, notes, about)
 
     def entries(self, root: Root) -> list[Entry]:
-        """The files of a volume's snapshot."""
+        """Returns the files of a volume's snapshot."""
         return manifest.decode(self.lines(root), root.locations)
 
     def chunk_sizes(self, root: Root) -> dict[str, int]:
-        """The plaintext size of each data chunk, by id, for a snapshot of any kind. Adds them to `root.locations`."""
+        """Returns the plaintext size of each data chunk of any snapshot, by id. Adds the chunks to `root.locations`."""
         sizes: dict[str, int] = {}
         for line in self.lines(root):
             try:
@@ -183,7 +184,7 @@ class Repository:
         return sizes
 
     def lines(self, root: Root) -> Iterator[bytes]:
-        """The snapshot's list. In every kind, a line is a JSON object, and its "c" is from `encode_pieces`."""
+        """Downloads a snapshot's list, and returns its lines: JSON objects, whose "c" is from `encode_pieces`."""
         try:
             chunks = dict(self.fetch({piece.id: piece.size for piece in root.manifest}, root.locations))
         except Corrupt as error:
@@ -194,7 +195,7 @@ class Repository:
         return io.BytesIO(b"".join(chunks[piece.id] for piece in root.manifest))
 
     def fetch(self, sizes: Mapping[str, int], locations: Mapping[str, Location]) -> Iterator[tuple[str, bytes]]:
-        """The verified plaintext of each chunk id in `sizes`, in the order of the packs."""
+        """Yields each chunk id in `sizes` with its verified plaintext, in the order of the packs."""
         for chunk_id, data in self.salvage(sizes, locations):
             if isinstance(data, Corrupt):
                 raise data
@@ -203,10 +204,10 @@ class Repository:
     def salvage(
         self, sizes: Mapping[str, int], locations: Mapping[str, Location]
     ) -> Iterator[tuple[str, bytes | Corrupt]]:
-        """Like `fetch`, but a chunk that is missing or altered yields its error, and the others follow."""
+        """Yields chunks like `fetch`, but a missing or altered one yields its error, and the others follow."""
 
         def download(ids: Sequence[str]) -> bytes:
-            first, end = locations[ids[0]], max(locations[one].offset + locations[one].size for one in ids)
+            first, end = locations[ids[0]], max(locations[chunk].offset + locations[chunk].size for chunk in ids)
             return self._get(PACKS + first.pack, end - first.offset, first.offset)
 
         def unpack(ids: Sequence[str], downloading: Future[bytes]) -> Iterator[tuple[str, bytes | Corrupt]]:
@@ -232,7 +233,7 @@ class Repository:
                 yield from unpack(*running.popleft())
 
     def contents(self, pieces: Iterator[Piece], locations: Mapping[str, Location]) -> Iterator[bytes | None]:
-        """The bytes of each piece, in order; None for one that is missing or altered."""
+        """Yields the bytes of each piece in order, or None for one that is missing or altered."""
         while True:
             window, size_bytes = [], 0
             while size_bytes < _WINDOW_BYTES and (piece := next(pieces, None)) is not None:
@@ -240,12 +241,13 @@ class Repository:
                 size_bytes += piece.size
             if not window:
                 return
-            chunks = dict(self.salvage({each.id: each.size for each in window}, locations))
-            for each in window:
-                data = chunks[each.id]
-                yield data if isinstance(data, bytes) and len(data) == each.size else None
+            chunks = dict(self.salvage({part.id: part.size for part in window}, locations))
+            for part in window:
+                data = chunks[part.id]
+                yield data if isinstance(data, bytes) and len(data) == part.size else None
 
     def _unframe(self, stored: bytes) -> bytearray:
+        """Decrypts and joins the frames of a stored root. Raises OtherKey if the key does not fit."""
         plain, at = bytearray(), len(_MAGIC + _FORMAT)
         while at < len(stored):
             size, stored_size = _FRAME.unpack_from(stored, at)
@@ -294,7 +296,7 @@ def references_in(names: Iterable[str]) -> list[Reference]:
 
 
 def _ranges(ids: Iterable[str], locations: Mapping[str, Location]) -> Iterator[list[str]]:
-    """Groups of chunks that one request fetches."""
+    """Yields the groups of nearby chunks in one pack that one request can fetch."""
     group: list[str] = []
     for chunk_id in sorted(ids, key=locations.__getitem__):
         if group:
@@ -335,7 +337,9 @@ class SnapshotWriter:
         lines = list(self._repository.lines(root))
         decoded = _decode_lines(lines)
         chunks = (chunk for line in decoded for chunk in line.chunks)
-        root.locations.update({each.id: Location(each.pack, each.pack_offset, each.stored_size) for each in chunks})
+        root.locations.update(
+            {chunk.id: Location(chunk.pack, chunk.pack_offset, chunk.stored_size) for chunk in chunks}
+        )
         present = self._repository.objects.sizes(PACKS)
         used = dict.fromkeys(root.packs, 0)
         for pack, _, size in root.locations.values():
@@ -348,7 +352,9 @@ class SnapshotWriter:
         if used.keys() <= self._pack_sizes.keys():
             self.locations |= root.locations
         else:
-            self.locations |= {one: where for one, where in root.locations.items() if where.pack in self._pack_sizes}
+            self.locations |= {
+                chunk: where for chunk, where in root.locations.items() if where.pack in self._pack_sizes
+            }
         return list(zip(lines, decoded, strict=True))
 
     def add(self, blocks: Iterable[bytes], offset: int = 0) -> list[Piece]:
@@ -420,10 +426,11 @@ class SnapshotWriter:
         return snapshot
 
     def flush(self) -> None:
-        """Returns when every chunk in `locations` is stored."""
+        """Uploads the current pack, and waits until every chunk in `locations` is stored."""
         self._flush(running_max=0)
 
     def _flush(self, *, running_max: int) -> None:
+        """Starts the upload of the current pack, and waits until at most `running_max` uploads run."""
         if self._pack:
             self._pack_sizes[self._pack_name] = len(self._pack)
             put = self._repository.objects.put

@@ -22,7 +22,7 @@ _KINDS: Final = {stat.S_IFREG: Kind.FILE, stat.S_IFDIR: Kind.DIRECTORY, stat.S_I
 
 @dataclasses.dataclass
 class Damaged:
-    """The files that `tar_stream` could not read in full. Each has zeros in place of what is unreadable."""
+    """Lists the files that `tar_stream` could not read in full. Each has zeros in place of what is unreadable."""
 
     files: list[Entry] = dataclasses.field(default_factory=list)
     # Those whose header was written before the damage was found, with the name that they should have had.
@@ -37,8 +37,9 @@ def tar_stream(
     *,
     marks_all: bool = False,
 ) -> Iterator[bytes]:
-    """Names are relative to the volume's top, which is `./`. Adds to `damaged`. With `marks_all`, the rest of a large
-    file is downloaded twice, so that none is `unmarked`. Raises BadArchive, and the errors of the repository."""
+    """Yields a tar archive of the entries, relative to the volume's top, `./`, and adds to `damaged`. With `marks_all`,
+    the rest of a large file is downloaded twice, so that none is `unmarked`. Raises BadArchive, and the errors of the
+    repository."""
     contents = repository.contents((piece for entry in entries for piece in entry.pieces), locations)
     taken, written, broken = {entry.path for entry in entries}, list(entries), set[int]()
     for index, entry in enumerate(entries):
@@ -59,11 +60,12 @@ def tar_stream(
 
 
 def _count_ahead(pieces: Sequence[Piece]) -> int:
+    """Returns how many of the first pieces fit into AHEAD_BYTES."""
     return sum(total <= AHEAD_BYTES for total in itertools.accumulate(piece.size for piece in pieces))
 
 
 def _file(header: tarstream.Entry, entry: Entry, contents: Iterator[bytes | None]) -> Generator[bytes, None, bool]:
-    """Returns whether all of it was readable."""
+    """Yields one file's tar header and data, with zeros for unreadable pieces. Returns whether all were readable."""
     ranges = coalesced(_ranges(entry.pieces))
     stored_bytes = sum(length for _, length in ranges)
     sparse = Sparse(entry.size, ranges) if stored_bytes < entry.size else None

@@ -28,7 +28,7 @@ class Verifier:
         self._known: defaultdict[Location, dict[tuple[str, int], str]] = defaultdict(dict)
 
     def verify(self, snapshot: Reference, on_progress: Callable[[int, int], object]) -> Verdict:
-        """`on_progress` gets the bytes done and to do."""
+        """Checks all chunks of a snapshot, and returns what is damaged. `on_progress` gets the bytes done and to do."""
         try:
             root = self._repository.root(snapshot)
             bad = self._bad_chunks(root, on_progress)
@@ -42,18 +42,18 @@ class Verifier:
 
     def _bad_chunks(self, root: Root, on_progress: Callable[[int, int], object]) -> dict[str, str]:
         sizes, locations = self._repository.chunk_sizes(root), root.locations
-        new = {one: size for one, size in sizes.items() if (one, size) not in self._known[locations[one]]}
+        new = {chunk: size for chunk, size in sizes.items() if (chunk, size) not in self._known[locations[chunk]]}
         done_bytes, total_bytes = 0, sum(new.values())
         for chunk_id, data in self._repository.salvage(new, locations):
             self._known[locations[chunk_id]][chunk_id, new[chunk_id]] = "" if isinstance(data, bytes) else data.message
             done_bytes += new[chunk_id]
             on_progress(done_bytes, total_bytes)
-        return {one: why for one, size in sizes.items() if (why := self._known[locations[one]][one, size])}
+        return {chunk: why for chunk, size in sizes.items() if (why := self._known[locations[chunk]][chunk, size])}
 
     def _touched(self, root: Root, bad: dict[str, str]) -> tuple[list[str], list[str]]:
-        """The names that the chunks touch, and those that the snapshot has never had."""
+        """Returns the files or keys that use a bad chunk, and the keys whose contents the snapshot has never had."""
         if root.about is None or root.about.kind == VOLUME:
-            return [damage.shown(each) for each in damage.touched(self._repository.entries(root), bad)], []
+            return [damage.shown(entry) for entry in damage.touched(self._repository.entries(root), bad)], []
         listed = object_list.read(self._repository, root) if root.about.kind == BUCKET else []
-        keys = [damage.printable(each.key) for each, pieces in listed if any(piece.id in bad for piece in pieces)]
-        return keys, [damage.printable(each.key) for each, _ in listed if each.unreadable]
+        keys = [damage.printable(version.key) for version, pieces in listed if any(piece.id in bad for piece in pieces)]
+        return keys, [damage.printable(version.key) for version, _ in listed if version.unreadable]

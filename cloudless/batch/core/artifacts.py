@@ -1,4 +1,4 @@
-"""The names of artifacts, and how writers and readers cut them into parts. Pure.
+"""Defines the names of artifacts, and how writers and readers cut them into parts. Pure.
 
 An artifact is written once, and holds one or more contents in a row. A `Span` names one of them.
 
@@ -28,17 +28,17 @@ _SPAN: Final = re.compile(rf"({NAME.pattern}):([0-9]{{1,15}}):([0-9]{{1,15}}):([
 
 
 def group_of(run_uid: str) -> str:
-    """The group of a run's results and checkpoints."""
+    """Returns the artifact group of a run's results and checkpoints."""
     return NODE_GROUP_PREFIX + run_uid
 
 
 def step_group(run_id: int, token: int, step_key: str) -> str:
-    """The group of a job step's checkpoints: the same for all attempts of one visit."""
+    """Returns the artifact group of a job step's checkpoints, which is the same for all attempts of one visit."""
     return f"{NODE_GROUP_PREFIX}step-{run_id}-{token}-{hashlib.sha256(step_key.encode()).hexdigest()[:12]}"
 
 
 class Digest:
-    """The first 128 bits of SHA-256."""
+    """Computes the first 128 bits of SHA-256."""
 
     def __init__(self) -> None:
         self._hash = hashlib.sha256()
@@ -64,6 +64,7 @@ class Span(NamedTuple):
 
     @classmethod
     def supplied(cls, group: str, size: int, digest: str) -> Span:
+        """Returns the span of a supplied artifact, which is named after the digest of its only content."""
         return cls(f"{group}/{digest}", 0, size, digest)
 
     @property
@@ -78,7 +79,7 @@ class Span(NamedTuple):
         return self.name.partition("/")[0]
 
     def ranges(self) -> Iterator[tuple[int, int, int]]:
-        """The part, the offset in it and the length of each read."""
+        """Yields the part, the offset in it and the length of each read that the span needs."""
         position, end = self.offset, self.offset + self.size
         while position < end:
             part, offset = divmod(position, PART_BYTES)
@@ -87,7 +88,7 @@ class Span(NamedTuple):
             position += length
 
     def check(self, read: Digest) -> None:
-        """Raises NotFound: a damaged artifact is as good as none."""
+        """Raises NotFound if what was read has another digest: a damaged artifact is as good as none."""
         if str(read) != self.digest:
             raise NotFound(f"artifact {self.name} is damaged", reason=MISSING)
 
@@ -102,6 +103,7 @@ class Packer:
         self._pending, self._digest = bytearray(), Digest()
 
     def add(self, data: bytes) -> list[tuple[int, bytes]]:
+        """Appends data, and returns the parts that are now full."""
         self._pending += data
         self._digest.update(data)
         self.size += len(data)
@@ -113,6 +115,7 @@ class Packer:
         return span
 
     def rest(self) -> list[tuple[int, bytes]]:
+        """Returns the last, incomplete part, if there is one."""
         return [self._cut()] if self._pending else []
 
     def _cut(self) -> tuple[int, bytes]:

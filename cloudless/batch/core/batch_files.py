@@ -1,4 +1,4 @@
-"""What clients and agents agree on about the files of a batch's items. Pure.
+"""Defines what clients and agents agree on about the files of a batch's items. Pure.
 
 An item works in a view: a private tree that mirrors the part of the user's file system which went along. The archives
 that fill it name each entry by its absolute path. A result names each entry relative to the working directory.
@@ -31,7 +31,7 @@ _ABOVE: Final = re.compile(r"up([1-9][0-9]?)")
 
 
 class Notes(msgspec.Struct, omit_defaults=True):
-    """What an item has done besides writing files."""
+    """Lists what an item has done besides writing files."""
 
     deleted: list[str] = []
     dated: dict[str, int] = {}  # files of which only the time has changed, with that time in nanoseconds
@@ -40,18 +40,18 @@ class Notes(msgspec.Struct, omit_defaults=True):
     incomplete: list[str] = []  # files with an attribute or a hard link, which does not come back
 
     def encode(self) -> bytes:
-        """The standard library's encoder is used because a file's name need not be Unicode."""
+        """Returns the notes as JSON, from the standard library's encoder, because a file's name need not be Unicode."""
         return json.dumps({name: getattr(self, name) for name in self.__struct_fields__}).encode()
 
 
 def notes_of(data: bytes) -> Notes:
-    """Ignores the fields of a newer node. Raises BadArchive."""
+    """Parses the notes of a result, and ignores the fields of a newer node. Raises BadArchive."""
     with contextlib.suppress(ValueError, TypeError, AttributeError, RecursionError):
         fields = {name: value for name, value in json.loads(data).items() if name in Notes.__struct_fields__}
         notes = Notes(**fields)
         is_shaped = all(isinstance(value, type(getattr(Notes(), name))) for name, value in fields.items())
-        has_paths = all(isinstance(each, str) and "\0" not in each for value in fields.values() for each in value)
-        has_times = all(isinstance(each, int) and abs(each) < 2**63 for each in notes.dated.values())
+        has_paths = all(isinstance(path, str) and "\0" not in path for value in fields.values() for path in value)
+        has_times = all(isinstance(time_ns, int) and abs(time_ns) < 2**63 for time_ns in notes.dated.values())
         if is_shaped and has_paths and has_times:
             return notes
     raise tarstream.BadArchive("the notes of the result are not valid")

@@ -1,4 +1,4 @@
-"""The names by which every agent and the scheduler know batches, apart from the code that few of them need."""
+"""Defines the names by which every agent and the scheduler know batches, apart from code that few of them need."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What clients, coordinators and agents agree on about the batch steps of workflows. Pure."""
+"""Defines what clients, coordinators and agents agree on about the batch steps of workflows. Pure."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ _VARIABLE: Final = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
 
 
 class Item(msgspec.Struct, frozen=True, omit_defaults=True):
-    """One input. Runs store it, and a thousand must fit into one value, so the keys are short."""
+    """Describes one input. Runs store it, and a thousand must fit into one value, so the keys are short."""
 
     text: str = msgspec.field(name="v")  # what {} stands for
     number: int = msgspec.field(name="n", default=0)
@@ -45,12 +45,12 @@ class Item(msgspec.Struct, frozen=True, omit_defaults=True):
 
     @property
     def has_files(self) -> bool:
-        """Whether a node has to download anything for it."""
+        """Returns whether a node has to download anything for the item."""
         return bool(self.file or self.object or self.stdin or self.tree)
 
 
 class Output(msgspec.Struct, frozen=True, omit_defaults=True):
-    """The output of an item that succeeded, and the `info` of a failed attempt. `artifact` is a span, or empty."""
+    """Holds the output of an item that succeeded, or the `info` of a failed attempt. `artifact` is a span, or empty."""
 
     node: str = ""
     ms: int = 0
@@ -58,7 +58,7 @@ class Output(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 def item_of(text: str) -> Item:
-    """From JSON. Any other value than an `Item` is its own text."""
+    """Parses an item from JSON. Any other value than an `Item` becomes an item's text."""
     try:
         return msgspec.json.decode(text, type=Item)
     except msgspec.ValidationError:
@@ -67,7 +67,7 @@ def item_of(text: str) -> Item:
 
 
 def violations(each: BatchCommand) -> Iterator[tuple[str, str, str]]:
-    """The field, the message and the remedy."""
+    """Yields the field, the message and the remedy of each problem in a batch command."""
     try:
         Invoker(each)
     except InvalidArgument as error:
@@ -82,8 +82,8 @@ def violations(each: BatchCommand) -> Iterator[tuple[str, str, str]]:
     for key, value in (amounts | {"scratch": each.scratch_bytes}).items():
         if value < 0:
             yield key, "must not be negative", ""
-    spans = [("files", each.files), *(("packages", one) for one in each.packages.values())]
-    for key, text in (*spans, *(("programs", one) for one in each.programs.values())):
+    spans = [("files", each.files), *(("packages", span) for span in each.packages.values())]
+    for key, text in (*spans, *(("programs", span) for span in each.programs.values())):
         try:
             if text:
                 Span.parse(text)
@@ -92,12 +92,12 @@ def violations(each: BatchCommand) -> Iterator[tuple[str, str, str]]:
 
 
 def image_platform(platform: str) -> str:
-    """The key of the packages for a user's image, on a node whose own Python has this platform."""
+    """Returns the key of the packages for a user's image, on a node whose own Python has this platform."""
     return f"image-{platform.split('-')[1]}"
 
 
 def slots_of(each: BatchCommand, *, cpu_millis: int, memory_bytes: int) -> int:
-    """How many items run at a time on a node that lends this much."""
+    """Returns how many items run at a time on a node that lends this much."""
     by_cpu = round(cpu_millis / (each.cpu_millis or 1000))
     by_memory = memory_bytes // each.memory_bytes if each.memory_bytes else by_cpu
     return each.slots or max(1, min(by_cpu, by_memory, SLOTS_MAX))

@@ -8,7 +8,7 @@ from typing import Final, NamedTuple
 
 
 class _Interpreter(NamedTuple):
-    """Patterns for its name, the option before a script, an option that holds one, and other options with a value."""
+    """Holds patterns for a program's name, the option before a script, one that holds it, and others with a value."""
 
     name: str
     script: str
@@ -31,7 +31,8 @@ _INTERPRETERS: Final = (
 
 
 def scripts(words: Sequence[str]) -> Iterator[tuple[int, str]]:
-    """The position of each word that an interpreter runs, with its name. It may follow a wrapper, such as env."""
+    """Yields the position of each word that an interpreter runs, with its name. It may follow a wrapper, such as
+    env."""
     current, name, armed, is_value = None, "", False, False
     for index, word in enumerate(words):
         if is_value:
@@ -47,5 +48,5 @@ def scripts(words: Sequence[str]) -> Iterator[tuple[int, str]]:
         else:
             program = word.rpartition("/")[2]
             other = current if current is not None and current.permutes else None
-            current = next((each for each in _INTERPRETERS if re.fullmatch(each.name, program)), other)
+            current = next((known for known in _INTERPRETERS if re.fullmatch(known.name, program)), other)
             name = name if current is other else program

@@ -18,14 +18,14 @@ Rows: TypeAlias = Sequence[Sequence[str]]
 
 
 class Invocation(NamedTuple):
-    """The arguments that an item executes, and the variables from which its shell scripts read their values."""
+    """Holds the arguments that an item executes, and the variables from which its shell scripts read their values."""
 
     words: Sequence[str]
     variables: Mapping[str, str]
 
 
 class Invoker:
-    """Raises InvalidArgument for a command that cannot be filled."""
+    """Fills a batch's command for each item. Raises InvalidArgument for a command that cannot be filled."""
 
     def __init__(self, each: BatchCommand) -> None:
         if each.form and each.form not in value_lists.FORMS:

@@ -1,4 +1,4 @@
-"""The placeholders of GNU parallel in the command of a batch. Pure.
+"""Handles the placeholders of GNU parallel in the command of a batch. Pure.
 
 An input is never read as code. In a plain word it is part of one argument, and a shell script gets it by a variable.
 Where the command would read it a second time, as in arithmetic or a nested shell, only plain inputs are accepted.
@@ -42,8 +42,8 @@ _EXTENSION: Final = re.compile(r"\.[^/.]*\Z")
 
 
 class Template(NamedTuple):
-    """`scripts`: the positions of words that are shell scripts, and already read their inputs from `variables`.
-    `is_evaluated`: a placeholder is where its value may be read as code."""
+    """Holds a command's words. `scripts`: the positions of words that are shell scripts, and already read their inputs
+    from `variables`. `is_evaluated`: a placeholder is where its value may be read as code."""
 
     words: tuple[str, ...]
     scripts: frozenset[int]
@@ -76,7 +76,7 @@ def variable_of(placeholder: str) -> str:
 
 
 def is_script(command: Sequence[str]) -> bool:
-    """Whether the command is one word with shell syntax."""
+    """Returns whether the command is one word with shell syntax."""
     return len(command) == 1 and _SHELL_SYNTAX.search(command[0]) is not None
 
 
@@ -96,7 +96,8 @@ def words_of(command: Sequence[str], *, appends: bool = True) -> list[str]:
 
 
 def template_of(arguments: Sequence[str]) -> Template:
-    """Takes the result of `words_of`. Raises InvalidArgument."""
+    """Builds the template for the result of `words_of`, whose scripts read values from variables. Raises
+    InvalidArgument."""
     words = list(arguments)
     positions, variables, is_evaluated = set(), {"{}"}, _is_in_code(words)
     for index, interpreter in scripts(words):
@@ -118,6 +119,7 @@ def template_of(arguments: Sequence[str]) -> Template:
 
 
 def _reference(placeholder: str, quote: str) -> str:
+    """Returns the shell text that reads a placeholder's variable, where `quote` is open."""
     name = variable_of(placeholder)
     return {"": f'"${name}"', '"': f"${{{name}}}", "'": f"'\"${name}\"'"}[quote]
 
@@ -139,7 +141,7 @@ def spelled(words: Sequence[str], values: Mapping[str, str]) -> list[str]:
 
 
 def _is_in_code(words: Sequence[str]) -> bool:
-    """Whether an input is among other text in an argument of a program that takes code, such as awk."""
+    """Returns whether an input is among other text in an argument of a program that takes code, such as awk."""
     code = {index for index, _ in scripts(words)}
     takes_code = any(_TAKES_CODE.search(word) for index, word in enumerate(words) if index not in code)
     mixed = (word for index, word in enumerate(words) if index not in code and _OF_INPUT.search(word))
@@ -147,14 +149,14 @@ def _is_in_code(words: Sequence[str]) -> bool:
 
 
 def _passes_on_code(script: str) -> bool:
-    """Whether a shell script has a placeholder in code that it gives to another program, or evaluates itself."""
+    """Returns whether a shell script has a placeholder in code that it gives to another program, or evaluates."""
     if (found := _EVALUATING.search(script)) and _PLACEHOLDER.search(script, found.start()):
         return True
-    return any(_has_code_argument(each) for each in _substitutions(script) if _PLACEHOLDER.search(each))
+    return any(_has_code_argument(code) for code in _substitutions(script) if _PLACEHOLDER.search(code))
 
 
 def _substitutions(script: str) -> Iterator[str]:
-    """The script, and the text of each $(...) in it, where quotes begin anew. Each is without the ones inside it."""
+    """Yields the script, and the text of each $(...) in it, where quotes begin again. Each lacks those inside it."""
     levels, closes = [""], list[bool]()
     for token in _SHELL_TOKEN.findall(script):
         if token == ")" and closes and closes.pop():  # noqa: S105
@@ -214,7 +216,8 @@ def _pieces(script: str) -> tuple[tuple[str, str | None], ...] | None:
 
 
 def _substituted(script: str, spell: Callable[[str, str], str]) -> str | None:
-    """`spell` takes a placeholder and the open quote. Returns None if the script would evaluate a placeholder."""
+    """Returns the script with each placeholder replaced by `spell(placeholder, open quote)`, or None if the script
+    would evaluate one."""
     if (pieces := _pieces(script)) is None:
         return None
     return "".join(token if quote is None else spell(token, quote) for token, quote in pieces)

@@ -32,7 +32,7 @@ _WRITING_CALL: Final = re.compile(r"to_\w+|save\w*|\w*write\w*|export|dump|maked
 
 
 class Mention(NamedTuple):
-    """A text that may be a path of this machine."""
+    """Describes a text that may be a path of this machine."""
 
     path: str
     is_written: bool = False  # the command replaces that file without reading it
@@ -41,13 +41,14 @@ class Mention(NamedTuple):
 
 
 def in_command(words: Sequence[str]) -> Iterator[Mention]:
+    """Yields the possible paths in a command's words, including those inside shell code."""
     for before, word in itertools.pairwise(("", *words)):
-        yield from _in_word(word, before)
+        yield from _mentions_in_word(word, before)
         if re.search(r"[\s<>|;]", word):
-            yield from _in_shell(word)
+            yield from _mentions_in_shell_code(word)
 
 
-def _in_word(word: str, before: str) -> Iterator[Mention]:
+def _mentions_in_word(word: str, before: str) -> Iterator[Mention]:
     name, _, value = word.partition("=")
     found = [(word, before), (value, name), (word[2:] if re.match(r"-\w", word) else word.removeprefix("@"), word[:2])]
     for text, flag in dict(reversed(found)).items():
@@ -60,29 +61,29 @@ def _unquoted(token: str) -> str:
     return _QUOTED.sub(lambda found: found[1] or found[2] or found[3] or "", token)
 
 
-def _in_shell(text: str) -> Iterator[Mention]:
+def _mentions_in_shell_code(text: str) -> Iterator[Mention]:
     for before, token in itertools.pairwise(("", *_TOKEN.findall(text))):
         word = _unquoted(token)
-        yield from _in_word(word, before)
+        yield from _mentions_in_word(word, before)
         # Without a directory, it may be a pattern of `case`, or a product, and would match all that the user has here.
         if re.match(r"[^*?\[]*[^./*?\[]/.*[*?\[]", word) and word == token and (pattern := paths.unmapped(word)):
-            yield from (Mention(each, is_match=True) for each in itertools.islice(glob.iglob(pattern), _MATCHES_MAX))
+            yield from (Mention(match, is_match=True) for match in itertools.islice(glob.iglob(pattern), _MATCHES_MAX))
         elif word != token and " " in word:  # the code of another program
-            yield from (Mention(each) for each in _PLAIN.findall(word) if "." in each[1:] and each[0] not in "/~")
+            yield from (Mention(name) for name in _PLAIN.findall(word) if "." in name[1:] and name[0] not in "/~")
 
 
 def destinations(code: str) -> set[str]:
     """Returns the directories into which shell code copies or moves files."""
-    return {paths.unmapped(re.sub(r"(?<=/)[^/]*[{$].*", "", each)) for each in _DESTINATION.findall(code)} - {""}
+    return {paths.unmapped(re.sub(r"(?<=/)[^/]*[{$].*", "", target)) for target in _DESTINATION.findall(code)} - {""}
 
 
 def variables(code: str) -> set[str]:
     """Returns the variables of the environment that the code reads, and does not set."""
-    return {each for each in _VARIABLE.findall(code) if not re.search(rf"\b{each}=|\b(for|read) .*\b{each}\b", code)}
+    return {name for name in _VARIABLE.findall(code) if not re.search(rf"\b{name}=|\b(for|read) .*\b{name}\b", code)}
 
 
 def appends(code: str) -> bool:
-    """Whether the text of a command or a script may append to a file."""
+    """Returns whether the text of a command or a script may append to a file."""
     return _APPENDS.search(code) is not None
 
 
@@ -115,51 +116,53 @@ def is_python(path: Path) -> bool:
 
 
 def in_script(script: Path) -> Iterator[Mention]:
-    """A path may be relative to the working directory or to the script. Of `fonts/$name`, the directory counts."""
+    """Yields the possible paths in a script, relative to the working directory and to the script. Of `fonts/$name`, the
+    directory counts."""
     is_in_python = is_python(script)
-    for each in _in_python(script) if is_in_python else _in_other_script(script):
-        start = _DIRECTORY_BEFORE_VARIABLE.match(each.path)
-        if (path := start[0] if start else each.path).strip("./"):
-            each = each._replace(is_output=each.is_output or bool(_NAMES_OUTPUT.match(Path(path).name)))
-            yield each._replace(path=path)
+    for mention in _mentions_in_python(script) if is_in_python else _mentions_in_other_script(script):
+        start = _DIRECTORY_BEFORE_VARIABLE.match(mention.path)
+        if (path := start[0] if start else mention.path).strip("./"):
+            mention = mention._replace(is_output=mention.is_output or bool(_NAMES_OUTPUT.match(Path(path).name)))
+            yield mention._replace(path=path)
             if re.search(r"[./]", path) or is_in_python:
-                yield each._replace(path=str(script.parent / path.lstrip("/")))
+                yield mention._replace(path=str(script.parent / path.lstrip("/")))
 
 
-def _in_other_script(script: Path) -> Iterator[Mention]:
+def _mentions_in_other_script(script: Path) -> Iterator[Mention]:
     for line in re.sub(r"(?m)(^|\s)#.*", " ", text_of(script)).splitlines():
         # What follows `$DIR/` or `$(dirname "$0")/` is usually beside the script.
         line = re.sub(r"""(?!\$\{?HOME)\$(\w+|\{[^{}]*\}|\([^()]*\))(?="?/)""", ".", line)
         is_assignment = re.match(r"\s*(export )?\w+=", line)
-        for each in _in_shell(line):
-            if is_assignment or re.search(r"[./]", each.path) or not os.path.isdir(each.path):
-                yield each
+        for mention in _mentions_in_shell_code(line):
+            if is_assignment or re.search(r"[./]", mention.path) or not os.path.isdir(mention.path):
+                yield mention
 
 
-def _in_python(script: Path) -> Iterator[Mention]:
+def _mentions_in_python(script: Path) -> Iterator[Mention]:
     nodes = _nodes(script)
     # A name that a script compares with, or keeps in a list of files to skip, is not one that it opens.
-    unused = {id(inner) for each in nodes if _only_tests_names(each) for inner in ast.iter_child_nodes(each)}
+    unused = {id(inner) for node in nodes if _only_tests_names(node) for inner in ast.iter_child_nodes(node)}
     for parent in (
-        each
-        for each in nodes
-        if not _only_tests_names(each) and not (id(each) in unused and isinstance(each, ast.List | ast.Tuple | ast.Set))
+        node
+        for node in nodes
+        if not _only_tests_names(node) and not (id(node) in unused and isinstance(node, ast.List | ast.Tuple | ast.Set))
     ):
         # These hold keys and arguments, which only happen to be the names of directories.
         has_keys = isinstance(parent, ast.Subscript | ast.Dict | ast.List | ast.Tuple | ast.Set)
         called = getattr(parent, "func", None)
         function: str = getattr(called, "attr", "") or getattr(called, "id", "")
         has_keys |= function in ("get", "add_argument", "print", "getLogger", "argument", "option")
-        values = [each.value for each in ast.iter_child_nodes(parent) if isinstance(each, ast.Constant)]
-        texts = [each for each in values if isinstance(each, str) and 0 < len(each) <= _PATH_CHARS_MAX]
+        values = [child.value for child in ast.iter_child_nodes(parent) if isinstance(child, ast.Constant)]
+        texts = [value for value in values if isinstance(value, str) and 0 < len(value) <= _PATH_CHARS_MAX]
         is_written = bool(_WRITING_CALL.fullmatch(function) or (function == "open" and {"w", "wb"} & set(texts)))
         name = getattr(getattr(parent, "targets", [None])[0], "id", "")
-        for text in (each for each in texts if not has_keys or re.search(r"[./]", each)):
+        for text in (string for string in texts if not has_keys or re.search(r"[./]", string)):
             if path := paths.unmapped(text.lstrip("/") if isinstance(parent, ast.JoinedStr | ast.BinOp) else text):
                 yield Mention(path, is_written, bool(is_written or _NAMES_OUTPUT.search(f"{name} {text}")))
 
 
 def _only_tests_names(node: ast.AST) -> bool:
+    """Returns whether the syntax node is a comparison, or assigns a list of names to skip."""
     name = getattr(node.targets[0], "id", "") if isinstance(node, ast.Assign) else ""
     return isinstance(node, ast.Compare) or bool(re.search("skip|ignore|exclude", name, re.IGNORECASE))
 
@@ -167,7 +170,7 @@ def _only_tests_names(node: ast.AST) -> bool:
 def imports_of(script: Path) -> set[str]:
     """Returns the top-level names of the modules that a Python file imports."""
     nodes = _nodes(script)
-    names = [each.name for node in nodes if isinstance(node, ast.Import) for each in node.names]
+    names = [alias.name for node in nodes if isinstance(node, ast.Import) for alias in node.names]
     names += [node.module for node in nodes if isinstance(node, ast.ImportFrom) and node.module and not node.level]
     return {name.partition(".")[0] for name in names}
 
@@ -178,7 +181,7 @@ def text_of(script: Path) -> str:
 
 
 def _nodes(script: Path) -> list[ast.AST]:
-    """A file that this Python cannot parse may still run on the nodes, or fail there with its own message."""
+    """Returns all syntax nodes of a Python file, or none if it does not parse here: it may still run on a node."""
     try:
         with script.open("rb") as file:
             return list(ast.walk(ast.parse(file.read(_SOURCE_BYTES_MAX))))

@@ -20,7 +20,7 @@ _COMMON_BYTES_MIN: Final = 16 * 2**20
 
 
 class Own(NamedTuple):
-    """`inputs` are the files that the item is about, and `named` all paths that the command names for it."""
+    """Holds one item's files: `inputs` are those that it is about, and `named` all paths that the command names."""
 
     tree: trees.Tree
     inputs: frozenset[str] = frozenset()
@@ -35,6 +35,7 @@ def placed(item: Input, options: MapOptions) -> Input:
     the working directory, so that what is written beside it is among the results."""
 
     def value(text: str) -> str:
+        """Maps a value that is an absolute path of this machine into the item's view."""
         is_path = os.path.isabs(text) and paths.is_users(text, has_image=bool(options.image))
         return paths.mapped(text) if is_path else text
 
@@ -50,20 +51,21 @@ def placed(item: Input, options: MapOptions) -> Input:
 def input_paths(items: Iterable[Input]) -> Iterator[str]:
     """Yields the absolute path of each file or directory that is a value of an item."""
     for item in items:
-        values = {paths.unmapped(each) for row in item.rows for each in row}
-        yield from (os.path.abspath(each) for each in values if each and os.path.exists(each))
+        values = {paths.unmapped(value) for row in item.rows for value in row}
+        yield from (os.path.abspath(value) for value in values if value and os.path.exists(value))
         yield from (os.path.abspath(item.path),) if item.path else ()
 
 
 def common_paths(items: Sequence[Input]) -> list[str]:
     """Returns the large files that are a value of every item, such as the model in a sweep. They are sent only once."""
     common = set(input_paths(items[:1])) if len(items) > 1 and items[0].rows else set()
-    common = {each for each in common if os.path.isfile(each) and os.path.getsize(each) >= _COMMON_BYTES_MIN}
-    return sorted(each for each in common if all(each in input_paths([item]) for item in items))
+    common = {path for path in common if os.path.isfile(path) and os.path.getsize(path) >= _COMMON_BYTES_MIN}
+    return sorted(path for path in common if all(path in input_paths([item]) for item in items))
 
 
 class Finder:
-    """`inputs` is as for `payload_of`, and so is `is_visible`. `keeps_links`: see `Tree.with_links`."""
+    """Finds each item's own files. `inputs` is as for `payload_of`, and so is `is_visible`. `keeps_links`: see
+    `Tree.with_links`."""
 
     def __init__(
         self,
@@ -81,7 +83,7 @@ class Finder:
         self._here = os.getcwd()
 
     def own(self, item: Input) -> Own:
-        """Raises InvalidArgument."""
+        """Returns the files, inputs and named paths of one item. Raises InvalidArgument if it has too many files."""
         tree, inputs, named = trees.Tree(), set[str](), set[str]()
         if item.path is not None:
             tree.files[paths.view_path(paths.unmapped(item.text))] = path = os.path.abspath(item.path)
@@ -110,11 +112,11 @@ class Finder:
             named |= paths.behind_links(named - {""}, tree.links)
         if tree.links:
             inputs = {*map(paths.resolved, inputs), *(set(map(os.path.realpath, inputs)) & set(tree.files.values()))}
-        outside = frozenset(each for each in named | inputs if each and paths.is_outside(each))
+        outside = frozenset(place for place in named | inputs if place and paths.is_outside(place))
         return Own(tree, frozenset(inputs), outside) if tree or outside else NOTHING
 
     def _take_value(self, tree: trees.Tree, path: str) -> list[str]:
-        """Returns the files that the value stands for."""
+        """Adds the file or directory that a value names to the tree, and returns the files that it stands for."""
         if os.path.isfile(path) and self._is_visible(path):
             if paths.view_path(path) not in self._sent.tree.files:
                 tree.add(path)
@@ -123,10 +125,11 @@ class Finder:
             return []
         entries = list(itertools.islice(trees.walk([path], self._is_visible, whole=True), 2 * FILES_MAX + 1))
         tree.directories.add(path)
-        tree.add_contents(each for each in entries if paths.view_path(each.path) not in self._sent.tree.files)
-        return [each.path for each in entries if paths.view_path(each.path) in tree.files or each.is_symlink()]
+        tree.add_contents(entry for entry in entries if paths.view_path(entry.path) not in self._sent.tree.files)
+        return [entry.path for entry in entries if paths.view_path(entry.path) in tree.files or entry.is_symlink()]
 
     def _take_mention(self, tree: trees.Tree, path: str, *, is_written: bool) -> None:
+        """Adds a path that the command names to the tree, as a file, a stand-in or a directory."""
         name = paths.view_path(path)
         if name in tree.files or name in self._sent.tree.files or not self._is_visible(path):
             return
@@ -145,7 +148,7 @@ class Finder:
         directory, name = os.path.split(path)
         if directory not in self._by_stem:
             found = self._by_stem[directory] = defaultdict(list)
-            for each in os.scandir(directory):
-                if each.path not in self._inputs and each.name[0] != "." and each.is_file():
-                    found[each.name.partition(".")[0]].append(each.path)
+            for entry in os.scandir(directory):
+                if entry.path not in self._inputs and entry.name[0] != "." and entry.is_file():
+                    found[entry.name.partition(".")[0]].append(entry.path)
         return list(filter(self._is_visible, self._by_stem[directory].get(name.partition(".")[0], ())))[:_SIBLINGS_MAX]

@@ -48,23 +48,25 @@ def shown(path: str | Path) -> str:
 
 
 def is_hidden(path: str | Path) -> bool:
-    """Whether it is hidden, or in a hidden directory other than those that the working directory is in."""
+    """Returns whether the path is hidden, or in a hidden directory that does not hold the working directory."""
     absolute, here = Path(os.path.abspath(path)).parts, Path.cwd().parts
-    return any(each.startswith(".") and absolute[: at + 1] != here[: at + 1] for at, each in enumerate(absolute))
+    return any(part.startswith(".") and absolute[: at + 1] != here[: at + 1] for at, part in enumerate(absolute))
 
 
 def is_users(path: str, *, has_image: bool) -> bool:
-    """Whether an absolute path means this machine's file rather than the node's. One with two leading slashes never
-    does, which is how a user says so. Nor does one without a drive on Windows."""
+    """Returns whether an absolute path means this machine's file rather than the node's. One with two leading slashes
+    never does, which is how a user says so. Nor does one without a drive on Windows."""
     if path.startswith("//") or "\0" in path or not PurePath(path).is_absolute():
         return False
     plain = Path(os.path.normpath(path))
-    owns = (each for each in (Path.cwd(), Path.home()) if len(each.parts) > 2)
-    if any(plain.is_relative_to(each) for each in owns):
+    owns = (home for home in (Path.cwd(), Path.home()) if len(home.parts) > 2)
+    if any(plain.is_relative_to(home) for home in owns):
         return True
     if _SYSTEM.match(plain.as_posix()):
         return False
-    existing = next(each for each in (plain, *plain.parents) if os.path.exists(each) or each == each.parent)
+    existing = next(
+        ancestor for ancestor in (plain, *plain.parents) if os.path.exists(ancestor) or ancestor == ancestor.parent
+    )
     # An image may have its own /home/app or /data/model, so a directory of that name here is no evidence.
     return len(existing.parts) > (2 if has_image and existing != plain and existing.name != "tmp" else 1)
 
@@ -97,7 +99,7 @@ def with_mapped_paths(word: str, *, before: str = "", has_image: bool) -> str:
 
 
 def is_outside(path: str) -> bool:
-    """Whether an absolute path is neither the working directory nor in it."""
+    """Returns whether an absolute path is neither the working directory nor in it."""
     return not os.path.join(path, "").startswith(os.path.join(os.getcwd(), ""))
 
 
@@ -110,5 +112,5 @@ def resolved(path: str) -> str:
 def behind_links(named: Iterable[str], links: Mapping[str, str]) -> set[str]:
     """Returns where the named paths and the links of a view really are, unless that is hidden, as ~/.ssh is."""
     return (
-        {each for each in (*map(os.path.realpath, named), *links.values()) if not is_hidden(each)} if links else set()
+        {path for path in (*map(os.path.realpath, named), *links.values()) if not is_hidden(path)} if links else set()
     )

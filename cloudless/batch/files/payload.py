@@ -38,7 +38,7 @@ _MODULE: Final = re.compile(r"\bpython[0-9.]* (?:-[A-Za-ln-z]+ )*-[A-Za-ln-z]*m 
 
 @dataclass(slots=True)
 class Payload:
-    """`command` and `env` have the paths under which items see the files."""
+    """Holds the command and files that all items get. `command` and `env` have the paths as items see them."""
 
     command: tuple[str, ...]
     env: dict[str, str]
@@ -76,8 +76,8 @@ def payload_of(
     inputs: Collection[str] = (),
     is_visible: Callable[[str], bool] = lambda _: True,
 ) -> Payload:
-    """`inputs` has the absolute paths of the items' own files. A path that is not visible counts as absent. Raises
-    InvalidArgument."""
+    """Selects the files that all items get, and maps the command's paths. `inputs` has the absolute paths of the items'
+    own files. A path that is not visible counts as absent. Raises InvalidArgument."""
     has_image = bool(options.image)
     words = [
         paths.with_mapped_paths(word, before=" ".join(command[:index]), has_image=has_image)
@@ -98,7 +98,7 @@ def payload_of(
     if payload.absolute_path:
         payload.warnings.append(f"a script names {payload.absolute_path}, which nodes lack; pass it as an argument")
     unset = selection.variables & os.environ.keys() - env.keys()
-    if names := sorted(each for each in unset if not _OF_EVERY_SHELL.fullmatch(each)):
+    if names := sorted(name for name in unset if not _OF_EVERY_SHELL.fullmatch(name)):
         payload.warnings.append(f'items lack your variables {listed(names)}; pass one as -e {names[0]}="${names[0]}"')
     if options.merge:
         payload.tree = payload.tree.with_links()
@@ -116,20 +116,22 @@ class _Selection:
         self._projects: list[Path] = []  # the directories in which a script's word is enough to send a file
 
     def take_command(self) -> None:
+        """Adds the files that the command names, with their scripts' files, and gives a local script its
+        interpreter."""
         payload, words = self.payload, list(self.payload.command)
         program = paths.unmapped(words[0]) if words else ""
         # Without a slash it is a program on the PATH, which a local file may only happen to be named after.
         is_local = os.path.isfile(program) and ("/" in words[0] or program.endswith(".py"))
         arguments = [words[0] if is_local or " " in words[0] else "", *words[1:]] if words else []
         found = list(mentions.in_command([*arguments, *(f"{name}={value}" for name, value in payload.env.items())]))
-        files = [each.path for each in found if not each.is_written and os.path.isfile(each.path)]
-        files = [each for each in files if each.endswith(".py") or not paths.is_hidden(each) or each == program]
-        scripts = [Path(each) for each in files if self._is_visible(os.path.abspath(each))]
-        scripts = [each for each in scripts if mentions.is_script(each)]
+        files = [mention.path for mention in found if not mention.is_written and os.path.isfile(mention.path)]
+        files = [file for file in files if file.endswith(".py") or not paths.is_hidden(file) or file == program]
+        scripts = [Path(file) for file in files if self._is_visible(os.path.abspath(file))]
+        scripts = [script for script in scripts if mentions.is_script(script)]
         payload.script = next(filter(mentions.is_python, scripts), None)
         self._read_code(" ".join(words))
-        for each in scripts:
-            self._tree.add(str(each))
+        for script in scripts:
+            self._tree.add(str(script))
         for mention in found:
             self._take(mention, takes_directory=bool(scripts) or "/" in mention.path)
         if is_local:
@@ -142,19 +144,20 @@ class _Selection:
                 # A script from a download lacks the permission, and still runs.
                 words[:0] = _interpreter_of(Path(program)) if not os.access(program, os.X_OK) else ()
         payload.command = tuple(words)
-        for each in (one for one in scripts if one.suffix == ".sh"):
-            _check_line_ends(each)
+        for script in (path for path in scripts if path.suffix == ".sh"):
+            _check_line_ends(script)
         modules = _imported(set(_MODULE.findall(" ".join(words))), Path())
-        homes = (Path.cwd(), *(each.absolute().parent for each in scripts))
+        homes = (Path.cwd(), *(script.absolute().parent for script in scripts))
         self._projects = [
             home for home in map(Path, map(os.path.abspath, homes)) if not Path.home().is_relative_to(home)
         ]
         imported = _imported(mentions.imports_of(payload.script), payload.script.parent) if payload.script else ()
         self._take_scripts([*scripts, *modules])
-        payload.stated = {os.path.abspath(str(each)) for each in (*files, *modules, *imported)}
+        payload.stated = {os.path.abspath(str(file)) for file in (*files, *modules, *imported)}
         payload.stated &= set(self._tree.files.values())
 
     def _take_scripts(self, scripts: Iterable[Path]) -> None:
+        """Adds the scripts, and recursively the modules that they import and the files that they name."""
         todo = list(scripts)
         while todo and len(self._tree.files) <= FILES_MAX:
             if (path := os.path.abspath(script := todo.pop())) in self._scanned:
@@ -165,33 +168,36 @@ class _Selection:
                 continue
             self._read_code(code := mentions.text_of(script))
             self.payload.script_appends |= mentions.appends(code)
-            own = "|".join(re.escape(str(each)) for each in (Path.cwd(), Path.home()) if len(each.parts) > 2)
+            own = "|".join(re.escape(str(home)) for home in (Path.cwd(), Path.home()) if len(home.parts) > 2)
             if own and (found := re.search(rf"""(?m)^[^#\n]*?(({own})\b[^\s'";]*)""", code)):
                 self.payload.absolute_path = found[1][:200]
             if mentions.is_python(script):
-                todo += (each for each in _imported(mentions.imports_of(script), script.parent))
+                todo += (module for module in _imported(mentions.imports_of(script), script.parent))
             for mention in set(mentions.in_script(script)):
                 if self._take(mention, takes_directory=True, is_guess=True):
                     todo.append(Path(mention.path))
 
     def _read_code(self, code: str) -> None:
+        """Records the copy destinations and environment variables that the code names."""
         self._destinations.update(map(os.path.abspath, mentions.destinations(code)))
         self.variables |= mentions.variables(code)
 
     def _take(self, mention: Mention, *, takes_directory: bool, is_guess: bool = False) -> bool:
-        """Returns whether it is a file that goes along. `is_guess`: only a script names it."""
+        """Adds a mentioned path as a file, directory or stand-in, and returns whether it is a file that is sent.
+        `is_guess` means that only a script names it."""
         path = os.path.abspath(mention.path)
         if not is_guess or mention.path.startswith(("../", f"{Path.home()}/")):
             self.payload.named.add(path)
         if "*." in mention.path and len(fnmatch.filter(itertools.islice(self._inputs, 1000), path)) > 1:
             what = f"for an item, {mention.path} matches only its own inputs; -N gives it several"
-            self.payload.warnings += [what] * (what not in self.payload.warnings)
+            if what not in self.payload.warnings:
+                self.payload.warnings.append(what)
         if not self._is_visible(path) or Path.cwd().is_relative_to(path):
             return False
         # A script may name any of the user's files in a branch that never runs.
-        is_foreign = is_guess and not any(Path(path).is_relative_to(each) for each in self._projects)
+        is_foreign = is_guess and not any(Path(path).is_relative_to(project) for project in self._projects)
         if not os.path.exists(path):
-            above = next(each for each in Path(path).parents if os.path.isdir(each) or each == each.parent)
+            above = next(parent for parent in Path(path).parents if os.path.isdir(parent) or parent == parent.parent)
             if not paths.is_hidden(above) and self._is_visible(str(above)) and above != Path.cwd():
                 self._tree.directories.add(str(above))
         elif paths.is_hidden(path) or ((is_guess or mention.is_match) and trees.is_credential(path)):
@@ -215,28 +221,29 @@ class _Selection:
             self._tree.stand_ins.add(path)
 
     def _take_directory(self, path: str) -> bool:
-        """A directory goes along only if it looks like a model's or a script's data: not large, and without inputs."""
+        """Adds a directory's files if it looks like data (not large, and without inputs). Returns whether it did."""
         if Path.home().is_relative_to(path) or len(Path(path).parts) < 3:
             return False
         entries = list(itertools.islice(trees.walk([path], self._is_visible), _GUESSED_FILES_MAX + 1))
-        if len(entries) > _GUESSED_FILES_MAX or any(each.path in self._inputs for each in entries):
+        if len(entries) > _GUESSED_FILES_MAX or any(entry.path in self._inputs for entry in entries):
             return False
-        if sum(each.stat().st_size for each in entries) > _GUESSED_BYTES_MAX:
+        if sum(entry.stat().st_size for entry in entries) > _GUESSED_BYTES_MAX:
             return False
         self._tree.add_contents(entries)
         return True
 
     def take_included(self, include: Sequence[str | Path]) -> None:
-        for each in map(os.path.abspath, include):
-            if not os.path.exists(each):
-                what = f"--include: {paths.shown(each)} does not exist"
+        """Adds the paths of --include. Raises InvalidArgument if one is missing or the payload is too large."""
+        for included in map(os.path.abspath, include):
+            if not os.path.exists(included):
+                what = f"--include: {paths.shown(included)} does not exist"
                 raise InvalidArgument(what, reason="BadInput", remedy="check its path")
-            self.payload.named.add(each)
-            if os.path.isdir(each):
-                self._tree.directories.add(each)
-                self._tree.add_listed(itertools.islice(trees.walk([each], self._is_visible), 2 * FILES_MAX + 1))
+            self.payload.named.add(included)
+            if os.path.isdir(included):
+                self._tree.directories.add(included)
+                self._tree.add_listed(itertools.islice(trees.walk([included], self._is_visible), 2 * FILES_MAX + 1))
             else:
-                self._tree.add(each)
+                self._tree.add(included)
         named = set(map(os.path.abspath, include))
         below = [path for path in self._tree.files.values() if not named.isdisjoint(map(str, Path(path).parents))]
         self.payload.stated.update(below, filter(os.path.isfile, named))
@@ -251,9 +258,10 @@ class _Selection:
             raise InvalidArgument(what, reason="BadInput", remedy="put them into an image")
 
     def list_the_rest(self) -> None:
-        """An item sees no other item's input. A directory that anyone may write to, such as /tmp, is not the user's."""
+        """Adds stand-ins for the other files of the working directory and of named directories, up to a limit. It omits
+        items' inputs, and directories that anyone may write to, such as /tmp."""
         tree, payload = self._tree, self.payload
-        tops = [each for each in dict.fromkeys((*self._to_list, os.getcwd())) if not os.stat(each).st_mode & 0o1000]
+        tops = [top for top in dict.fromkeys((*self._to_list, os.getcwd())) if not os.stat(top).st_mode & 0o1000]
         count = 0
 
         def is_wanted(path: str) -> bool:
@@ -267,8 +275,8 @@ class _Selection:
                 break
             count += 1
             (tree.directories if entry.is_dir() else tree.stand_ins).add(entry.path)
-        sent = {str(each) for path in tree.files.values() for each in (path, *Path(path).parents)}
-        payload.left_out = [each for each in payload.left_out if os.path.abspath(each) not in sent]
+        sent = {str(ancestor) for path in tree.files.values() for ancestor in (path, *Path(path).parents)}
+        payload.left_out = [name for name in payload.left_out if os.path.abspath(name) not in sent]
 
 
 def _check_line_ends(script: Path) -> None:
@@ -286,7 +294,7 @@ def _interpreter_of(script: Path) -> list[str]:
 
 
 def _imported(names: set[str], home: Path) -> set[Path]:
-    """These modules in `home`, and those there that they import, directly or not. A package goes whole."""
+    """Returns the files of the named modules in `home`, and of all that they import there. A package goes whole."""
     found: set[Path] = set()
     todo, seen = [names], set[str]()
     while todo and len(found) <= FILES_MAX:
@@ -296,11 +304,11 @@ def _imported(names: set[str], home: Path) -> set[Path]:
             is_package = (package / "__init__.py").is_file()
             new = [module] if module.is_file() else []
             if is_package or (package.is_dir() and not new):  # without __init__.py it may be data with a module's name
-                new = [each for each in _files_below(package) if is_package or each.suffix == ".py"]
+                new = [file for file in _files_below(package) if is_package or file.suffix == ".py"]
             found.update(new)
-            todo += (mentions.imports_of(each) for each in new if each.suffix == ".py")
+            todo += (mentions.imports_of(file) for file in new if file.suffix == ".py")
     return found
 
 
 def _files_below(directory: Path) -> Iterator[Path]:
-    return (Path(each.path) for each in trees.walk([str(directory)]) if each.is_file())
+    return (Path(entry.path) for entry in trees.walk([str(directory)]) if entry.is_file())

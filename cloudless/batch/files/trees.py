@@ -1,4 +1,4 @@
-"""A part of this machine's file system, and the archive from which a node makes it again."""
+"""Describes a part of this machine's file system, and builds the archive from which a node recreates it."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ _SAMPLE_BYTES: Final = 16 * 2**10
 
 @dataclass(slots=True)
 class Tree:
-    """`files` go along with their content, by their paths in the view. The others are absolute paths here."""
+    """Lists what a view holds. `files` are sent, by their paths in the view. The others are absolute paths here."""
 
     files: dict[str, str] = field(default_factory=dict)
     stand_ins: set[str] = field(default_factory=set)
@@ -50,25 +50,26 @@ class Tree:
         self.files[view_path(path)] = os.path.abspath(path)
 
     def add_listed(self, entries: Iterable[os.DirEntry[str]]) -> None:
-        for each in entries:
-            if each.is_dir():
-                self.directories.add(each.path)
+        for entry in entries:
+            if entry.is_dir():
+                self.directories.add(entry.path)
             else:
-                self.add(each.path)
+                self.add(entry.path)
 
     def add_contents(self, entries: Iterable[os.DirEntry[str]]) -> None:
         """Adds the entries below a directory of which nobody has named the files. What may be a credential, and what
         lies in a hidden or linked directory, goes as a stand-in."""
         withheld = set[str]()
-        for each in entries:
-            is_withheld = os.path.dirname(each.path) in withheld
-            if each.is_dir():
-                self.directories.add(each.path)
-                withheld.update([each.path] * (is_withheld or each.is_symlink() or each.name[0] == "."))
-            elif is_withheld or is_credential(each.path):
-                self.stand_ins.add(each.path)
+        for entry in entries:
+            is_withheld = os.path.dirname(entry.path) in withheld
+            if entry.is_dir():
+                self.directories.add(entry.path)
+                if is_withheld or entry.is_symlink() or entry.name[0] == ".":
+                    withheld.add(entry.path)
+            elif is_withheld or is_credential(entry.path):
+                self.stand_ins.add(entry.path)
             else:
-                self.add(each.path)
+                self.add(entry.path)
 
     def with_links(self) -> Tree:
         """Returns the tree with each entry at its real path, and with the symbolic links that lead there. In a view of
@@ -77,6 +78,7 @@ class Tree:
 
         @functools.cache
         def real(path: str) -> str:
+            """Resolves the links in a path, and records each of them in the new tree."""
             parent, name = os.path.split(path)
             if name and os.path.islink(path := os.path.join(real(parent), name)):
                 return found.links.setdefault(path, os.path.realpath(path))
@@ -100,7 +102,7 @@ class Tree:
             with contextlib.suppress(FileNotFoundError):
                 if name := view_path(path):
                     yield tarstream.header(_entry(name, os.stat(path)))
-        for path in sorted(each for each in self.stand_ins if view_path(each) not in self.files):
+        for path in sorted(stand_in for stand_in in self.stand_ins if view_path(stand_in) not in self.files):
             with contextlib.suppress(FileNotFoundError):
                 yield tarstream.header(_entry(view_path(path), os.stat(path), is_stand_in=True))
         for path, real in sorted(self.links.items()):
@@ -126,6 +128,7 @@ def _entry(name: str, status: os.stat_result, *, is_stand_in: bool = False) -> t
 
 
 def _file(name: str, path: str, expected: str | None) -> Iterator[bytes]:
+    """Yields one file's tar header, content and padding. Raises InvalidArgument if the file has changed."""
     with open(path, "rb") as file:
         entry, digest = _entry(name, os.fstat(file.fileno())), artifacts.Digest()
         yield tarstream.header(entry)
@@ -151,7 +154,7 @@ def compressed(pieces: Iterable[bytes]) -> Iterator[bytes]:
 
 
 def shrinks(data: bytes | bytearray) -> bool:
-    """Judges by a sample from the middle, because the start may be a header."""
+    """Returns whether the data is worth compressing, judged by a sample from the middle, past any header."""
     middle = len(data) // 2
     return len(data) <= 2 * _SAMPLE_BYTES or (
         len(zlib.compress(data[middle : middle + _SAMPLE_BYTES], 1)) < _SAMPLE_BYTES * 0.8
@@ -168,26 +171,26 @@ def walk(
 ) -> Iterator[os.DirEntry[str]]:
     """Yields the files and directories below these, level by level, and follows links. Unless `whole`, it leaves
     out hidden ones, which often hold credentials, and what tools keep for themselves."""
-    todo = deque((os.path.abspath(each), frozenset[str]()) for each in tops)
+    todo = deque((os.path.abspath(top), frozenset[str]()) for top in tops)
     while todo:
         directory, above = todo.popleft()
         if (real := os.path.realpath(directory)) in above:  # a link to a directory that it is in
             continue
         try:
             with os.scandir(directory) as listing:
-                entries = sorted(listing, key=lambda each: each.name)
+                entries = sorted(listing, key=lambda entry: entry.name)
         except (PermissionError, FileNotFoundError, NotADirectoryError):
             continue
-        for each in (one for one in entries if (whole or one.name[0] != ".") and is_wanted(one.path)):
+        for entry in (found for found in entries if (whole or found.name[0] != ".") and is_wanted(found.path)):
             try:
-                is_file, is_directory = each.is_file(), each.is_dir()
+                is_file, is_directory = entry.is_file(), entry.is_dir()
             except OSError:  # a link that leads to itself
                 continue
-            if is_directory and (whole or not (each.name in _TOOLS_OWN or _is_environment(each.path))):
-                todo.append((each.path, above | {real}))
-                yield each
+            if is_directory and (whole or not (entry.name in _TOOLS_OWN or _is_environment(entry.path))):
+                todo.append((entry.path, above | {real}))
+                yield entry
             elif is_file:
-                yield each
+                yield entry
 
 
 def _is_environment(directory: str) -> bool:
@@ -195,7 +198,7 @@ def _is_environment(directory: str) -> bool:
 
 
 def is_credential(path: str) -> bool:
-    """Judges by the name of the file, and by that of the file to which it is a link."""
+    """Returns whether a file may be a credential, judged by its name and that of the file that it links to."""
     real = Path(os.path.realpath(path))
     is_in_keys = not {".ssh", ".gnupg", ".aws", ".kube"}.isdisjoint(real.parts)
     return is_in_keys or any(map(_CREDENTIAL.search, (os.path.basename(path), real.name)))

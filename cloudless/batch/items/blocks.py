@@ -22,7 +22,8 @@ _SIZE: Final = re.compile(r"(\d{1,15}(?:\.\d+)?)(?:([kmgtKMGT])(i?))?")
 
 
 class Splitting(NamedTuple):
-    """A block has `records` records, or else about `block_bytes`. It ends where `record_end` meets `record_start`."""
+    """Describes blocks of `records` records, or else about `block_bytes`, cut between `record_end` and
+    `record_start`."""
 
     block_bytes: int = 2**20
     records: int = 0
@@ -32,7 +33,7 @@ class Splitting(NamedTuple):
 
 
 def parse_size(text: str) -> int:
-    """As in GNU parallel, 1k is 1000, and 1K or 1Ki is 1024. Raises ValueError."""
+    """Parses a size into bytes. As in GNU parallel, 1k is 1000, and 1K or 1Ki is 1024. Raises ValueError."""
     if (found := _SIZE.fullmatch(text)) is None:
         raise ValueError(f"{text[:40]!r} is not a size, such as 500k or 10M")
     number, unit, binary = found.groups("")
@@ -56,7 +57,7 @@ def spooled(stream: BinaryIO) -> Iterator[Path]:
 
 
 def blocks_of(path: Path, splitting: Splitting) -> list[Block]:
-    """Each block gets the header. Raises InvalidArgument."""
+    """Splits a file into blocks, each of which gets the header. Raises InvalidArgument."""
     if not path.stat().st_size:
         return []
     with path.open("rb") as file, mmap.mmap(file.fileno(), 0, access=mmap.ACCESS_READ) as data:
@@ -65,7 +66,7 @@ def blocks_of(path: Path, splitting: Splitting) -> list[Block]:
             if len(header := header + file.readline(HEADER_BYTES_MAX + 1)) > HEADER_BYTES_MAX:
                 what = f"the header has more than {HEADER_BYTES_MAX // 2**20} MiB"
                 raise InvalidArgument(what, reason="BadInput", remedy="check that its lines end with a newline")
-        cuts = (_after_records if splitting.records else _after_bytes)(data, len(header), splitting)
+        cuts = (_cuts_by_records if splitting.records else _cuts_by_bytes)(data, len(header), splitting)
         edges = [len(header), *itertools.islice(cuts, ITEMS_MAX + 1), len(data)]
     found = [Block(path, start, end - start, header) for start, end in itertools.pairwise(edges) if end > start]
     if len(found) > ITEMS_MAX:
@@ -75,7 +76,7 @@ def blocks_of(path: Path, splitting: Splitting) -> list[Block]:
     return found
 
 
-def _after_records(data: mmap.mmap, start: int, splitting: Splitting) -> Iterator[int]:
+def _cuts_by_records(data: mmap.mmap, start: int, splitting: Splitting) -> Iterator[int]:
     boundary = splitting.record_end + splitting.record_start
     for count in itertools.count(1):
         if (start := data.find(boundary, start + (not splitting.record_end))) < 0:
@@ -85,9 +86,9 @@ def _after_records(data: mmap.mmap, start: int, splitting: Splitting) -> Iterato
             yield start
 
 
-def _after_bytes(data: mmap.mmap, start: int, splitting: Splitting) -> Iterator[int]:
-    """GNU parallel fills its buffer to a multiple of the size, cuts at the last boundary, and enlarges the size
-    whenever it finds none."""
+def _cuts_by_bytes(data: mmap.mmap, start: int, splitting: Splitting) -> Iterator[int]:
+    """Yields the offsets at which GNU parallel cuts: it fills its buffer to a multiple of the size, cuts at the last
+    boundary, and enlarges the size whenever it finds none."""
     boundary, size, end = splitting.record_end + splitting.record_start, splitting.block_bytes, start
     if start:  # it has read the header in whole blocks
         end = math.ceil(start / size) * size

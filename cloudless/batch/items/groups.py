@@ -37,10 +37,11 @@ def spread(rows: Sequence[Row], slots: Callable[[], int], earlier: Groups) -> Gr
             found.append([unused[row].popleft() for row in group])
     if rest := sorted(at for positions in unused.values() for at in positions):
         found += _filled(rows, rest, math.ceil(len(rest) / slots()))
-    return [tuple(rows[at] for at in each) for each in sorted(filter(None, found))]
+    return [tuple(rows[at] for at in indices) for indices in sorted(filter(None, found))]
 
 
 def _filled(rows: Sequence[Row], positions: Sequence[int], size: int) -> Iterator[list[int]]:
+    """Yields groups of at most `size` positions, each within the limits on an item's values."""
     group: list[int] = []
     values = size_bytes = 0
     for at in positions:
@@ -53,7 +54,7 @@ def _filled(rows: Sequence[Row], positions: Sequence[int], size: int) -> Iterato
 
 
 class Record:
-    """The file in `directory` with the groups of the last call that had the same `identity`."""
+    """Stores, in a file in `directory`, the groups of the last call that had the same `identity`."""
 
     def __init__(self, directory: Path, identity: object) -> None:
         self.path = directory / f"groups-{hashlib.sha256(msgspec.json.encode(identity)).hexdigest()[:16]}"

@@ -1,4 +1,4 @@
-"""The inputs of a batch, and the names under which their results are stored."""
+"""Builds the inputs of a batch, and the names under which their results are stored."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ class BucketObject(NamedTuple):
 
 
 class Block(NamedTuple):
-    """A part of a local file, which an item reads on its standard input after `header`."""
+    """Describes a part of a local file, which an item reads on its standard input after `header`."""
 
     path: Path
     offset: int
@@ -52,7 +52,7 @@ class Input(NamedTuple):
 
 
 class Values(NamedTuple):
-    """The values of an item whose command has a form, as in `invocation.Rows`."""
+    """Holds the values of an item whose command has a form, as in `invocation.Rows`."""
 
     rows: tuple[tuple[str, ...], ...]
 
@@ -66,7 +66,8 @@ def _refused(message: str, remedy: str = "") -> InvalidArgument:
 
 
 def lines_of(data: bytes, *, null: bool = False, keeps_empty: bool = False) -> list[str]:
-    """Without empty lines; with `keeps_empty`, only without those at the end. Raises InvalidArgument."""
+    """Splits a list of inputs into lines, without empty ones (with `keeps_empty`, only without those at the end).
+    Raises InvalidArgument."""
     if len(data) > LIST_BYTES_MAX:
         raise _refused(f"the list of inputs has more than {LIST_BYTES_MAX // 2**20} MiB", "split it")
     try:
@@ -77,12 +78,12 @@ def lines_of(data: bytes, *, null: bool = False, keeps_empty: bool = False) -> l
     if "\0" in text and not null:
         raise _refused("the inputs contain NUL characters", "use --null for those of find -print0; convert UTF-16")
     lines = text.split("\0") if null else re.split(r"\r\n|\r|\n", text.replace("\n\ufeff", "\n"))
-    filled = [at for at, each in enumerate(lines) if (each if null else each.strip())]
+    filled = [at for at, line in enumerate(lines) if (line if null else line.strip())]
     return lines[: filled[-1] + 1] if keeps_empty and filled else [lines[at] for at in filled]
 
 
 def relative_path(path: str | Path) -> str:
-    """Where a local file lies for an item: as it was named, but never outside the item's directory."""
+    """Returns the path at which an item sees a local file: as it was named, but inside the item's directory."""
     absolute, here = Path(os.path.abspath(path)), Path.cwd()
     if absolute.is_relative_to(here):
         return absolute.relative_to(here).as_posix()
@@ -91,6 +92,7 @@ def relative_path(path: str | Path) -> str:
 
 
 def _escaped(text: str) -> str:
+    """Percent-encodes the characters that are unsafe in a directory name."""
     return _UNSAFE.sub(lambda found: f"%{ord(found[0]):02X}", text) or "%"
 
 
@@ -105,13 +107,13 @@ def check_file(path: Path) -> None:
     try:
         mode = path.stat().st_mode
     except (OSError, ValueError) as error:
-        is_pattern = any(each in str(path) for each in "*?[")
+        is_pattern = any(character in str(path) for character in "*?[")
         remedy = "no file matches that pattern" if is_pattern else "plain text goes on stdin, without --files"
         raise _refused(f"cannot read {path}: {getattr(error, 'strerror', error)}", remedy) from None
     if not stat.S_ISREG(mode):
         raise _refused(
             f"{path} is not a regular file",
-            f"name the files in it, as in {path}/*, or put it after :::" * stat.S_ISDIR(mode),
+            f"name the files in it, as in {path}/*, or put it after :::" if stat.S_ISDIR(mode) else "",
         )
 
 
@@ -125,11 +127,11 @@ def _check_text(text: str, number: int) -> None:
 
 
 def size_of(values: Iterable[str]) -> int:
-    """Returns the bytes that they count towards VALUES_BYTES_MAX: those in a run's input."""
-    return sum(len(json.dumps(each)) + 3 for each in values)
+    """Returns the bytes that the values take in a run's input, which count towards VALUES_BYTES_MAX."""
+    return sum(len(json.dumps(value)) + 3 for value in values)
 
 
-def _of_values(given: Values, number: int) -> Input:
+def _input_from_values(given: Values, number: int) -> Input:
     values = [value for row in given.rows for value in row]
     for value in values:
         _check_text(value, number)
@@ -138,7 +140,7 @@ def _of_values(given: Values, number: int) -> Input:
         raise _refused(what, "give an item fewer with -N, or let -X choose")
     text = " ".join(values)
     text = text if len(text) <= _SHOWN_CHARS_MAX else f"{text[:_SHOWN_CHARS_MAX]}..."
-    name = _shortened(",".join(_escaped(each).replace(",", "%2C") for each in values))
+    name = _shortened(",".join(_escaped(value).replace(",", "%2C") for value in values))
     return Input(text, name or "%", number, rows=given.rows)
 
 
@@ -148,7 +150,7 @@ def block_name(number: int) -> str:
 
 def _input_of(given: Given, number: int) -> Input:
     if isinstance(given, Values):
-        return _of_values(given, number)
+        return _input_from_values(given, number)
     if isinstance(given, Block):
         return Input(f"block {number}", block_name(number), number, block=given)
     text = given if isinstance(given, str) else given.key if isinstance(given, BucketObject) else relative_path(given)
@@ -165,12 +167,13 @@ def _input_of(given: Given, number: int) -> Input:
 
 
 def inputs_of(given: Iterable[Given]) -> list[Input]:
-    """A `Path` is a file, and a `str` plain text. A file that is named twice counts once. Raises InvalidArgument."""
+    """Converts what a caller gave into numbered inputs with unique names. A `Path` is a file, and a `str` plain text. A
+    file that is named twice counts once. Raises InvalidArgument."""
     found: list[Input] = []
     taken: dict[str, int] = {}
     files: set[str] = set()
-    for each in given:
-        item = _input_of(each, len(found) + 1)
+    for value in given:
+        item = _input_of(value, len(found) + 1)
         if item.path is not None:
             if (absolute := os.path.abspath(item.path)) in files:
                 continue

@@ -17,7 +17,7 @@ _BLANKS: Final = " \t\r\n\f\v"
 
 
 class Source(NamedTuple):
-    """The values after one `:::`, or the lines of one file. `is_linked`: it is paired with the source before it."""
+    """Holds the values after one `:::`, or the lines of one file. `is_linked` pairs it with the source before it."""
 
     values: Sequence[str]
     is_linked: bool = False
@@ -32,13 +32,13 @@ def table_of(sources: Sequence[Source], *, link: bool, colsep: str, has_header: 
         cells = pattern.split(value) if pattern else [value]
         return tuple((cell or "").strip(_BLANKS) if colsep else cell for cell in cells)
 
-    columns = tuple(name.strip() for each in sources for line in each.values[:has_header] for name in split(line))
-    cells = [[split(value) for value in each.values[has_header:]] for each in sources]
+    columns = tuple(name.strip() for source in sources for line in source.values[:has_header] for name in split(line))
+    cells = [[split(value) for value in source.values[has_header:]] for source in sources]
     if not any(cells):
         return columns, []
-    cells = [each or [("",)] for each in cells]
+    cells = [column or [("",)] for column in cells]
     if link:
-        return columns, [_joined([each[at % len(each)] for each in cells]) for at in range(max(map(len, cells)))]
+        return columns, [_joined([column[at % len(column)] for column in cells]) for at in range(max(map(len, cells)))]
     factors: list[list[Row]] = []
     for source, rows in zip(sources, cells, strict=True):
         if source.is_linked and factors:
@@ -48,7 +48,7 @@ def table_of(sources: Sequence[Source], *, link: bool, colsep: str, has_header: 
     if (count := math.prod(map(len, factors))) > ITEMS_MAX:
         what = f"the sources give {count:,} inputs, and a batch has at most {ITEMS_MAX:,}"
         raise InvalidArgument(what, reason="BadInput", remedy="split a source, or pair sources with --link")
-    return columns, [_joined(each) for each in itertools.product(*factors)]
+    return columns, [_joined(combination) for combination in itertools.product(*factors)]
 
 
 def _joined(rows: Sequence[Row]) -> Row:

@@ -47,8 +47,9 @@ _NOT_ABOUT_A_NODE: Final = (
 
 
 class Collector:
-    """Without `results`, an item's output goes to the observer. Its files go to `merger`, or else to a directory that
-    is named after the batch. `absolute_path` is as in `Payload`."""
+    """Stores, merges or prints the results of items, and counts them. Without `results`, an item's output goes to the
+    observer. Its files go to `merger`, or else to a directory that is named after the batch. `absolute_path` is as in
+    `Payload`."""
 
     def __init__(
         self,
@@ -77,11 +78,11 @@ class Collector:
 
     @property
     def has_journal(self) -> bool:
-        """Whether a repeated command knows which results were collected."""
+        """Returns whether a repeated command can know which results were collected."""
         return self._merger is not None or not self._prints
 
     def succeeded(self, found: Sequence[tuple[Planned, Outcome]]) -> list[tuple[Planned, Outcome]]:
-        """Returns those whose result is lost."""
+        """Collects the results of successful items, and returns the items whose result is lost."""
         lost: list[tuple[Planned, Outcome]] = []
         staged: list[tuple[Planned, Outcome, Staged]] = []
         since_s = time.monotonic()
@@ -101,7 +102,8 @@ class Collector:
 
     @contextlib.contextmanager
     def _received(self, outcome: Outcome) -> Iterator[Received]:
-        """All results pass one directory, because removing one takes longer than all else that a short item needs."""
+        """Unpacks a result for the duration of the block. All results share one directory, because removing one takes
+        longer than all else that a short item needs."""
         try:
             yield receive(self._archive(outcome), self._unpacked)
         finally:
@@ -110,6 +112,7 @@ class Collector:
                     os.unlink(self._unpacked / name)
 
     def _archive(self, outcome: Outcome) -> Iterable[bytes]:
+        """Returns the bytes of an outcome's result archive, and reports the download of a large one."""
         if not outcome.output.artifact:
             return ()
         if (span := Span.parse(outcome.output.artifact)).size > artifacts.PART_BYTES:
@@ -117,7 +120,7 @@ class Collector:
         return self._remote.read(span)
 
     def _take(self, planned: Planned, outcome: Outcome, received: Received) -> list[tuple[Planned, Outcome, Staged]]:
-        """Returns the result if it has still to get its name in the results directory."""
+        """Checks a result, and merges, prints or stages it. Returns it if it is staged and must still be committed."""
         try:
             self._check_errors(received)
             self._check_notes(planned, received)
@@ -148,8 +151,8 @@ class Collector:
                 raise FailedPrecondition(what, reason=NOT_COLLECTED)
 
     def _check_notes(self, planned: Planned, received: Received) -> None:
-        """Raises FailedPrecondition for an item that seems to have left its result on its node. Items share the places
-        where files are left, so for one that has another result, this is only a warning."""
+        """Warns about what the node noted of an item's files. Raises FailedPrecondition if the item seems to have left
+        its result on its node. Items share such places, so for one that has another result, this is only a warning."""
         notes, text = received.notes, planned.shown
         if notes.strays:
             what = f"{listed(notes.strays)} changed on its node, where nothing collects files"
@@ -164,7 +167,7 @@ class Collector:
             self._warn(planned, [f"the extended attributes and hard links of {name} do not come back"])
         if self._merger is not None:
             return
-        if above := next((each.parts for each in received.written if each.parts[0] == ".."), None):
+        if above := next((file.parts for file in received.written if file.parts[0] == ".."), None):
             what = f"{'/'.join(above)} is among its results, without the leading .."
             self._once("above", f"note: {text}: {what}; --merge puts files where the command wrote them")
         if notes.deleted:
@@ -172,27 +175,30 @@ class Collector:
             self._once("deleted", f"note: {text}: it deleted its copy of {name}; only --merge deletes yours")
 
     def _once(self, kind: str, text: str) -> None:
+        """Shows a note, unless one of this kind was already shown."""
         if kind not in self._told:
             self._told.add(kind)
             self._observer.note(text)
 
     def _warn(self, planned: Planned, warnings: Iterable[str]) -> None:
-        for each in warnings:
+        for warning in warnings:
             self._warnings += 1
             if self._warnings <= _WARNINGS_MAX:
-                self._observer.note(f"warning: {planned.shown}: {each}")
+                self._observer.note(f"warning: {planned.shown}: {warning}")
             else:
                 self._once("many", f"warning: there are more than {_WARNINGS_MAX} warnings about results")
 
     def _commit(self, staged: list[tuple[Planned, Outcome, Staged]]) -> None:
+        """Commits the staged results to the results directory, counts them, and empties the list."""
         if staged and self._results is not None:
-            self._results.commit([(planned.item.name, outcome.key, each) for planned, outcome, each in staged])
-            for planned, outcome, each in staged:
-                self._warn(planned, each.warnings)
+            self._results.commit([(planned.item.name, outcome.key, result) for planned, outcome, result in staged])
+            for planned, outcome, result in staged:
+                self._warn(planned, result.warnings)
                 self._count(planned, outcome, self._results.root / planned.item.name)
         staged.clear()
 
     def _print(self, planned: Planned, outcome: Outcome, received: Received) -> None:
+        """Passes an item's output to the observer. Files and large outputs go to a new results directory."""
         stdout = received.streams.get(batches.STDOUT)
         is_small = stdout is None or stdout.stat().st_size <= PRINTED_BYTES_MAX
         output = stdout.read_bytes() if stdout is not None and is_small else b""
@@ -217,6 +223,7 @@ class Collector:
         self._count(planned, outcome, self._results.root / planned.item.name, output)
 
     def _count(self, planned: Planned, outcome: Outcome, directory: Path | None, stdout: bytes = b"") -> None:
+        """Counts a successful item in the summary, and passes its result to the observer."""
         summary, item, node = self._summary, planned.item, outcome.output.node
         summary.succeeded += 1
         summary.by_node[node] = summary.by_node.get(node, 0) + 1
@@ -224,6 +231,7 @@ class Collector:
         self._observer.result(result)
 
     def failed(self, planned: Planned, outcome: Outcome) -> None:
+        """Fetches what a failed item has produced, and reports the failure."""
         with contextlib.ExitStack() as stack:
             received = Received(self._scratch)
             with contextlib.suppress(NotFound, BadArchive, OSError):
@@ -232,6 +240,7 @@ class Collector:
             self._fail(planned, outcome, received)
 
     def _fail(self, planned: Planned, outcome: Outcome, received: Received) -> None:
+        """Records a failure with its last output lines, keeps its files, and tells the observer."""
         item, streams, directory = planned.item, received.streams, None
         lines = _last_lines(streams.get(batches.STDERR)) or _last_lines(streams.get(batches.STDOUT))
         output = b""
@@ -266,5 +275,5 @@ def _last_lines(path: Path | None, count: int = LAST_LINES) -> tuple[str, ...]:
         return ()
     with path.open("rb") as file:
         file.seek(max(0, path.stat().st_size - 64 * 2**10))
-        lines = (each[:_LINE_CHARS_MAX] for each in file.read().decode(errors="replace").splitlines() if each.strip())
+        lines = (line[:_LINE_CHARS_MAX] for line in file.read().decode(errors="replace").splitlines() if line.strip())
         return tuple(lines)[-count:]

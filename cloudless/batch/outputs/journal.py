@@ -1,4 +1,4 @@
-"""The file in which a batch records its results: a JSON object on each line, of which a crash may cut off the last."""
+"""Records a batch's results in a file of JSON lines, of which a crash may cut off the last."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ FORMAT: Final = 1
 
 
 class Line(msgspec.Struct, omit_defaults=True):
-    """What every journal has: its format, the name of its batch, and the digests of local files."""
+    """Holds the fields of every journal: its format, the name of its batch, and the digests of local files."""
 
     format: int = 0
     batch: str = ""
@@ -93,7 +93,7 @@ class Journal(Generic[L]):
         self._file.write(msgspec.json.encode(line) + b"\n")
 
     def record(self, lines: Iterable[L]) -> None:
-        """Returns once they would survive a crash."""
+        """Appends the lines and syncs them, so that they survive a crash."""
         for line in lines:
             self._append(line)
         self._file.flush()
@@ -110,7 +110,7 @@ class Journal(Generic[L]):
         return self._staging / str(self._count)
 
     def digest(self, path: str) -> str:
-        """Takes the absolute path of a local file."""
+        """Returns the digest of the file at an absolute path, from the journal if the file is unchanged."""
         status = os.stat(path)
         stamp = f"{status.st_size}:{status.st_mtime_ns}:{status.st_ctime_ns}"
         if (known := self._digests.get(path)) is None or known[0] != stamp:

@@ -45,14 +45,14 @@ class _Plan:
 
 
 class Merger:
-    """`inputs` has the absolute paths of all items' inputs."""
+    """Applies items' results to the user's files. `inputs` has the absolute paths of all items' inputs."""
 
     def __init__(
         self, journal: MergeJournal, sent: Payload, invoker: Invoker, existing: Existing, inputs: Iterable[str] = ()
     ) -> None:
         self._inputs = set(map(paths.resolved, inputs))
         self._journal, self._sent, self._invoker, self._existing = journal, sent, invoker, existing
-        self._shared_places = [each for each in sent.named if paths.is_outside(each)]
+        self._shared_places = [path for path in sent.named if paths.is_outside(path)]
         self._sizes = {path: os.path.getsize(path) for path in journal.shared}
         self._umask = os.umask(0o077)
         os.umask(self._umask)
@@ -62,19 +62,22 @@ class Merger:
         return self._journal.journal.new_path()
 
     def merge(self, planned: Planned, received: Received, *, prints: bool = False) -> list[str]:
-        """Returns warnings. Raises FailedPrecondition before it has changed anything, BadArchive and OSError."""
+        """Applies an item's changes to the user's files, and returns warnings. Raises FailedPrecondition before it has
+        changed anything, BadArchive and OSError."""
         plan = _Plan()
         for name in sorted(received.notes.deleted, reverse=True):
             if self._was_seen(path := _absolute(parts_of(name)), planned) and self._admits(path, ABSENT, planned, plan):
                 plan.deleted.append(path)
-        for each in received.written:
-            if self._admits(path := _absolute(each.parts), self._state_after(path, each, planned), planned, plan):
-                plan.written[path] = each
+        for written in received.written:
+            if self._admits(path := _absolute(written.parts), self._state_after(path, written, planned), planned, plan):
+                plan.written[path] = written
         if plan.kept and any(before not in (ABSENT, after) for before, after in plan.states.values()):
             raise _refusal(EXISTS, f"it changed {plan.kept[0]}, which stays, so its input must stay too")
-        plan.warnings += (f"{each} stays as it was" for each in plan.kept)
+        plan.warnings += (f"{name} stays as it was" for name in plan.kept)
         for path in plan.written:
-            above = next(each for each in map(str, Path(path).parents) if each in plan.written or os.path.lexists(each))
+            above = next(
+                parent for parent in map(str, Path(path).parents) if parent in plan.written or os.path.lexists(parent)
+            )
             if not (plan.states[above][1] == DIRECTORY if above in plan.states else os.path.isdir(above)):
                 raise _refusal(CONFLICT, f"it wrote {paths.shown(path)}, but {paths.shown(above)} is no directory here")
         # A crash from here on leaves a result that the next call finds incomplete.
@@ -87,6 +90,7 @@ class Merger:
         return plan.warnings
 
     def _state_after(self, path: str, written: Written, planned: Planned) -> str:
+        """Returns the state that a written entry gives its path. Refuses a link that leads outside the item's place."""
         kind, target = written.entry.kind, written.entry.target
         if kind is not tarstream.Kind.SYMLINK:
             return str(written.digest) if kind is tarstream.Kind.FILE else DIRECTORY
@@ -98,35 +102,38 @@ class Merger:
         return self._journal.link_state(target)
 
     def _was_seen(self, path: str, planned: Planned) -> bool:
+        """Returns whether the path was in the item's view, as a file, stand-in, link or directory."""
         name, trees = paths.view_path(path), (planned.own.tree, self._sent.tree)
-        is_listed = any(name in each.files or path in each.stand_ins or path in each.links for each in trees)
+        is_listed = any(name in tree.files or path in tree.stand_ins or path in tree.links for tree in trees)
         # What lies behind a link is seen only under its real path.
         return (is_listed or self._journal.state_of(path) == DIRECTORY) and paths.resolved(path) == path
 
     def _is_in_place(self, path: str, planned: Planned) -> bool:
-        """A named path may be the beginning of a name, or a pattern such as frames/%03d.png."""
+        """Returns whether the item may change the path: it is in the working directory, beside an input, or named. A
+        named path may be the beginning of a name, or a pattern such as frames/%03d.png."""
         if not paths.is_outside(path):
             return True
-        beside_inputs = (os.path.join(os.path.dirname(each), "") for each in planned.own.inputs)
-        named = (re.split(r"[%$*{]", each)[0] for each in (*self._shared_places, *planned.own.named, *beside_inputs))
-        return any(path.startswith(each) for each in named if len(Path(each).parts) > 1)
+        beside_inputs = (os.path.join(os.path.dirname(source), "") for source in planned.own.inputs)
+        named = (re.split(r"[%$*{]", place)[0] for place in (*self._shared_places, *planned.own.named, *beside_inputs))
+        return any(path.startswith(prefix) for prefix in named if len(Path(prefix).parts) > 1)
 
     def _check_place(self, path: str, after: str, planned: Planned) -> None:
+        """Raises FailedPrecondition if the path is outside the item's place, or is hidden, not new and not named."""
         named = (*self._sent.named, *planned.own.named)
-        leads_to_named = after == DIRECTORY and any(each.startswith(os.path.join(path, "")) for each in named)
+        leads_to_named = after == DIRECTORY and any(place.startswith(os.path.join(path, "")) for place in named)
         if not (leads_to_named or self._is_in_place(path, planned)):
             raise _refusal(OUTSIDE, f"it changed {paths.shown(path)}, which is outside this directory and is not named")
         if not paths.is_hidden(path) or path in planned.given or path in self._journal.shared:
             return
-        top = next(each for each in reversed((Path(path), *Path(path).parents)) if paths.is_hidden(each))
+        top = next(ancestor for ancestor in reversed((Path(path), *Path(path).parents)) if paths.is_hidden(ancestor))
         is_new = top.parent.resolve() != Path.home().resolve() and (
             not os.path.lexists(top) or self._journal.is_made(str(top))
         )
-        if not (is_new or any(paths.is_hidden(each) and Path(path).is_relative_to(each) for each in named)):
+        if not (is_new or any(paths.is_hidden(place) and Path(path).is_relative_to(place) for place in named)):
             raise _refusal(OUTSIDE, f"it changed {paths.shown(path)}, which is hidden and is not named")
 
     def _admits(self, path: str, after: str, planned: Planned, plan: _Plan) -> bool:
-        """Returns whether the path has to change. Raises FailedPrecondition if it must not."""
+        """Plans one path's change, and returns whether it is needed. Raises FailedPrecondition on a conflict."""
         journal, shown = self._journal, paths.shown(path)
         now, seen = journal.state_of(path), planned.given.get(path, journal.shared.get(path))
         if path in planned.own.tree.links or path in self._sent.tree.links:
@@ -136,7 +143,7 @@ class Merger:
         is_replaced = plan.states.get(path, (now, now))[1] != now  # by another kind of entry, after its deletion
         if now == after and after in (ABSENT, DIRECTORY) and not is_replaced:
             # A node returns a directory that it was given only if the item has changed its mode.
-            return now == DIRECTORY and any(path in each.directories for each in (self._sent.tree, planned.own.tree))
+            return now == DIRECTORY and any(path in tree.directories for tree in (self._sent.tree, planned.own.tree))
         self._check_place(path, after, planned)
         writer = journal.writes[path].item if journal.is_as_written(path) else None
         other = (writer or "").replace("%2F", "/")
@@ -174,7 +181,7 @@ class Merger:
         return True
 
     def _may_append(self, path: str, planned: Planned) -> bool:
-        """Whether the item's command or one of its scripts may append to the file, judged by their text."""
+        """Returns whether the item's command or one of its scripts may append to the file, judged by their text."""
         item = planned.item
         words = self._invoker.spelled(item.text, item.rows, item.number)
         has_slot = any("{%}" in word for word in self._sent.command)  # the spelled command does not have its value
@@ -183,26 +190,29 @@ class Merger:
         return self._sent.script_appends or mentions.appends(" ".join(words))
 
     def _apply(self, plan: _Plan) -> None:
-        """New files come first and deletions last, so that a crash loses no input whose result is missing."""
+        """Writes and deletes the plan's files: new ones first and deletions last, so that a crash loses no input whose
+        result is missing."""
         if deletes_first := not plan.written.keys().isdisjoint(plan.deleted):
             plan.warnings += _delete(plan.deleted)
-        renamed = {plan.states[each][0]: each for each in plan.deleted}  # by content
-        for path, each in sorted(plan.written.items(), key=lambda one: os.path.lexists(one[0])):
-            os.makedirs(path if each.entry.kind is tarstream.Kind.DIRECTORY else os.path.dirname(path), exist_ok=True)
-            if each.entry.kind is tarstream.Kind.DIRECTORY:  # it may only lose permissions, and none of its owner
-                os.chmod(path, stat.S_IMODE(os.stat(path).st_mode) & (each.entry.mode | 0o7700))
-            elif each.entry.kind is tarstream.Kind.SYMLINK:
+        renamed = {plan.states[deleted][0]: deleted for deleted in plan.deleted}  # by content
+        for path, written in sorted(plan.written.items(), key=lambda one: os.path.lexists(one[0])):
+            os.makedirs(
+                path if written.entry.kind is tarstream.Kind.DIRECTORY else os.path.dirname(path), exist_ok=True
+            )
+            if written.entry.kind is tarstream.Kind.DIRECTORY:  # it may only lose permissions, and none of its owner
+                os.chmod(path, stat.S_IMODE(os.stat(path).st_mode) & (written.entry.mode | 0o7700))
+            elif written.entry.kind is tarstream.Kind.SYMLINK:
                 with contextlib.suppress(FileNotFoundError):
                     os.unlink(path)
-                os.symlink(each.entry.target, path)
-            elif each.entry.kind is tarstream.Kind.FILE:
-                self._put(each, path, renamed.get(str(each.digest), path))
+                os.symlink(written.entry.target, path)
+            elif written.entry.kind is tarstream.Kind.FILE:
+                self._put(written, path, renamed.get(str(written.digest), path))
         if not deletes_first:
             plan.warnings += _delete(plan.deleted)
 
     def _put(self, written: Written, path: str, earlier: str) -> None:
-        """`earlier` is the file's path before the item ran. It gets no permission that it lacked there, unless the
-        umask allows that."""
+        """Atomically moves a received file to `path`. It gets no permission that it lacked at `earlier`, its path
+        before the item ran, unless the umask allows that."""
         allowed = ~self._umask | (stat.S_IMODE(os.stat(earlier).st_mode) if os.path.isfile(earlier) else 0)
         beside = os.path.join(os.path.dirname(path), f".cloudless-map-{os.getpid()}")
         set_date(written)
@@ -221,7 +231,7 @@ class Merger:
 
 
 def _copy_access(old: str, new: str) -> None:
-    """An edited or renamed file keeps its owner, attributes and access lists, as far as the user may set them."""
+    """Copies the owner, extended attributes and access lists of `old` to `new`, as far as the user may."""
     status = os.stat(old)
     with contextlib.suppress(OSError):
         if portable.POSIX:
@@ -233,7 +243,7 @@ def _copy_access(old: str, new: str) -> None:
 
 
 def _delete(deleted: Sequence[str]) -> Iterator[str]:
-    """Yields a warning for each directory that has files which the item did not see."""
+    """Deletes the paths, and yields a warning for each directory that stays because it has other files."""
     for path in deleted:
         try:
             (os.rmdir if os.path.isdir(path) and not os.path.islink(path) else os.unlink)(path)

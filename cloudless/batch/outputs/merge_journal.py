@@ -1,4 +1,4 @@
-"""What one command has merged into one directory, so that a repeat does only what is missing.
+"""Records what one command has merged into one directory, so that a repeat does only what is missing.
 
 The journal lies in the user's state directory, because the directory itself must end as a local loop would leave it.
 Its paths are absolute and percent-encoded. The state of a path is the digest of a file, `DIRECTORY`, `LINK` with the
@@ -24,7 +24,7 @@ LINK: Final = "link:"
 
 
 class _Line(Line, omit_defaults=True):
-    """Without `item`, it has the files that all items of `work` were given."""
+    """Records one item's merge, or without `item`, the files that all items of `work` were given."""
 
     item: str = ""
     key: str = ""
@@ -36,7 +36,7 @@ class _Line(Line, omit_defaults=True):
 
 
 class Write(NamedTuple):
-    """The item that has last changed a path, the state that it left, and the state before the command's first run."""
+    """Holds the item that last changed a path, the state that it left, and the state before the first run."""
 
     item: str
     state: str
@@ -52,7 +52,7 @@ def _decoded(path: str) -> str:
 
 
 class MergeJournal:
-    """Raises OSError, and FailedPrecondition. Call `close` when done."""
+    """Records the merges of one command. Raises OSError, and FailedPrecondition. Call `close` when done."""
 
     def __init__(self, directory: Path) -> None:
         self.journal = Journal(directory, _Line, about=Path.cwd())
@@ -70,7 +70,7 @@ class MergeJournal:
 
     @property
     def keys(self) -> set[str]:
-        return {each.key for each in self._items.values()}
+        return {line.key for line in self._items.values()}
 
     def has(self, item: str) -> bool:
         return item in self._items
@@ -79,6 +79,7 @@ class MergeJournal:
         return item in self._items and self._items[item].printed
 
     def _learn(self, line: _Line) -> None:
+        """Updates the in-memory view of items and written paths from a journal line."""
         (self._items if line.item else self._works)[line.item or line.work] = line
         for text, (before, after) in line.wrote.items():
             earlier = self.writes.get(path := _decoded(text))
@@ -87,7 +88,8 @@ class MergeJournal:
             )
 
     def begin(self, work: str, shared: Mapping[str, str], packages: str) -> None:
-        """`shared` has the digests of the files that all items get, and `packages` stands for their environment."""
+        """Records the current work, and finds which earlier works still match it. `shared` has the digests of the files
+        that all items get, and `packages` stands for their environment."""
         self._work, self.shared = work, shared
         if work not in self._works:
             given = {_encoded(path): digest for path, digest in shared.items()}
@@ -122,16 +124,17 @@ class MergeJournal:
         return LINK + _encoded(target)
 
     def is_as_written(self, path: str) -> bool:
-        """Whether the command has changed the path, and nobody since."""
+        """Returns whether the command has changed the path, and nobody has since."""
         return path in self.writes and self.writes[path].state == self.state_of(path)
 
     def is_made(self, path: str) -> bool:
-        """Whether the command has created what is at the path."""
+        """Returns whether the command has created what is at the path."""
         path = resolved(path) if self.writes else path
         return path in self.writes and self.writes[path].original == ABSENT and self.is_as_written(path)
 
     def _has_same_files(self, line: _Line, now: Mapping[str, str]) -> bool:
-        """The command's own changes do not count, and neither does what the user has since done to its outputs."""
+        """Returns whether the files given then have the digests in `now`. The command's own changes do not count, and
+        neither does what the user has since done to its outputs."""
         before = {_decoded(path): digest for path, digest in line.given.items()}
         differing = (path for path in {*before, *now} if before.get(path) != now.get(path))
         return all(self.is_as_written(path) or (path not in before and path in self.writes) for path in differing)
@@ -140,8 +143,8 @@ class MergeJournal:
         return self._items[name].source if name in self._items else ""
 
     def state(self, planned: Planned) -> Literal["missing", "done", "incomplete", "outdated"]:
-        """`incomplete`: a part of its result was undone. `outdated`: its result is of another script or input, or a
-        second run would not start from the same input."""
+        """Returns the state of an item's merged result. `incomplete`: a part of its result was undone. `outdated`: its
+        result is of another script or input, or a second run would not start from the same input."""
         if (line := self._items.get(planned.item.name)) is None:
             return "missing"
         changed = {_decoded(path): old for path, (old, new) in line.wrote.items() if new not in (old, DIRECTORY)}

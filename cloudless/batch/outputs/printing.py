@@ -46,13 +46,13 @@ class Printer(Observer):
         self._inner.activity(summary, text)
 
     def planned(self, items: Sequence[Input], numbers: Sequence[int]) -> None:
-        """Earlier results are printed too, so that a repeat gives the whole output."""
+        """Records the items to print, including those with earlier results, so that a repeat gives the whole output."""
         self._inner.planned(items, numbers)
-        self._items = {each.number: each for each in items}
+        self._items = {item.number: item for item in items}
         if self._results is not None:
             missing = set(numbers)
-            earlier = (each for each in items if each.number not in missing)
-            self._ended = {each.number: self._results / each.name / batches.STDOUT for each in earlier}
+            earlier = (item for item in items if item.number not in missing)
+            self._ended = {item.number: self._results / item.name / batches.STDOUT for item in earlier}
         self._due = deque(sorted({*numbers, *self._ended}) if self._keeps_order else self._ended)
         self._print_due()
 
@@ -79,7 +79,7 @@ class Printer(Observer):
             tag, starts_line = f"{values}\t".replace(VIEW_ROOT, "/").encode(), True
             for data in self._chunks(self._ended.pop(number)):
                 if self._tags:
-                    self._show(tag * starts_line + data[:-1].replace(b"\n", b"\n" + tag) + data[-1:])
+                    self._show((tag if starts_line else b"") + data[:-1].replace(b"\n", b"\n" + tag) + data[-1:])
                 else:
                     self._show(data)
                 starts_line = data.endswith(b"\n")

@@ -19,7 +19,7 @@ _NOT_ON_WINDOWS: Final = re.compile(r'[\\:*?"<>|\x00-\x1f]')
 
 
 class Written(NamedTuple):
-    """An entry that an item has made or changed. `parts` is its path from the working directory."""
+    """Describes an entry that an item has made or changed. `parts` is its path from the working directory."""
 
     parts: tuple[str, ...]
     entry: tarstream.Entry
@@ -29,7 +29,7 @@ class Written(NamedTuple):
 
 @dataclass(slots=True)
 class Received:
-    """A result whose contents lie in `directory`, under names of their own."""
+    """Holds a result whose contents lie in `directory`, under names of their own."""
 
     directory: Path
     streams: dict[str, Path] = field(default_factory=dict)  # stdout and stderr, unless they are empty
@@ -46,11 +46,11 @@ def parts_of(name: str) -> tuple[str, ...]:
 
 
 def receive(archive: Iterable[bytes], directory: Path) -> Received:
-    """Makes the directory only if the result has content. Raises BadArchive."""
+    """Unpacks a result archive into `directory`, which it makes only if there is content. Raises BadArchive."""
     received, decoder, digest = Received(directory), tarstream.Decoder(), artifacts.Digest()
     with contextlib.ExitStack() as stack:
         file: BinaryIO | None = None
-        for part in (each for data in archive for each in decoder.feed(data)):
+        for part in (piece for data in archive for piece in decoder.feed(data)):
             if isinstance(part, bytes) and file is not None:
                 file.write(part)
                 digest.update(part)
@@ -69,7 +69,7 @@ def receive(archive: Iterable[bytes], directory: Path) -> Received:
 
 
 def _note(received: Received, entry: tarstream.Entry, digest: artifacts.Digest) -> Path:
-    """Returns where the entry's content goes."""
+    """Records an archive entry in `received`, and returns where its content goes. Raises BadArchive."""
     if entry.path in (batches.STDOUT, batches.STDERR, batch_files.NOTES) and entry.kind is tarstream.Kind.FILE:
         if entry.path == batch_files.NOTES and entry.size > batch_files.NOTES_BYTES_MAX:
             raise tarstream.BadArchive("the notes of the result are too long")

@@ -1,4 +1,4 @@
-"""The results directory of a batch: one directory for each input, which appears whole or not at all.
+"""Manages the results directory of a batch: one directory for each input, which appears whole or not at all.
 
 `.cloudless-map/journal` has a JSON object on each line: the format, the batch, the digests of input files, and for
 each result its files and the key of the command and input that made it. A line is written before its result gets its
@@ -33,7 +33,7 @@ class _Line(Line, omit_defaults=True):
 
 
 class Staged(NamedTuple):
-    """A result that is unpacked, and has no name yet."""
+    """Describes a result that is unpacked, and has no name yet."""
 
     directory: Path
     files: tuple[str, ...]  # by their paths in it
@@ -42,11 +42,12 @@ class Staged(NamedTuple):
 
 
 class Results:
-    """Raises OSError, and FailedPrecondition. Call `close` when done."""
+    """Stores the results of items in a directory, with a journal. Raises OSError, and FailedPrecondition. Call `close`
+    when done."""
 
     def __init__(self, root: Path) -> None:
         self.root, self.journal = root, Journal(root / STATE, _Line, about=root)
-        self._results = {each.result: each for each in self.journal.lines}
+        self._results = {line.result: line for line in self.journal.lines}
         self._syncing = ThreadPoolExecutor(_SYNCS_AT_ONCE)
 
     def close(self) -> None:
@@ -54,15 +55,15 @@ class Results:
         self.journal.close()
 
     def state(self, name: str, key: str) -> Literal["missing", "done", "incomplete", "outdated", "foreign"]:
-        """`incomplete`: one of its files is gone. `outdated`: of another command or input. `foreign`: no batch has made
-        what is at its path."""
+        """Returns the state of an item's result. `incomplete`: one of its files is gone. `outdated`: of another command
+        or input. `foreign`: no batch has made what is at its path."""
         if not os.path.lexists(path := self.root / name):
             return "missing"
         if (known := self._results.get(name)) is None or not path.is_dir():
             return "foreign"
         if known.key != key:
             return "outdated" if known.key else "missing"  # without a key, its replacement was interrupted
-        return "done" if all(os.path.lexists(path / _decoded(each)) for each in known.files) else "incomplete"
+        return "done" if all(os.path.lexists(path / _decoded(file)) for file in known.files) else "incomplete"
 
     def source_of(self, name: str) -> str:
         return self._results[name].source if name in self._results else ""
@@ -71,12 +72,13 @@ class Results:
         return lay_out(received, self.journal.new_path())
 
     def commit(self, results: Sequence[tuple[str, str, Staged]]) -> None:
-        """Takes the name and key of each. It replaces only files that the journal knows, so check `state` first."""
+        """Syncs staged results, records them, and moves them to their names. Each tuple has a name, a key and a result.
+        It replaces only files that the journal knows, so check `state` first."""
         new = []
-        paths = [os.path.join(staged.directory, each) for _, _, staged in results for each in staged.files]
+        paths = [os.path.join(staged.directory, file) for _, _, staged in results for file in staged.files]
         list(self._syncing.map(_sync, (paths[at::_SYNCS_AT_ONCE] for at in range(min(len(paths), _SYNCS_AT_ONCE)))))
         for name, key, staged in results:
-            files = tuple(quote(os.fsencode(each)) for each in staged.files)
+            files = tuple(quote(os.fsencode(file)) for file in staged.files)
             line = _Line(result=name, key=key, files=files, source=staged.source)
             if name in self._results and (self.root / name).is_dir():
                 self._update(line, staged)
@@ -88,22 +90,22 @@ class Results:
             os.rename(staged.directory, self.root / line.result)
 
     def _record(self, lines: Sequence[_Line]) -> None:
-        self._results |= {each.result: each for each in lines}
+        self._results |= {line.result: line for line in lines}
         self.journal.record(lines)
 
     def _update(self, line: _Line, staged: Staged) -> None:
-        """File by file, because the user may have put files of their own there. A result with the same key is only
-        completed."""
+        """Replaces an existing result file by file, because the user may have put files of their own there. A result
+        with the same key is only completed."""
         directory, old = self.root / line.result, self._results[line.result]
         if old.key != line.key:
-            for each in set(line.files).difference(old.files):
-                _set_aside(directory / _decoded(each))
+            for file in set(line.files).difference(old.files):
+                _set_aside(directory / _decoded(file))
             self._record([_Line(result=line.result, files=tuple({*old.files, *line.files}))])
-            for each in old.files:
-                (directory / _decoded(each)).unlink(missing_ok=True)
-        for each in (one for one in staged.files if not os.path.lexists(directory / one)):
-            (directory / each).parent.mkdir(parents=True, exist_ok=True)
-            os.rename(staged.directory / each, directory / each)
+            for file in old.files:
+                (directory / _decoded(file)).unlink(missing_ok=True)
+        for file in (name for name in staged.files if not os.path.lexists(directory / name)):
+            (directory / file).parent.mkdir(parents=True, exist_ok=True)
+            os.rename(staged.directory / file, directory / file)
         self._record([line])
         shutil.rmtree(staged.directory, ignore_errors=True)
 
@@ -115,7 +117,7 @@ def _sync(paths: Sequence[str]) -> None:
 
 
 def _decoded(file: str) -> str:
-    """The journal is text, and a file's name need not be."""
+    """Decodes a percent-encoded file name from the journal into a relative path."""
     return "/".join(tarstream.parts(os.fsdecode(unquote_to_bytes(file))))
 
 
@@ -132,19 +134,19 @@ def lay_out(received: Received, directory: Path) -> Staged:
     loses its leading `..`, and no link is made. Raises FileExistsError and NotADirectoryError if paths collide."""
     directory.mkdir()
     links = []
-    for each in received.written:
-        path = directory.joinpath(*(part for part in each.parts if part != ".."))
-        if each.entry.kind is tarstream.Kind.DIRECTORY:
-            path.mkdir(each.entry.mode & 0o777 | 0o700, parents=True, exist_ok=True)
-        elif each.entry.kind is not tarstream.Kind.FILE:
-            links.append("/".join(each.parts))
+    for written in received.written:
+        path = directory.joinpath(*(part for part in written.parts if part != ".."))
+        if written.entry.kind is tarstream.Kind.DIRECTORY:
+            path.mkdir(written.entry.mode & 0o777 | 0o700, parents=True, exist_ok=True)
+        elif written.entry.kind is not tarstream.Kind.FILE:
+            links.append("/".join(written.parts))
         elif os.path.lexists(path):
             raise FileExistsError(f"two of them would be stored as {path.relative_to(directory)}")
         else:
             path.parent.mkdir(parents=True, exist_ok=True)
-            set_date(each)
-            shutil.move(each.content, path)
-    warnings = [f"links are not copied: {', '.join(links[:5])}"] * bool(links)
+            set_date(written)
+            shutil.move(written.content, path)
+    warnings = [f"links are not copied: {', '.join(links[:5])}"] if links else []
     for name in dict.fromkeys((batches.STDOUT, *received.streams)):
         if (own := _set_aside(directory / name)) is not None:
             warnings.append(f"its file {name} is stored as {own.name}")

@@ -46,6 +46,8 @@ _TRAILER: Final = struct.Struct("<I")  # ends a file of the cache: the length of
 
 
 class Layout(NamedTuple):
+    """Decides where the files of a conda package go in the environment."""
+
     site_packages: str  # where the files of a `noarch: python` package go; empty for other packages
     has_compiler: bool  # headers and static libraries are needed
 
@@ -59,7 +61,7 @@ class Layout(NamedTuple):
 
 
 def convert(package: Path, frame: Path, name: str, layout: Layout) -> None:
-    """Writes the file `frame`. Raises OSError, and ValueError for a damaged package."""
+    """Converts a conda package into the zstd frame `frame`. Raises OSError, and ValueError if it is damaged."""
     info: dict[str, bytes] = {}
     names, moved = set(), {}
     try:
@@ -80,7 +82,7 @@ def convert(package: Path, frame: Path, name: str, layout: Layout) -> None:
                     _add_link(out, path, entry, layout)
             _add_text(out, f"{relocation.LISTS}/{name}", msgspec.json.encode(_placeholders(info, moved)))
             for line in json.loads(info.get("info/link.json", "{}")).get("noarch", {}).get("entry_points", ()):
-                command, module, function = (each.strip() for each in re.split("[=:]", line))
+                command, module, function = (part.strip() for part in re.split("[=:]", line))
                 _add_text(out, f"bin/{command}", console_script(module=module, function=function))
     except (tarfile.TarError, zipfile.BadZipFile, zstd.ZstdError, EOFError) as error:
         raise ValueError(f"the package {name} is damaged: {error}") from None
@@ -105,11 +107,13 @@ def joined(frames: Sequence[Path]) -> tuple[tuple[Extent, ...], bytes]:
 
 
 def _frame_bytes(file: IO[bytes]) -> int:
+    """Returns the size of the zstd frame in a converted package, without its trailer."""
     end = file.seek(-_TRAILER.size, io.SEEK_END)
     return end - int(_TRAILER.unpack(file.read())[0])
 
 
 def _entries(package: Path) -> Iterator[tuple[tarfile.TarInfo, IO[bytes] | None]]:
+    """Yields each tar entry of a conda package, with its content if it is a regular file."""
     with contextlib.ExitStack() as stack:
         file = stack.enter_context(package.open("rb"))
         streams: list[Any] = [file]
@@ -122,14 +126,16 @@ def _entries(package: Path) -> Iterator[tuple[tarfile.TarInfo, IO[bytes] | None]
 
 
 def _placeholders(info: dict[str, bytes], moved: dict[str, str]) -> list[relocation.Placeholder]:
+    """Lists the installed files that contain a prefix placeholder, from the package's paths.json."""
     return [
-        relocation.Placeholder(moved[each["_path"]], each["prefix_placeholder"], each.get("file_mode") == "binary")
-        for each in json.loads(info.get("info/paths.json", "{}")).get("paths", ())
-        if each.get("prefix_placeholder") and each["_path"] in moved
+        relocation.Placeholder(moved[entry["_path"]], entry["prefix_placeholder"], entry.get("file_mode") == "binary")
+        for entry in json.loads(info.get("info/paths.json", "{}")).get("paths", ())
+        if entry.get("prefix_placeholder") and entry["_path"] in moved
     ]
 
 
 def _add(out: zstd.ZstdFile, path: str, content: IO[bytes], size: int, *, is_program: bool) -> None:
+    """Writes a read-only file entry to the archive."""
     out.write(tarstream.header(tarstream.Entry(path, tarstream.Kind.FILE, 0o555 if is_program else 0o444, size)))
     shutil.copyfileobj(content, out, artifacts.PART_BYTES)
     out.write(tarstream.padding(size))
@@ -140,7 +146,7 @@ def _add_text(out: zstd.ZstdFile, path: str, text: bytes) -> None:
 
 
 def _add_link(out: zstd.ZstdFile, path: str, entry: tarfile.TarInfo, layout: Layout) -> None:
-    """A node refuses hard links, and links that leave the prefix."""
+    """Writes a link as a relative symlink, or skips one that leaves the prefix, which a node would refuse."""
     directory = posixpath.dirname(path)
     target = layout.path_of(entry.linkname) if entry.islnk() else posixpath.join(directory, entry.linkname)
     if target and not (target := posixpath.normpath(target)).startswith(("/", "..")):

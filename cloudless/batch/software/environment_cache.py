@@ -32,7 +32,7 @@ _VARIABLE: Final = re.compile(r"\$\{(\w+)\}")
 
 
 class Entry(msgspec.Struct):
-    """The content is the extents, followed by `end`. `python` and `distributions` are as in `Programs`."""
+    """Describes a cached archive: the extents, then `end`. `python` and `distributions` are as in `Programs`."""
 
     digest: str
     extents: tuple[Extent, ...]
@@ -56,7 +56,10 @@ def lists_in(listed: Path, home: Path) -> list[object] | None:
     """Returns the content of a list, of those that it includes, and of the variables and the directories of wheels that
     they name. Returns None if that cannot be known, as for a list behind a URL, or one that a build computes."""
     found: list[object] = []
-    todo, places = [listed], " ".join(os.environ.get(each, "") for each in ("PIP_FIND_LINKS", "UV_FIND_LINKS")).split()
+    todo, places = (
+        [listed],
+        " ".join(os.environ.get(variable, "") for variable in ("PIP_FIND_LINKS", "UV_FIND_LINKS")).split(),
+    )
     while todo:
         try:
             data = (path := todo.pop()).read_bytes()
@@ -68,11 +71,11 @@ def lists_in(listed: Path, home: Path) -> list[object] | None:
         places += _LINKS.findall(text)
         if len(found) > requirement_files.LISTS_MAX or (path.name == "pyproject.toml" and _COMPUTED.search(text)):
             return None
-    for place in (home / each.removeprefix("file://") for each in places):
+    for place in (home / link.removeprefix("file://") for link in places):
         with contextlib.suppress(OSError, ValueError):
             found.append(
                 sorted(
-                    (each.name, each.stat().st_mtime_ns) for each in place.iterdir() if each.suffix in _DISTRIBUTIONS
+                    (file.name, file.stat().st_mtime_ns) for file in place.iterdir() if file.suffix in _DISTRIBUTIONS
                 )
             )
     return found
@@ -81,8 +84,8 @@ def lists_in(listed: Path, home: Path) -> list[object] | None:
 def load(key: str) -> Entry | None:
     with contextlib.suppress(OSError, msgspec.DecodeError):
         entry = msgspec.json.decode((path := _directory() / f"{key}.json").read_bytes(), type=Entry)
-        if all(os.path.getsize(each.path) >= each.offset + each.size for each in entry.extents):
-            for used in (str(path), *(each.path for each in entry.extents)):
+        if all(os.path.getsize(extent.path) >= extent.offset + extent.size for extent in entry.extents):
+            for used in (str(path), *(extent.path for extent in entry.extents)):
                 os.utime(used)
             return entry
     return None
@@ -112,6 +115,7 @@ def _directory() -> Path:
 
 
 def _write(pieces: Iterable[bytes]) -> Path:
+    """Writes the pieces to a new temporary file in the cache, syncs it, and returns its path."""
     _directory().mkdir(mode=0o700, parents=True, exist_ok=True)
     path = _directory() / f"new-{secrets.token_hex(8)}"
     try:
@@ -126,9 +130,10 @@ def _write(pieces: Iterable[bytes]) -> Path:
 
 
 def _prune() -> None:
+    """Deletes cache files that were unused for 30 days, or for a day if the cache is too large."""
     size_bytes = 0
     with contextlib.suppress(OSError):  # another batch may prune too
-        for status, path in sorted(((each.stat(), each) for each in _directory().iterdir()), key=_newest_first):
+        for status, path in sorted(((file.stat(), file) for file in _directory().iterdir()), key=_newest_first):
             size_bytes += status.st_size
             if time.time() - status.st_mtime > (_UNUSED_S_MAX if size_bytes <= _BYTES_MAX else 86_400):
                 path.unlink()

@@ -30,8 +30,8 @@ _MTIME_S: Final = 946_684_800  # of every file, so that equal packages have one 
 
 
 class Environments:
-    """`store` takes an archive, and returns its span. `packages` and `programs` have the spans by platform;
-    a platform without an entry gets no items, unless none has one."""
+    """Builds a batch's environments. `store` takes an archive, and returns its span. `packages` and `programs` have the
+    spans by platform; a platform without an entry gets no items, unless none has one."""
 
     def __init__(self, options: MapOptions, *, store: Callable[[Content], str], note: Callable[[str], None]) -> None:
         self._options, self._store, self._note = options, store, note
@@ -39,7 +39,8 @@ class Environments:
         self.programs: dict[str, str] = {}
 
     def build(self, wanted: Requirements, platforms: Sequence[targets.Target]) -> None:
-        """Raises InvalidArgument, and FailedPrecondition (BuildFailed, NoNodes, ToolMissing) if no node is served."""
+        """Builds and stores the packages and programs for each platform. Raises InvalidArgument, and FailedPrecondition
+        (BuildFailed, NoNodes, ToolMissing) if no node is served."""
         for note in wanted.notes:
             self._note(note)
         try:
@@ -52,13 +53,14 @@ class Environments:
                 self._build(Requirements(None, None, programs=asked, channels=("conda-forge",)), platforms)
 
     def _build(self, wanted: Requirements, platforms: Sequence[targets.Target]) -> None:
-        fitting = [each for each in platforms if targets.fits(each.python.version, wanted.python)]
+        """Builds for each platform, and adds a Python from conda-forge if no node's own one will do."""
+        fitting = [platform for platform in platforms if targets.fits(platform.python.version, wanted.python)]
         if not (wanted.file or wanted.listed or wanted.programs) and len(fitting) == len(platforms):
             return
         if not platforms:
             remedy = "join one, or upgrade them: cloudlessctl get nodes"
             raise FailedPrecondition("no node can run batches", reason="NoNodes", remedy=remedy)
-        names_python = any(re.match(r"(.*::)?python(?![\w.-])", each) for each in wanted.programs)
+        names_python = any(re.match(r"(.*::)?python(?![\w.-])", program) for program in wanted.programs)
         if not fitting and not names_python:
             self._note(f"note: no node has a Python {wanted.python}, which {wanted.origin} requires, so one goes along")
             wanted = wanted._replace(programs=(*wanted.programs, f"python={_series_for(wanted)}"))
@@ -83,7 +85,8 @@ class Environments:
             self._note(f"warning: some nodes get no items: {failure.message}")
 
     def _build_for(self, target: targets.Target, wanted: Requirements, *, is_partial: bool) -> None:
-        """With `is_partial`, even a batch without packages has an archive of them, which marks the nodes that fit."""
+        """Builds and stores one platform's archives. With `is_partial`, even a batch without packages has an archive of
+        them, which marks the nodes that fit."""
         python, found = target.python, None
         if wanted.programs:
             found = self._programs(wanted, python)
@@ -98,6 +101,7 @@ class Environments:
             self.programs[target.key] = self._store(found.content)
 
     def _programs(self, wanted: Requirements, python: Interpreter) -> Entry:
+        """Returns the archive of the wanted conda programs, from the cache or else from their channels."""
         channels, has_gpu = wanted.channels or ("conda-forge",), self._options.gpus > 0
         key = environment_cache.key_of(sorted(wanted.programs), channels, python, has_gpu)
         if (entry := environment_cache.load(key)) is None:
@@ -105,12 +109,13 @@ class Environments:
             found = programs.fetch(wanted.programs, channels, python, has_gpu=has_gpu)
             extents, end = conda_archive.joined(found.frames)
             entry = Entry(Content.of(*extents, end).digest, extents, end, found.python, found.distributions)
-            if not any(each.startswith(("file:", "/", ".")) for each in (*channels, *wanted.programs)):
+            if not any(source.startswith(("file:", "/", ".")) for source in (*channels, *wanted.programs)):
                 environment_cache.save(key, entry)
         return entry
 
     def _packages(self, wanted: Requirements, python: Interpreter, provided: Collection[str]) -> Entry:
-        """Packages from this machine's files are installed each time, because they change without their list."""
+        """Returns the archive of the wanted Python packages, from the cache or else newly installed. Packages from this
+        machine's files are installed each time, because they change without their list."""
         assert wanted.origin is not None
         with tempfile.TemporaryDirectory(prefix="cloudless-map-") as scratch:
             listed, directory = _list_file(wanted, Path(scratch)), Path(scratch, "packages")
@@ -143,8 +148,8 @@ class Environments:
         return entry
 
     def _use_headless_opencv(self, packages: Path, python: Interpreter) -> Iterator[str]:
-        """Yields notes. The usual wheel needs a desktop's libraries, and its twin lacks only the windows."""
-        for info in sorted(packages.glob("opencv_*python-*.dist-info"), key=lambda each: len(each.name)):
+        """Replaces OpenCV wheels, which need a desktop's libraries, with headless ones. Yields a note for each."""
+        for info in sorted(packages.glob("opencv_*python-*.dist-info"), key=lambda path: len(path.name)):
             name, _, version = info.stem.partition("-")
             listed, twin = packages.with_name(f"{name}.txt"), packages.with_name(name)
             listed.write_text(f"{name}_headless=={version}")
@@ -153,8 +158,8 @@ class Environments:
             except FailedPrecondition:  # the items' error then names the library that they lack
                 continue
             yield f"note: nodes have no display, so {name.replace('_', '-')}-headless is used"
-            for each in (packages / "cv2", packages / f"{name}.libs"):
-                shutil.rmtree(each, ignore_errors=True)
+            for directory in (packages / "cv2", packages / f"{name}.libs"):
+                shutil.rmtree(directory, ignore_errors=True)
             shutil.copytree(twin, packages, dirs_exist_ok=True)
 
 
@@ -168,17 +173,18 @@ def _list_file(wanted: Requirements, scratch: Path) -> Path:
     assert wanted.origin is not None
     listed, home = wanted.file or scratch / "requirements.txt", wanted.origin.parent.absolute()
     if wanted.listed:
-        listed.write_text("\n".join(_anchored(each, home) for each in wanted.listed), encoding="utf-8")
+        listed.write_text("\n".join(_anchored(line, home) for line in wanted.listed), encoding="utf-8")
     return listed
 
 
 def _anchored(line: str, home: Path) -> str:
-    """uv looks for an included file beside the list, which is temporary."""
+    """Makes the path in a -r or -c line absolute, because uv would look beside the temporary list."""
     included = re.fullmatch(r"(-r|-c|--requirement|--constraint)[\s=]*(?:file:)?([^:]+)", line)
     return f"{included[1]} {(home / included[2]).as_uri()}" if included else line
 
 
 def _series_for(wanted: Requirements) -> str:
+    """Returns the preferred Python series that meets the requirement. Raises FailedPrecondition if none does."""
     for series in _SERIES:
         if targets.fits(series, wanted.python):
             return series

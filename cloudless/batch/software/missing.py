@@ -53,12 +53,12 @@ _MODULES: Final = {
 
 def programs_in(output: str) -> list[str]:
     """Returns the programs that an item's error output reports as not found."""
-    return ["".join(filter(None, each.groups())) for each in _NOT_FOUND.finditer(output)]
+    return ["".join(filter(None, match.groups())) for match in _NOT_FOUND.finditer(output)]
 
 
 def hint(failed: Sequence[MapResult], options: MapOptions) -> str:
     """Returns the next step if items have failed for lack of a program or a package, and otherwise nothing."""
-    output = "\n".join(line for each in failed[:_RESULTS_MAX] for line in (*each.last_lines, each.error))
+    output = "\n".join(line for result in failed[:_RESULTS_MAX] for line in (*result.last_lines, result.error))
     if found := _NO_LIBRARY.search(output):
         return f"items lack the library {found[1]}; name an image that has it, or take its program with --with"
     if program := next(iter(programs_in(output)), ""):
@@ -68,7 +68,7 @@ def hint(failed: Sequence[MapResult], options: MapOptions) -> str:
         if package in options.programs:
             return f"the package {package} has no program {program}; name the one that has it with --with"
         return f"items lack the program {program}; --with {package} sends it along, or name an image that has it"
-    if any(each.code == batches.COMMAND_NOT_FOUND for each in failed):
+    if any(result.code == batches.COMMAND_NOT_FOUND for result in failed):
         return "items lack a program; --with NAME sends it along from conda-forge, or name an image that has it"
     if found := _NO_MODULE.search(output):
         where = "give the image's version with --python" if options.image else "send your own modules with --include"

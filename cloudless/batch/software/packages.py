@@ -42,7 +42,7 @@ class Requirements(NamedTuple):
 
 
 class _Dependencies(msgspec.Struct, rename="kebab"):
-    """Inline metadata, the table `project`, or the head of a lock."""
+    """Holds the dependencies in inline script metadata, the table `project`, or the head of a lock file."""
 
     dependencies: tuple[str, ...] = ()
     requires_python: str = ""
@@ -56,8 +56,8 @@ class _CondaFile(msgspec.Struct):
 
 
 def requirements_of(script: Path | None, options: MapOptions) -> Requirements | None:
-    """Returns those of the stated file or else of the script, with the programs of --with. Raises InvalidArgument."""
-    found = _of_file(Path(options.requirements)) if options.requirements else None
+    """Returns the requirements of the stated file or else the script, plus --with. Raises InvalidArgument."""
+    found = _requirements_in_file(Path(options.requirements)) if options.requirements else None
     # An image is taken to have its packages, unless it is an official one of Python.
     takes_packages = not options.image or options.python or OFFICIAL_IMAGE.fullmatch(options.image)
     if options.requirements is None and script is not None and takes_packages:
@@ -73,23 +73,24 @@ def requirements_of(script: Path | None, options: MapOptions) -> Requirements | 
 
 
 def _of_script(script: Path) -> Requirements | None:
+    """Finds a script's requirements in its inline metadata, a requirements.txt, or a project file near it."""
     if block := _BLOCK.search(text_of(script)):
-        stated = _parsed(re.sub(r"(?m)^# ?", "", block[1]), f"the `# /// script` block of {script}")
-        if not all(each[:1].isalnum() for each in stated.dependencies):
+        stated = _parse_dependencies(re.sub(r"(?m)^# ?", "", block[1]), f"the `# /// script` block of {script}")
+        if not all(dependency[:1].isalnum() for dependency in stated.dependencies):
             raise _refused(f"dependencies in {script} must be a list of requirements")
         if not (stated.dependencies or stated.requires_python):
             return None
         text = "\n".join(stated.dependencies).encode() or None
         return Requirements(script, text, listed=stated.dependencies, python=stated.requires_python)
     if path := next(filter(Path.is_file, (script.with_name("requirements.txt"), Path("requirements.txt"))), None):
-        return _of_file(path)
-    between = [each for each in script.parents if not script.is_absolute() and ".." not in each.parts]
+        return _requirements_in_file(path)
+    between = [parent for parent in script.parents if not script.is_absolute() and ".." not in parent.parts]
     paths = [directory / name for directory in (script.parent, *between, Path()) for name in _PROJECT_FILES]
     paths = list(filter(Path.is_file, dict.fromkeys(paths)))
     notes = []
     for path in paths if paths and _imports_packages(script) else ():
         try:
-            found = _of_file(path)
+            found = _requirements_in_file(path)
         except InvalidArgument as error:
             notes.append(f"warning: {error.message}, so it is ignored")
             continue
@@ -112,6 +113,7 @@ def _imports_packages(script: Path) -> bool:
 
 
 def _imports(path: Path) -> Iterator[str]:
+    """Yields the top-level modules that a Python file imports, or "?" if it cannot be parsed."""
     try:
         nodes = list(ast.walk(ast.parse(_read(path))))
     except (SyntaxError, ValueError, RecursionError, InvalidArgument):
@@ -119,69 +121,80 @@ def _imports(path: Path) -> Iterator[str]:
         return
     for node in nodes:
         if isinstance(node, ast.Import):
-            yield from (each.name.partition(".")[0] for each in node.names)
+            yield from (alias.name.partition(".")[0] for alias in node.names)
         elif isinstance(node, ast.ImportFrom) and node.module and not node.level:
             yield node.module.partition(".")[0]
 
 
-def _of_file(path: Path) -> Requirements:
+def _requirements_in_file(path: Path) -> Requirements:
     if path.suffix in (".yml", ".yaml"):
-        return _of_conda_file(path)
+        return _requirements_in_conda_file(path)
     if path.name == "pyproject.toml":
-        return _of_project(path)
+        return _requirements_in_pyproject(path)
     if path.name in _OTHER_LOCKS:
         raise _refused(f"{path} is a lock file that uv cannot read", "export it as pylock.toml or requirements.txt")
     is_lock = path.name == "uv.lock" or path.suffix == ".toml"
-    return Requirements(path, _read(path), path, python=_parsed(text_of(path), path).requires_python if is_lock else "")
+    return Requirements(
+        path, _read(path), path, python=_parse_dependencies(text_of(path), path).requires_python if is_lock else ""
+    )
 
 
-def _of_project(path: Path) -> Requirements:
-    project = _parsed(text_of(path), path, table="project")
+def _requirements_in_pyproject(path: Path) -> Requirements:
+    project = _parse_dependencies(text_of(path), path, table="project")
     if lock := next(filter(Path.is_file, map(path.with_name, ("uv.lock", "pylock.toml"))), None):
-        locked = _of_file(lock)
-        names = {_canonical(each) for each in re.findall(r'(?m)^name = "(.*)"', text_of(lock))}
-        for each in project.dependencies:
-            if ";" not in each and (name := _canonical(re.split(r"[^\w.-]", each.strip())[0])) not in names:
+        locked = _requirements_in_file(lock)
+        names = {_canonical(package) for package in re.findall(r'(?m)^name = "(.*)"', text_of(lock))}
+        for dependency in project.dependencies:
+            if ";" not in dependency and (name := _canonical(re.split(r"[^\w.-]", dependency.strip())[0])) not in names:
                 raise _refused(f"{lock} lacks {name}, which {path.name} lists", "update it, as with `uv lock`")
         return locked._replace(python=locked.python or project.requires_python)
     has_packages = project.dependencies or "dependencies" in project.dynamic or "[tool.poetry" in text_of(path)
     file = path if has_packages else None
-    return Requirements(path, _read(path), file, python=project.requires_python, notes=_ignored_locks(path))
+    return Requirements(
+        path, _read(path), file, python=project.requires_python, notes=_warnings_about_ignored_locks(path)
+    )
 
 
-def _of_conda_file(path: Path) -> Requirements:
+def _requirements_in_conda_file(path: Path) -> Requirements:
     import yaml
 
     try:
         stated = msgspec.convert(yaml.safe_load(text_of(path)), _CondaFile)
     except (yaml.YAMLError, msgspec.ValidationError, RecursionError) as error:
         raise _refused(f"{path} is no environment file of conda: {' '.join(str(error).split())}") from None
-    listed = [line for each in stated.dependencies if isinstance(each, dict) for line in each.get("pip") or ()]
+    listed = [
+        line
+        for dependency in stated.dependencies
+        if isinstance(dependency, dict)
+        for line in dependency.get("pip") or ()
+    ]
     included = [path.parent / found[1] for line in listed if (found := re.fullmatch(r"-r\s*(?:file:)?([^:]+)", line))]
     # Anaconda's own channels need a licence, and conda-forge has their packages.
-    channels = [each for each in stated.channels or () if each not in ("defaults", "nodefaults", "anaconda", "main")]
+    channels = [
+        channel for channel in stated.channels or () if channel not in ("defaults", "nodefaults", "anaconda", "main")
+    ]
     is_complete = channels and "nodefaults" in (stated.channels or ())
     return Requirements(
         path,
         b"\0".join([text_of(path).encode(), *map(_read, included)]),
         listed=tuple(listed),
-        programs=tuple(each for each in stated.dependencies if isinstance(each, str)),
+        programs=tuple(dependency for dependency in stated.dependencies if isinstance(dependency, str)),
         channels=tuple(channels if is_complete else [*channels, "conda-forge"]),
         variables={name: str(value) for name, value in (stated.variables or {}).items()},
-        notes=_ignored_locks(path),
+        notes=_warnings_about_ignored_locks(path),
     )
 
 
-def _ignored_locks(path: Path) -> tuple[str, ...]:
+def _warnings_about_ignored_locks(path: Path) -> tuple[str, ...]:
     found = filter(Path.is_file, map(path.with_name, _OTHER_LOCKS))
-    return tuple(f"warning: {each} is ignored, so versions can differ from those that it pins" for each in found)
+    return tuple(f"warning: {lock} is ignored, so versions can differ from those that it pins" for lock in found)
 
 
 def _canonical(name: str) -> str:
     return re.sub(r"[-_.]+", "-", name).lower()
 
 
-def _parsed(text: str, origin: object, *, table: str = "") -> _Dependencies:
+def _parse_dependencies(text: str, origin: object, *, table: str = "") -> _Dependencies:
     try:
         document: Any = tomllib.loads(text)
         return msgspec.convert(document.get(table, {}) if table else document, _Dependencies)

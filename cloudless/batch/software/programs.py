@@ -36,7 +36,7 @@ class Programs(NamedTuple):
 
 
 def supports(node: Interpreter) -> bool:
-    """Whether programs from conda-forge run on the node's platform."""
+    """Returns whether programs from conda-forge run on the node's platform."""
     return node.library == "gnu" and node.machine in _SUBDIRS
 
 
@@ -61,7 +61,7 @@ def fetch(specs: Sequence[str], channels: Sequence[str], node: Interpreter, *, h
         )
         frames = tuple(pool.map(functools.partial(_frame, client, cache, layout), records))
         _prune(cache)
-        names = frozenset(name for each in frames for name in conda_archive.distributions(each))
+        names = frozenset(name for frame in frames for name in conda_archive.distributions(frame))
     except Exception as error:
         if not isinstance(error, OSError | ValueError) and type(error).__module__ != "rattler.exceptions":
             raise
@@ -77,7 +77,7 @@ async def _solve(
     from rattler import exceptions
 
     try:
-        wanted = [rattler.MatchSpec(each) for each in specs]
+        wanted = [rattler.MatchSpec(spec) for spec in specs]
     except exceptions.InvalidMatchSpecError as error:
         what = _CREDENTIALS.sub("", f"a program's name or version is not valid: {error}")
         raise InvalidArgument(what, reason="BadInput", remedy="write it as in --with ffmpeg=7") from None
@@ -94,12 +94,12 @@ async def _solve(
     alias = os.environ.get("CONDA_CHANNEL_ALIAS", "").rstrip("/")  # conda's setting for a mirror
     config = rattler.ChannelConfig(f"{alias}/") if alias else None
     sources = [
-        *(rattler.Channel(each, config) for each in channels),
-        *(each.channel for each in wanted if each.channel),
+        *(rattler.Channel(channel, config) for channel in channels),
+        *(spec.channel for spec in wanted if spec.channel),
     ]
     solve = functools.partial(
         rattler.solve,
-        list({each.base_url: each for each in sources}.values()),
+        list({source.base_url: source for source in sources}.values()),
         wanted,
         gateway=rattler.Gateway(package_tools.cache_directory("repodata"), client=client),
         platforms=[_SUBDIRS[node.machine], "noarch"],
@@ -108,11 +108,11 @@ async def _solve(
         channel_priority=rattler.ChannelPriority.Flexible,
     )
     records = None
-    if node.version and not any(each.name.normalized == "python" for each in wanted):
+    if node.version and not any(spec.name.normalized == "python" for spec in wanted):
         with contextlib.suppress(exceptions.SolverError):
             records = await solve(constraints=[f"python {node.series}.*"])
     # Where two packages have the same file, that of the newer build counts: an old sqlite has libsqlite's library.
-    return sorted(records or await solve(), key=lambda each: (str(each.timestamp or ""), each.file_name))
+    return sorted(records or await solve(), key=lambda record: (str(record.timestamp or ""), record.file_name))
 
 
 def _site_packages(python: Any) -> str:
@@ -146,10 +146,11 @@ def _frame(client: Any, cache: Path, layout: conda_archive.Layout, record: Any) 
 
 
 def _prune(cache: Path) -> None:
-    for each in cache.iterdir():
+    """Deletes the cached packages that were unused for 30 days."""
+    for file in cache.iterdir():
         with contextlib.suppress(OSError):
-            if time.time() - each.stat().st_mtime > _UNUSED_S_MAX:
-                each.unlink()
+            if time.time() - file.stat().st_mtime > _UNUSED_S_MAX:
+                file.unlink()
 
 
 def _failure(error: Exception, specs: Sequence[str], node: Interpreter) -> FailedPrecondition:

@@ -32,7 +32,7 @@ def text_of(data: bytes) -> str:
 
 
 def included_by(text: str, directory: Path) -> list[Path]:
-    return [directory / _path(each) for each in _INCLUDED.findall(text)]
+    return [directory / _path(name) for name in _INCLUDED.findall(text)]
 
 
 def _path(text: str) -> str:
@@ -54,9 +54,9 @@ def digests(wanted: Requirements) -> list[str]:
             with contextlib.suppress(OSError, ValueError):
                 todo.append((path.parent, text_of(path.read_bytes()), _LOCAL))
                 found.append(trees.digest_of(path))
-        for each in local.findall(text):
+        for location in local.findall(text):
             with contextlib.suppress(OSError, ValueError):
-                found += map(trees.digest_of, _files_of(home / _path(each)))
+                found += map(trees.digest_of, _files_of(home / _path(location)))
     return found
 
 
@@ -66,4 +66,4 @@ def _files_of(package: Path) -> Iterator[str]:
         yield str(package)
     elif any((package / name).is_file() for name in ("pyproject.toml", "setup.py")):
         entries = itertools.islice(trees.walk([str(package)]), _ENTRIES_MAX)
-        yield from (each.path for each in entries if each.name.endswith(_SOURCES) and each.is_file())
+        yield from (entry.path for entry in entries if entry.name.endswith(_SOURCES) and entry.is_file())

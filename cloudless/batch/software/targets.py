@@ -1,4 +1,4 @@
-"""The platforms for which a batch needs its packages and programs. Pure."""
+"""Finds the platforms for which a batch needs its packages and programs. Pure."""
 
 from __future__ import annotations
 
@@ -20,14 +20,14 @@ _PATCH_MAX: Final = 40
 
 
 class Target(NamedTuple):
-    """`key` is the one by which its nodes find their artifacts. The version of an image's Python may be empty."""
+    """Describes a platform. Its nodes find their artifacts by `key`. The version of an image's Python may be empty."""
 
     key: str
     python: Interpreter
 
 
 def targets_of(nodes: Iterable[Mapping[str, str]], options: MapOptions) -> list[Target]:
-    """Takes the details of each node's features. Where nodes share a key, the oldest Python and glibc count."""
+    """Returns the distinct platforms of the nodes' features. Among nodes of one, the oldest Python and glibc count."""
     official = OFFICIAL_IMAGE.fullmatch(options.image)
     image_version = options.python or (official[1] if official else "")
     if options.image and not re.fullmatch(r"(3\.[0-9]{1,3}(\.[0-9]{1,3})?)?", image_version):

@@ -1,4 +1,4 @@
-"""The files that a client supplies to nodes, by their digests. They stay where they are until a node asks."""
+"""Tracks the files that a client supplies to nodes, by digest. They stay in place until a node asks."""
 
 from __future__ import annotations
 
@@ -21,14 +21,14 @@ class Extent(NamedTuple):
 
 
 class Content(NamedTuple):
-    """Bytes and parts of files, in a row."""
+    """Describes an artifact as a sequence of bytes and parts of files, with its digest."""
 
     pieces: tuple[bytes | Extent, ...]
     digest: str
 
     @classmethod
     def of(cls, *pieces: bytes | Extent) -> Content:
-        """Reads the pieces for their digest. Raises OSError."""
+        """Builds a Content from pieces, which it reads to compute the digest. Raises OSError."""
         digest = artifacts.Digest()
         for data in cls(pieces, "").parts():
             digest.update(data)
@@ -40,13 +40,13 @@ class Content(NamedTuple):
 
     @property
     def paths(self) -> list[str]:
-        return [each.path for each in self.pieces if isinstance(each, Extent)]
+        return [piece.path for piece in self.pieces if isinstance(piece, Extent)]
 
     def parts(self) -> Iterator[bytes]:
         return map(self.part, range(-(-self.size // artifacts.PART_BYTES)))
 
     def part(self, number: int) -> bytes:
-        """Raises OSError."""
+        """Reads the part with this number, of at most PART_BYTES. Raises OSError."""
         found, skipped, left = [], number * artifacts.PART_BYTES, artifacts.PART_BYTES
         for piece in self.pieces:
             if (length := min(_size(piece) - skipped, left)) > 0:
@@ -69,7 +69,7 @@ def _read(piece: bytes | Extent, offset: int, length: int) -> bytes:
 
 
 class Catalogue:
-    """Create it before the digests are taken. Any thread may read from it."""
+    """Finds contents by digest. Create it before the digests are taken. Any thread may read from it."""
 
     def __init__(self) -> None:
         self._since_ns = time.time_ns() - _CLOCK_SLACK_NS
@@ -82,11 +82,11 @@ class Catalogue:
         if content not in self._inodes:
             self._inodes[content] = []
             with contextlib.suppress(OSError):
-                self._inodes[content] = [os.stat(each).st_ino for each in content.paths]
+                self._inodes[content] = [os.stat(path).st_ino for path in content.paths]
             self._contents.setdefault(content.digest, []).append(content)
 
     def find(self, digest: str) -> Content | None:
-        """Returns None if it is unknown, or if its file has changed."""
+        """Returns the content with this digest, or None if it is unknown or its file has changed."""
         return next(filter(self._is_intact, reversed(self._contents.get(digest, []))), None)
 
     def part(self, digest: str, number: int) -> bytes | None:
@@ -104,7 +104,7 @@ class Catalogue:
     def _is_intact(self, content: Content) -> bool:
         """Returns whether the content still has its digest. It reads only files that were touched or replaced."""
         try:
-            stamps = [(max(each.st_ctime_ns, each.st_mtime_ns), each.st_ino) for each in map(os.stat, content.paths)]
+            stamps = [(max(stat.st_ctime_ns, stat.st_mtime_ns), stat.st_ino) for stat in map(os.stat, content.paths)]
             is_same = [inode for _, inode in stamps] == self._inodes[content]
             if is_same and all(changed_ns < self._since_ns for changed_ns, _ in stamps):
                 return True

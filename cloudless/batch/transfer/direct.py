@@ -1,4 +1,4 @@
-"""Direct transfers of artifacts' parts, between the client of a batch and its nodes. Every method blocks.
+"""Transfers artifacts' parts directly between the client of a batch and its nodes. Every method blocks.
 
 A request is a length of four bytes, a `Request` in JSON, and for a write the part. The answer is an `Answer` byte, a
 length, and for a read the part. Each request carries a token from the listener's offer.
@@ -85,17 +85,19 @@ class Server:
         threading.Thread(target=self._accept, name="direct-listener", daemon=True).start()
 
     def offer(self, hosts: Iterable[str]) -> DirectOffer:
+        """Returns what a peer needs to connect: the usable hosts, the port, the certificate and the newest token."""
         return DirectOffer(hosts=usable(hosts), port=self._port, certificate=self._certificate, token=self._tokens[-1])
 
     def offered(self) -> None:
-        """Call when a coordinator has the offer. Tokens age only then, so transfers outlast an outage."""
+        """Rotates the token if it is due. Call it when a coordinator has the offer, so that transfers outlast an
+        outage."""
         if time.monotonic() - self._renewed_s > TOKEN_S:
             self._tokens, self._renewed_s = [*self._tokens, secrets.token_hex(16)][-_TOKENS_KEPT:], time.monotonic()
 
     def close(self) -> None:
         self._is_closed = True
-        for each in (self._listener, *list(self._open)):
-            _interrupt(each)
+        for connection in (self._listener, *list(self._open)):
+            _interrupt(connection)
         self._listener.close()
 
     def _accept(self) -> None:
@@ -124,17 +126,17 @@ class Server:
         self._open.discard(connection)
 
     def _request(self, connection: socket.socket) -> Request | None:
-        """Returns None for one that is not valid, or not authorized."""
+        """Reads the next request, or returns None if it is invalid or unauthorized."""
         if (length := _LENGTH.unpack(pinned.read(connection, _LENGTH.size))[0]) > _REQUEST_BYTES_MAX:
             return None
         request = msgspec.json.decode(pinned.read(connection, length), type=Request)
-        is_known = any(hmac.compare_digest(request.token.encode(), each.encode()) for each in self._tokens)
+        is_known = any(hmac.compare_digest(request.token.encode(), token.encode()) for token in self._tokens)
         is_valid = artifacts.NAME.fullmatch(request.name) and 0 <= request.size <= artifacts.PART_BYTES
         return request if is_known and is_valid and 0 <= request.part < artifacts.PARTS_MAX else None
 
 
 class Client:
-    """The connections to one listener, for any number of threads. The methods raise OSError."""
+    """Pools the connections to one listener, for any number of threads. The methods raise OSError."""
 
     def __init__(
         self,
@@ -163,13 +165,14 @@ class Client:
     def close(self) -> None:
         """Closes all connections, which fails the requests that other threads wait for."""
         self._is_closed = True
-        for each in list(self._busy):
-            _interrupt(each)
+        for connection in list(self._busy):
+            _interrupt(connection)
         with contextlib.suppress(IndexError):
             while True:
                 self._idle.pop().close()
 
     def _opened(self) -> socket.socket:
+        """Opens a TLS connection to the first address that answers, and remembers that address."""
         with contextlib.closing(pinned.connections(() if self._is_closed else self._addresses, self._connect)) as found:
             for plain in found:
                 with contextlib.suppress(OSError):

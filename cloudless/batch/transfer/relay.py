@@ -26,7 +26,8 @@ _READ_S: Final = 2.0  # in which a waiting node reads what was sent
 
 
 class Relay:
-    """`failure` is why wanted parts cannot be sent, if so. Call `close` when done."""
+    """Uploads files to the coordinators. `failure` is why wanted parts cannot be sent, if so. Call `close` when
+    done."""
 
     def __init__(self, remote: Remote, catalogue: Catalogue) -> None:
         self._remote, self._catalogue = remote, catalogue
@@ -47,8 +48,8 @@ class Relay:
                     self._pool.submit(self._send_wanted, span, part)
 
     def store(self, spans: Iterable[Span], *, told: Callable[[int], None], may_exist: bool = False) -> None:
-        """Returns when the coordinators have all of them. `told` gets the bytes so far. Raises ResourceExhausted, and
-        once it has sent the others, InvalidArgument for a file that has changed."""
+        """Uploads the spans, and waits until the coordinators have them. `told` gets the bytes so far. Raises
+        ResourceExhausted, and once it has sent the others, InvalidArgument for a file that has changed."""
         sending, size_bytes, changed = deque[Future[None]](), 0, list[str]()
 
         def store(span: Span, part: int) -> None:
@@ -62,8 +63,8 @@ class Relay:
                     sending.popleft().result()
                 sending.append(self._pool.submit(store, span, part))
                 told(size_bytes := size_bytes + length)
-        for each in sending:
-            each.result()
+        for future in sending:
+            future.result()
         if changed:
             what = f"{self._catalogue.changed(changed) or 'a file'} changed during the batch"
             raise InvalidArgument(what, reason="BadInput", remedy="try again")
@@ -79,12 +80,14 @@ class Relay:
             return False
 
     def _send(self, span: Span, part: int) -> bool:
+        """Uploads one part, compressed if that helps. Returns False if its file has changed or is gone."""
         if (data := self._catalogue.part(span.digest, part)) is None:
             return False
         self._remote.put(span.name, part, min(data, zlib.compress(data, 1), key=len) if shrinks(data) else data)
         return True
 
     def _send_wanted(self, span: Span, part: int) -> None:
+        """Uploads a part that a node wants and records the outcome. Frees space if the coordinators are full."""
         is_sent = False
         try:
             is_sent = self._send(span, part)

@@ -37,14 +37,15 @@ def own_hosts() -> list[str]:
     found: list[tuple[bool, bool, str]] = []
     with contextlib.suppress(OSError):  # Android denies the list
         for adapter in ifaddr.get_adapters():
-            hosts = (each.ip if isinstance(each.ip, str) else each.ip[0] for each in adapter.ips)
+            hosts = (address.ip if isinstance(address.ip, str) else address.ip[0] for address in adapter.ips)
             found += ((adapter.nice_name.startswith(_VIRTUAL_LINKS), ":" in host, host) for host in hosts)
     return ["127.0.0.1", multicast_source(), *(host for _, _, host in sorted(found) if host != "::1")]
 
 
 class Supply:
-    """Unless it works `on_demand`, the caller stores every file on the coordinators. `listens`: nodes may connect.
-    `shared` has the spans of the files that all items get. Call `close` when done."""
+    """Offers a batch's files to its nodes. Unless it works `on_demand`, the caller stores every file on the
+    coordinators. `listens`: nodes may connect. `shared` has the spans of the files that all items get. Call `close`
+    when done."""
 
     def __init__(self, remote: Remote, catalogue: Catalogue, *, on_demand: bool, listens: bool) -> None:
         self._remote, self.catalogue, self.on_demand, self._listens = remote, catalogue, on_demand, listens
@@ -65,11 +66,11 @@ class Supply:
         return span
 
     def store(self, spans: Iterable[Span], *, told: Callable[[int], None], may_exist: bool = False) -> None:
-        """See `Relay.store`."""
+        """Uploads the spans to the coordinators, as `Relay.store` does."""
         self._relay.store(spans, told=told, may_exist=may_exist)
 
     def announce(self) -> None:
-        """Returns when nodes can find this machine, also after it has slept. The workflow must exist."""
+        """Offers this machine's files, so that nodes can find it, also after it has slept. The workflow must exist."""
         if not self.on_demand or time.time() < self._offered_s + _OFFER_S:
             return
         is_first = not self._offered_s
@@ -109,10 +110,10 @@ class Supply:
                     raise
 
     def _offer(self, *, wait_ms: int) -> None:
-        """The addresses are listed each time, because a laptop changes networks."""
+        """Sends one offer with this machine's current addresses, and starts to relay the parts that nodes want."""
         remote, server = self._remote, self._server
         offer = server.offer(own_hosts()) if server else artifact_pb2.DirectOffer(certificate=self._name)
-        offer.lacking.extend(each for each in list(self._lacking) if self.catalogue.find(each) is None)
+        offer.lacking.extend(digest for digest in list(self._lacking) if self.catalogue.find(digest) is None)
         request = artifact_pb2.OfferArtifactsRequest(
             namespace=remote.namespace, workflow=remote.workflow, offer=offer, wait_ms=wait_ms
         )
@@ -121,16 +122,16 @@ class Supply:
         self._offered_s = began_s
         if server is not None:
             server.offered()
-        for each in wanted:
-            group, _, digest = each.name.partition("/")
+        for wish in wanted:
+            group, _, digest = wish.name.partition("/")
             if (content := self.catalogue.find(digest)) is not None:
-                self._relay.want(Span.supplied(group, content.size, digest), each.part)
+                self._relay.want(Span.supplied(group, content.size, digest), wish.part)
             elif digest not in self._lacking:
                 self._lacking.append(digest)
                 self._lacks_shared = digest if group == artifacts.SHARED_GROUP else self._lacks_shared
 
     def _answer(self, request: Request, data: bytes) -> tuple[Answer, bytes]:
-        """Runs in a thread of the server."""
+        """Serves a node's direct request: stores a part of a result, or returns a part of a file. Runs in a thread."""
         inbox, traffic = self._remote.inbox, self._remote.traffic
         if data:
             if inbox is None or not inbox.put(request.name, request.part, data):

@@ -1,4 +1,4 @@
-"""Writing and testing workflows on the author's machine. Nothing here talks to a fabric.
+"""Builds and tests workflows on the author's machine. Nothing here talks to a fabric.
 
 builder, expression   Python that prints a manifest
 scenario              the input, stubs and expectations of one test

@@ -23,7 +23,7 @@ _MISSING_NEED: Final = re.compile(r"add (\S+) to the needs of (\S+)")  # a remed
 
 
 class _Steps:
-    """Each method adds a step, and returns it. `fields` are those of any step, such as `needs`, `retry` or
+    """Collects steps: each method adds one, and returns it. `fields` are those of any step, such as `needs`, `retry` or
     `for_each`, in snake case. Within a value, keys are spelled as in the manifest."""
 
     def __init__(self, fields: dict[str, Any]) -> None:
@@ -45,9 +45,9 @@ class _Steps:
         spec: Mapping[str, Any] | None = None,
         **fields: Any,
     ) -> StepBuilder:
-        """Runs a container. `container` has its further fields, and `spec` those of the job."""
+        """Adds a step that runs a container. `container` has its further fields, and `spec` those of the job."""
         variables = env and [{"name": key, "value": value} for key, value in env.items()]
-        main = {**_given(image=image, command=command, env=variables), **(container or {})}
+        main = {**_without_none(image=image, command=command, env=variables), **(container or {})}
         first = {"containers": [{"name": "main", **main}]} if main else {}
         if first.keys() & (spec or {}):
             raise InvalidArgument(f"{_caller()}: give either an image or the containers in spec")
@@ -56,62 +56,63 @@ class _Steps:
     def worker(
         self, name: str, type: _Text | None = None, *, headers: Mapping[str, str] | None = None, **fields: Any
     ) -> StepBuilder:
-        """A task for an external program. Its type is the step's name, unless it is given."""
-        return self._add(name, "worker", _given(type=name if type is None else type, headers=headers), fields)
+        """Adds a task for an external program. Its type is the step's name, unless it is given."""
+        return self._add(name, "worker", _without_none(type=name if type is None else type, headers=headers), fields)
 
     def http(self, name: str, url: _Text, **fields: Any) -> StepBuilder:
-        """Also takes `method`, `headers`, `secret_headers`, `body` and `accept_status`."""
+        """Adds an HTTP request. It also takes `method`, `headers`, `secret_headers`, `body` and `accept_status`."""
         own = _taken(fields, "method", "headers", "secret_headers", "body", "accept_status")
         return self._add(name, "http", {"url": url, **own}, fields)
 
     def wait(self, name: str, **fields: Any) -> StepBuilder:
-        """Takes `after`, `until`, or `message` with a `key`."""
+        """Adds a step that waits. It takes `after`, `until`, or `message` with a `key`."""
         return self._add(name, "wait", _taken(fields, "after", "until", "message", "key"), fields)
 
     def publish(self, name: str, message: _Text, **fields: Any) -> StepBuilder:
-        """Also takes `key`, `payload` and `ttl`."""
+        """Adds a step that publishes a message. It also takes `key`, `payload` and `ttl`."""
         return self._add(name, "publish", {"message": message, **_taken(fields, "key", "payload", "ttl")}, fields)
 
     def form(self, name: str, schema: Mapping[str, Any], **fields: Any) -> StepBuilder:
-        """Also takes `title`, `assignee`, `candidates` and `notify`."""
+        """Adds a form for a user. It also takes `title`, `assignee`, `candidates` and `notify`."""
         own = _taken(fields, "title", "assignee", "candidates", "notify")
         return self._add(name, "form", {"schema": schema, **own}, fields)
 
     def approval(self, name: str, approvers: Sequence[_Text] | None = None, **fields: Any) -> StepBuilder:
         """Adds a step that waits for approval. `fields` may include `title`, `notify` and `answer_by_link`."""
         own = _taken(fields, "title", "notify", "answer_by_link")
-        return self._add(name, "approval", _given(approvers=approvers) | own, fields)
+        return self._add(name, "approval", _without_none(approvers=approvers) | own, fields)
 
     def ai(self, name: str, provider: str, prompt: _Text | None = None, **fields: Any) -> StepBuilder:
-        """Also takes `model`, `system`, `prompt_ref`, `schema`, `temperature` and `max_tokens`."""
+        """Adds a prompt to a language model. It also takes `model`, `system`, `prompt_ref`, `schema`, `temperature` and
+        `max_tokens`."""
         own = _taken(fields, "model", "system", "prompt_ref", "schema", "temperature", "max_tokens")
-        return self._add(name, "ai", _given(provider=provider, prompt=prompt) | own, fields)
+        return self._add(name, "ai", _without_none(provider=provider, prompt=prompt) | own, fields)
 
     def call(self, name: str, workflow: _Text | WorkflowBuilder, **fields: Any) -> StepBuilder:
-        """Runs another workflow, and waits for its output."""
+        """Adds a step that runs another workflow and waits for its output."""
         return self._add(name, "call", {"workflow": workflow}, fields)
 
     def set(self, name: str, variables: Mapping[str, Expression], **fields: Any) -> StepBuilder:
-        """Sets variables."""
+        """Adds a step that sets variables."""
         return self._add(name, "set", variables, fields)
 
     def switch(
         self, name: str, *cases: tuple[_Text, str | StepBuilder], default: str | StepBuilder = "", **fields: Any
     ) -> StepBuilder:
-        """Each case is a condition and the next step."""
+        """Adds a step that chooses a branch. Each case is a condition and the next step."""
         branches = [{"when": _condition(when), "next": target} for when, target in cases]
         return self._add(name, "switch", [*branches, {"next": default}] if default else branches, fields)
 
     def fail(self, name: str, code: str, message: _Text | None = None, **fields: Any) -> StepBuilder:
-        """Raises a business error."""
-        return self._add(name, "fail", _given(code=code, message=message), fields)
+        """Adds a step that raises a business error."""
+        return self._add(name, "fail", _without_none(code=code, message=message), fields)
 
     def end(self, name: str, **fields: Any) -> StepBuilder:
-        """Ends its list of steps."""
+        """Adds a step that ends its list of steps."""
         return self._add(name, "end", {}, fields)
 
     def group(self, name: str, **fields: Any) -> StepBuilder:
-        """A step that has steps; add them with the methods of the result."""
+        """Adds a step that has nested steps; add those with the methods of the result."""
         return self._add(name, "steps", [], fields)
 
     def _document(self) -> dict[str, Any]:
@@ -119,12 +120,12 @@ class _Steps:
             document: dict[str, Any] = _plain(self._fields)
         except TypeError as error:
             raise InvalidArgument(f"{self._place}: {error}", reason="InvalidManifest") from None
-        return document | ({"steps": [each._document() for each in self._steps]} if self._steps else {})
+        return document | ({"steps": [step._document() for step in self._steps]} if self._steps else {})
 
 
 class StepBuilder(_Steps):
-    """A step of a `WorkflowBuilder`. `a >> b` adds `a` to the needs of `b`; either side may be a list. A step
-    also needs each step whose result or files it reads."""
+    """Is a step of a `WorkflowBuilder`. `a >> b` adds `a` to the needs of `b`; either side may be a list. A step also
+    needs each step whose result or files it reads."""
 
     def __init__(self, name: str, fields: dict[str, Any]) -> None:
         super().__init__({"name": name, "needs": [], **fields})
@@ -138,11 +139,11 @@ class StepBuilder(_Steps):
             fields["when"] = _condition(fields["when"])
         for name in ("loop", "sensor"):
             if isinstance(fields.get(name), Mapping):
-                fields[name] = {key: _condition(each) for key, each in fields[name].items()}
+                fields[name] = {key: _condition(value) for key, value in fields[name].items()}
         if isinstance(checks := fields.get("checks"), Mapping):
-            checks = [{"name": key, "cel": each} for key, each in checks.items()]
-        if isinstance(checks, list | tuple) and all(isinstance(each, Mapping) for each in checks):
-            fields["checks"] = [{key: _condition(value) for key, value in each.items()} for each in checks]
+            checks = [{"name": key, "cel": cel} for key, cel in checks.items()]
+        if isinstance(checks, list | tuple) and all(isinstance(check, Mapping) for check in checks):
+            fields["checks"] = [{key: _condition(value) for key, value in check.items()} for check in checks]
         if "forEach" in fields and not isinstance(fields["forEach"], Mapping):
             fields["forEach"] = {"items": fields["forEach"]}
         if type(fields.get("retry")) is int:
@@ -177,7 +178,7 @@ class WorkflowBuilder(_Steps):
     def __init__(self, name: str, *, namespace: str = "", labels: Mapping[str, str] | None = None, **spec: Any) -> None:
         super().__init__(_camel(spec))
         self.name = name
-        self._metadata = _given(name=name, namespace=namespace or None, labels=labels)
+        self._metadata = _without_none(name=name, namespace=namespace or None, labels=labels)
         self.input = Expression("input")
         self.vars = Expression("vars")
         self.run = Expression("run")
@@ -190,7 +191,7 @@ class WorkflowBuilder(_Steps):
         self._fields["output"] = output
 
     def to_yaml(self) -> str:
-        """The manifest. Raises InvalidArgument, which names the file and line of each step that has a problem."""
+        """Returns the manifest as YAML. Raises InvalidArgument, which names the file and line of each faulty step."""
         while True:
             text = self._text()
             problems = parse([Source(self.name, text.encode())]).problems
@@ -208,6 +209,7 @@ class WorkflowBuilder(_Steps):
         return text
 
     def _text(self) -> str:
+        """Returns the manifest as YAML, without checking it."""
         head = {"apiVersion": "cloudless.dev/v1", "kind": "Workflow", "metadata": _plain(self._metadata)}
         spec = self._document()
         if self.on_exit._steps:
@@ -215,7 +217,8 @@ class WorkflowBuilder(_Steps):
         return yaml.dump({**head, "spec": spec}, Dumper=_Dumper, sort_keys=False, allow_unicode=True, width=120)
 
     def _add_need(self, problem: Problem) -> bool:
-        """Adds only what the compiler misses, because a redundant need would change a trigger rule's meaning."""
+        """Adds the need that a compiler's problem asks for, and returns whether it did. Only those are added, because a
+        redundant need would change a trigger rule's meaning."""
         if found := _MISSING_NEED.fullmatch(problem.remedy):
             for step in reversed(self._steps_at(problem.path)[0]):
                 if step.name == found[2] and found[1] not in _plain(step._fields["needs"]):
@@ -224,7 +227,7 @@ class WorkflowBuilder(_Steps):
         return False
 
     def _steps_at(self, path: str) -> tuple[list[StepBuilder], str]:
-        """The steps along a manifest's path, outermost first, and the rest of the path."""
+        """Returns the steps along a manifest's path, outermost first, and the rest of the path."""
         steps: list[StepBuilder] = []
         rest = path.removeprefix("spec")
         while found := _STEP_INDEX.match(rest):
@@ -237,7 +240,7 @@ class WorkflowBuilder(_Steps):
 
 
 class _Dumper(yaml.SafeDumper):
-    """Also quotes the text that only YAML 1.2 reads as a number, such as 1e3."""
+    """Writes YAML, and also quotes the text that only YAML 1.2 reads as a number, such as 1e3."""
 
     def represent_text(self, text: str) -> yaml.ScalarNode:
         style = '"' if plain_kind(text) != "str" or not text.isprintable() else None
@@ -248,6 +251,7 @@ _Dumper.add_representer(str, _Dumper.represent_text)
 
 
 def _caller() -> str:
+    """Returns the file and line of the nearest caller outside this module."""
     frame = inspect.currentframe()
     while frame is not None and frame.f_globals.get("__name__") == __name__:
         frame = frame.f_back
@@ -258,11 +262,12 @@ def _camel(fields: Mapping[str, Any]) -> dict[str, Any]:
     return {re.sub("_([a-z])", lambda found: found[1].upper(), key): value for key, value in fields.items()}
 
 
-def _given(**fields: Any) -> dict[str, Any]:
+def _without_none(**fields: Any) -> dict[str, Any]:
     return {key: value for key, value in fields.items() if value is not None}
 
 
 def _taken(fields: dict[str, Any], *names: str) -> dict[str, Any]:
+    """Removes these keys from `fields`, and returns them with their values in camel case."""
     return _camel({name: fields.pop(name) for name in names if name in fields})
 
 
@@ -271,10 +276,12 @@ def _listed(value: Any) -> list[Any]:
 
 
 def _condition(value: Any) -> Any:
+    """Returns an Expression as CEL text, and any other value as it is."""
     return cel_of(value) if isinstance(value, Expression) else value
 
 
 def _plain(value: Any) -> Any:
+    """Converts builders, expressions and durations within a value to plain JSON values. Raises TypeError."""
     if isinstance(value, StepBuilder | WorkflowBuilder):
         return value.name
     if isinstance(value, Expression | str):
@@ -282,9 +289,9 @@ def _plain(value: Any) -> Any:
     if isinstance(value, timedelta):
         return quantity.format_duration(value // timedelta(milliseconds=1))
     if isinstance(value, Mapping):
-        return {key: _plain(each) for key, each in value.items()}
+        return {key: _plain(item) for key, item in value.items()}
     if isinstance(value, list | tuple):
-        return [_plain(each) for each in value]
+        return [_plain(item) for item in value]
     if value is None or type(value) in (bool, int, float):
         return value
     raise TypeError(f"a manifest cannot hold a {type(value).__name__}; use a JSON value or an Expression")

@@ -1,4 +1,4 @@
-"""CEL expressions, written with Python's operators."""
+"""Builds CEL expressions with Python's operators."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ def _binary(sign: str, *, swapped: bool = False) -> Callable[[Expression, Any], 
 
 
 class Expression:
-    """A CEL expression, which a run evaluates: `Expression("input").order["id"] > 3`.
+    """Is a CEL expression, which a run evaluates: `Expression("input").order["id"] > 3`.
 
     Attributes and indexes select, a call of an attribute is a CEL method, and `&`, `|` and `~` are and, or and not.
     In an f-string it appears as `${{ ... }}`.
@@ -75,15 +75,16 @@ class Expression:
 
 
 def cel_of(value: object) -> str:
-    """Of an expression, or of a JSON value that may hold some."""
+    """Returns the CEL text of an expression, or of a JSON value that may hold some."""
     if isinstance(value, Expression):
         return value._cel
     if isinstance(value, list | tuple):
         return f"[{', '.join(map(cel_of, value))}]"
     if isinstance(value, dict):
-        return f"{{{', '.join(f'{cel_of(key)}: {cel_of(each)}' for key, each in value.items())}}}"
+        return f"{{{', '.join(f'{cel_of(key)}: {cel_of(item)}' for key, item in value.items())}}}"
     return json.dumps(value, ensure_ascii=False, allow_nan=False)
 
 
 def _operand(value: object) -> str:
+    """Returns a value's CEL text, in parentheses if it needs them as an operand."""
     return f"({value._cel})" if isinstance(value, Expression) and not value._simple else cel_of(value)

@@ -1,4 +1,4 @@
-"""The result of a test, and its differences from the expectations or from another result."""
+"""Defines the result of a test, and finds its differences from the expectations or from another result."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ _VOLATILE: Final = (
 
 @dataclass(frozen=True, slots=True)
 class WorkflowTestResult:
-    """A run in virtual time. `phase` is that of the run, or Incident or Waiting if it cannot go on.
+    """Describes a run in virtual time. `phase` is that of the run, or Incident or Waiting if it cannot go on.
 
     `steps` has the `state`, `attempts`, last `input`, `output` and `error` of each step, by id; the id of a step of a
     called workflow begins with `WORKFLOW/`. `messages` are those that were published, and `warnings` name the checks
@@ -45,16 +45,16 @@ class WorkflowTestResult:
 
     @property
     def passed(self) -> bool:
-        """Whether the run met its expectations."""
+        """Returns whether the run met its expectations."""
         return not self.problems
 
     def to_dict(self) -> dict[str, Any]:
-        """As `workflow test -o json` prints it."""
+        """Returns the result as `workflow test -o json` prints it."""
         fields = {"elapsedMs" if key == "elapsed_ms" else key: value for key, value in asdict(self).items()}
         return {**fields, "passed": self.passed}
 
     def differences(self, other: WorkflowTestResult | Mapping[str, Any], *, ignore: Sequence[str] = ()) -> list[str]:
-        """How the outcome and the outputs differ from those of another result, or of its `to_dict`.
+        """Lists how the outcome and the outputs differ from those of another result, or of its `to_dict`.
 
         The order of keys, the amount of white space, UUIDs and timestamps do not count. `ignore` has patterns of paths,
         such as `steps.*.output.id`.
@@ -64,7 +64,7 @@ class WorkflowTestResult:
         return [
             f"{path}: {_shown(ours)}, but {_shown(before)} in the other run"
             for path, ours, before in found
-            if not any(fnmatchcase(path, each + tail) for each in ignore for tail in ("", ".*"))
+            if not any(fnmatchcase(path, pattern + tail) for pattern in ignore for tail in ("", ".*"))
         ]
 
 
@@ -75,10 +75,11 @@ def _outputs(result: Mapping[str, Any]) -> Any:
 
 
 def _normalised(value: object) -> Any:
+    """Returns the value with UUIDs and timestamps replaced by placeholders, and white space collapsed."""
     if isinstance(value, dict):
-        return {key: _normalised(each) for key, each in value.items()}
+        return {key: _normalised(item) for key, item in value.items()}
     if isinstance(value, list):
-        return [_normalised(each) for each in value]
+        return [_normalised(item) for item in value]
     if isinstance(value, str):
         for pattern, replacement in _VOLATILE:
             value = pattern.sub(replacement, value).strip()
@@ -86,18 +87,19 @@ def _normalised(value: object) -> Any:
 
 
 def unmet(expected: Expected, result: WorkflowTestResult) -> list[str]:
-    """An expected object names only the fields that matter. An error may be given as its code."""
+    """Lists the expectations that the result misses. An expected object names only the fields that matter, and an error
+    may be given as its code."""
     wanted = msgspec.to_builtins(expected)
-    for each in (wanted, *wanted["steps"].values()):
-        if isinstance(each.get("error"), str):
-            each["error"] = {"code": each["error"]}
+    for fields in (wanted, *wanted["steps"].values()):
+        if isinstance(fields.get("error"), str):
+            fields["error"] = {"code": fields["error"]}
     found = _differences("", result.to_dict(), wanted, partial=True)
     return [f"{path}: expected {_shown(want)}, got {_shown(got)}" for path, got, want in found]
 
 
 def _differences(path: str, left: object, right: object, *, partial: bool) -> Iterator[tuple[str, Any, Any]]:
     if isinstance(left, list) and isinstance(right, list | tuple) and len(left) == len(right):
-        left, right = ({str(at): item for at, item in enumerate(each)} for each in (left, right))
+        left, right = ({str(at): item for at, item in enumerate(side)} for side in (left, right))
     if isinstance(left, dict) and isinstance(right, dict):
         for key in right if partial else {**left, **right}:
             inner = f"{path}.{key}" if path else key

@@ -79,10 +79,12 @@ class ScenarioRunner:
     def run(self) -> WorkflowTestResult:
         """Raises InvalidArgument if the run cannot start."""
         scenario, problems = self._scenario, []
-        for each in scenario.messages:
-            payload = json_values.checked(each.payload, f"message {each.name}")
+        for message in scenario.messages:
+            payload = json_values.checked(message.payload, f"message {message.name}")
             self._messages.append(
-                _Message(each.name, str(each.key), payload, self._now_ms + timers.duration_ms(each.after), math.inf)
+                _Message(
+                    message.name, str(message.key), payload, self._now_ms + timers.duration_ms(message.after), math.inf
+                )
             )
         self._start(self._main, json_values.checked(scenario.input, "the input"), None)
         try:
@@ -141,6 +143,7 @@ class ScenarioRunner:
                 self._note(self._step_id(workflow, record.node), record)
 
     def _note(self, name: str, record: HistoryRecord) -> None:
+        """Updates a step's state, attempts and result, or the warnings, from a history record."""
         step, detail = self._steps.setdefault(name, _pending()), json.loads(record.detail or "{}")
         if record.type == Type.ATTEMPT_STARTED:
             step["attempts"] += 1
@@ -159,6 +162,7 @@ class ScenarioRunner:
     # Each of these takes one action, and returns whether there was one to take.
 
     def _effect(self) -> bool:
+        """Carries out one pending effect of a run, and returns whether there was one."""
         run = next((self._runs[number] for number in self._live if self._runs[number].outbox), None)
         if run is None:
             return False
@@ -167,7 +171,8 @@ class ScenarioRunner:
         return True
 
     def _carry_out(self, run: Run, effect: Effect) -> int:
-        """Returns the run that it started, or 0."""
+        """Starts or cancels a child, notifies a parent or publishes a message. Returns the run that it started, or
+        0."""
         if isinstance(effect, StartChild):
             return self._start_child(run, effect)
         if isinstance(effect, CancelChild):
@@ -213,7 +218,7 @@ class ScenarioRunner:
             return 0
 
     def _grant(self) -> bool:
-        """Pools have no limit here."""
+        """Grants a pool slot to one waiting task, and returns whether there was one. Pools have no limit here."""
         for number in self._live:
             for token in self._runs[number].tokens.values():
                 if token.status is Status.POOLED:
@@ -222,6 +227,7 @@ class ScenarioRunner:
         return False
 
     def _answer(self) -> bool:
+        """Schedules a stub's reply to the next offered attempt, and returns whether there was one."""
         if not self._offered:
             return False
         number, token_id, attempt = self._offered.pop(0)
@@ -246,20 +252,24 @@ class ScenarioRunner:
 
     def _input(self, run: Run, token: Token) -> Any:
         def records(reference: Reference) -> Iterator[tuple[int, str]]:
+            """Yields the index and detail of each succeeded item that a reference to a large value covers."""
             for body in reference.tokens:
                 details = self._succeeded.get((run.id, body), {})
-                yield from (each for each in details.items() if reference.index in (None, each[0]))
+                yield from (pair for pair in details.items() if reference.index in (None, pair[0]))
 
         return json.loads(large_inputs.expanded(task_input(run, token), run.header.origin.uid, records))
 
     def _deliver(self) -> bool:
-        self._messages = [each for each in self._messages if each.until_ms >= self._now_ms]
+        """Delivers one message to a step that waits for it, and returns whether it did."""
+        self._messages = [kept for kept in self._messages if kept.until_ms >= self._now_ms]
         for message, number in itertools.product(self._messages, self._live):
             run = self._runs[number]
             workflow = run.header.origin.workflow
             if message.from_ms > self._now_ms or workflow in message.taken_by:
                 continue
-            if token := next((each for each in run.tokens.values() if self._awaits(workflow, each, message)), None):
+            if token := next(
+                (waiting for waiting in run.tokens.values() if self._awaits(workflow, waiting, message)), None
+            ):
                 message.taken_by.add(workflow)
                 self._send(number, events.Deliver(token.id, message.payload))
                 return True
@@ -270,11 +280,12 @@ class ScenarioRunner:
         return waits and (token.task_type, token.key) == (message.name, message.key)
 
     def _wait(self) -> bool:
-        """Moves the clock to what comes next. Of a result and a timer at the same time, the result is first."""
+        """Moves the clock to the next result, timer or message and handles it, a result before a timer of the same
+        time. Returns whether there was one."""
         wakes = [(self._runs[number].header.wake_ms, 1, number) for number in self._live]
-        coming = [each for each in wakes if 0 < each[0] < _LEASE_MS]
-        coming += [(each[0], 0, each[2]) for each in self._replies[:1]]
-        coming += [(each.from_ms, 2, 0) for each in self._messages if each.from_ms > self._now_ms]
+        coming = [wake for wake in wakes if 0 < wake[0] < _LEASE_MS]
+        coming += [(reply[0], 0, reply[2]) for reply in self._replies[:1]]
+        coming += [(message.from_ms, 2, 0) for message in self._messages if message.from_ms > self._now_ms]
         if not coming or not self._live:
             return False
         time_ms, what, number = min(coming)

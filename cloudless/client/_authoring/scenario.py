@@ -1,4 +1,4 @@
-"""One test of a workflow: its input, stubs and expectations."""
+"""Defines and reads one test of a workflow: its input, stubs and expectations."""
 
 from __future__ import annotations
 
@@ -26,7 +26,8 @@ class _Strict(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class Answer(_Strict, frozen=True):
-    """What one attempt does. Without `error`, `lost`, `never` or `mock`, it completes with `output`, a template."""
+    """Says what one attempt does. Without `error`, `lost`, `never` or `mock`, it completes with `output`, a
+    template."""
 
     output: Any = None
     error: str = ""
@@ -49,7 +50,7 @@ class Answer(_Strict, frozen=True):
 
 
 class Message(_Strict, frozen=True):
-    """From `after` on, it waits for a step that takes it."""
+    """Is a message that, from `after` on, waits for a step that takes it."""
 
     name: str
     key: str | int = ""
@@ -99,7 +100,7 @@ class Scenario(_Strict, frozen=True):
 
 
 def scenario_of(fields: Mapping[str, object]) -> Scenario:
-    """Raises InvalidArgument."""
+    """Converts a test's fields to a Scenario. Raises InvalidArgument."""
     try:
         return msgspec.convert(fields, Scenario)
     except msgspec.ValidationError as error:
@@ -107,7 +108,7 @@ def scenario_of(fields: Mapping[str, object]) -> Scenario:
 
 
 def read(data: bytes, file: str) -> list[Scenario]:
-    """One for each YAML document. Raises InvalidArgument, which names the line."""
+    """Returns a scenario for each YAML document. Raises InvalidArgument, which names the line."""
     documents, problems = loader.load(data, file, standard_tags=True)
     if problems or not documents:
         raise InvalidArgument(str(problems[0]) if problems else f"{file} has no test", reason="InvalidTest")
@@ -133,7 +134,8 @@ def _plain(node: loader.Node) -> Any:
 
 
 def _explained(node: loader.Node, error: str) -> str:
-    """`LINE: PATH: MESSAGE`. msgspec's path leaves out the keys of a mapping, so the wrong entry is sought."""
+    """Formats msgspec's error as `LINE: PATH: MESSAGE`. Its path omits a mapping's keys, so the wrong entry is
+    sought."""
     message, _, path = error.partition(" - at `$")
     path, anonymous, _ = path.rstrip("`").partition("[...]")
     for key, index in _PATH_STEP.findall(path):

@@ -24,7 +24,7 @@ ACTOR: Final = "user/test"
 
 @dataclass(slots=True)
 class _TemplateContext:
-    """The `Context` of a stub's template."""
+    """Implements the `Context` of a stub's template."""
 
     now_ms: int
     facts: Mapping[str, Any]
@@ -43,25 +43,25 @@ class _TemplateContext:
         return self.facts[name]
 
     def charge(self, cost: int) -> None:
-        """A test shares its time with no other run."""
+        """Does nothing, because a test shares its time with no other run."""
 
 
 class Stubs:
     def __init__(self, scenario: Scenario, functions: Mapping[str, Callable[[object], object]]) -> None:
-        self._answers = {name: each if isinstance(each, list) else [each] for name, each in scenario.stubs.items()}
+        self._answers = {name: stub if isinstance(stub, list) else [stub] for name, stub in scenario.stubs.items()}
         self._functions = functions
         self._names: Final = frozenset({*self._answers, *functions})
         self._calls: Counter[str] = Counter()
 
     def name_for(self, step: str, node: Node, token: Token) -> str | None:
-        """A step's own stub comes before that of its task type, or of the workflow that it calls."""
+        """Returns the name of a step's stub: its own, else that of its task type or called workflow; or None."""
         typed = node.work is not None and node.work.executor in (Executor.WORKER, Executor.CALL)
         return next((name for name in (step, token.task_type if typed else step) if name in self._names), None)
 
     def reply(
         self, name: str | None, step: str, node: Node, token: Token, given: Any, now_ms: int
     ) -> tuple[int, events.Event] | None:
-        """The delay and the result of an attempt; None if there never is one. Raises InvalidArgument."""
+        """Returns the delay and the result of an attempt, or None if there never is one. Raises InvalidArgument."""
         assert node.work is not None
         is_ai = node.work.executor is Executor.BUILTIN and token.task_type == "ai"
         if name is None and not is_ai and not node.hidden:
@@ -94,12 +94,13 @@ class Stubs:
         return delay_ms, events.Complete(token.id, token.attempt, json_values.checked(output, f"the stub of {step}"))
 
     def _next(self, name: str, step: str) -> Answer:
-        """Each attempt, item or visit of a step takes the next answer. The last one repeats."""
+        """Returns the stub's next answer, for each attempt, item or visit of a step. The last one repeats."""
         self._calls[step] += 1
         return self._answers[name][min(self._calls[step], len(self._answers[name])) - 1]
 
 
 def _called(function: Callable[[object], object], step: str, token: Token, given: object) -> events.Event:
+    """Calls a stub function, and returns its result or error as an event of the attempt."""
     try:
         return events.Complete(token.id, token.attempt, json_values.checked(function(given), f"the stub of {step}"))
     except TaskError as error:

@@ -32,10 +32,10 @@ class WorkflowTest:
     def __init__(self, *sources: WorkflowBuilder | str | Path) -> None:
         parsed = parse(
             [
-                Source(each.name, each.to_yaml().encode())
-                if isinstance(each, WorkflowBuilder)
-                else Source(str(each), Path(each).read_bytes())
-                for each in sources
+                Source(source.name, source.to_yaml().encode())
+                if isinstance(source, WorkflowBuilder)
+                else Source(str(source), Path(source).read_bytes())
+                for source in sources
             ]
         )
         if parsed.problems:
@@ -43,32 +43,32 @@ class WorkflowTest:
         self._suite = Suite(parsed.of(WorkflowManifest))
 
     def run(self, input: Any = None, *, stubs: Mapping[str, Any] | None = None, **fields: Any) -> WorkflowTestResult:
-        """Takes the fields of a test file. A stub may also be a function from the task's input to its output, which
-        may raise TaskError or BusinessError."""
-        functions = {name: each for name, each in (stubs or {}).items() if callable(each)}
-        answers = {name: each for name, each in (stubs or {}).items() if name not in functions}
+        """Runs the workflow with the fields of a test file, and returns the result. A stub may also be a function from
+        the task's input to its output, which may raise TaskError or BusinessError."""
+        functions = {name: stub for name, stub in (stubs or {}).items() if callable(stub)}
+        answers = {name: stub for name, stub in (stubs or {}).items() if name not in functions}
         scenario = scenario_of({"input": input, "stubs": answers, **fields})
         self._suite.check_stubs(scenario, stubs or ())
         return self._suite.run(scenario, functions)
 
 
 class Suite:
-    """Valid workflows, which can call each other."""
+    """Holds valid workflows, which can call each other."""
 
     def __init__(self, manifests: Iterable[WorkflowManifest]) -> None:
         self._graphs: dict[str, Graph] = {}
         self._namespaces: dict[str, str] = {}
-        for each in manifests:
-            compiled = compile_workflow(each.metadata, each.spec)
+        for manifest in manifests:
+            compiled = compile_workflow(manifest.metadata, manifest.spec)
             if compiled.definition is None:  # this installation cannot check its expressions
-                raise InvalidArgument(f"cannot test workflow/{each.metadata.name}: {compiled.violations[0]}")
-            self._graphs[each.metadata.name] = Graph(compiled.definition)
-            self._namespaces[each.metadata.name] = defaults.metadata_of(each.metadata).namespace
+                raise InvalidArgument(f"cannot test workflow/{manifest.metadata.name}: {compiled.violations[0]}")
+            self._graphs[manifest.metadata.name] = Graph(compiled.definition)
+            self._namespaces[manifest.metadata.name] = defaults.metadata_of(manifest.metadata).namespace
         if not self._graphs:
             raise InvalidArgument("there is no workflow to test", remedy="give a Workflow manifest or a BPMN file")
 
     def run(self, scenario: Scenario, functions: Mapping[str, Callable[[Any], Any]]) -> WorkflowTestResult:
-        """Raises InvalidArgument if the scenario does not fit the workflow."""
+        """Runs a scenario and checks its expectations. Raises InvalidArgument if it does not fit the workflow."""
         main, stubs = scenario.workflow or next(iter(self._graphs)), Stubs(scenario, functions)
         _require_known("workflow", [main], list(self._graphs))
         steps = step_ids(self._graphs, main)

@@ -1,1 +1,1 @@
-"""How the blocking and the asyncio client make a call: routing, retries, transports and streams."""
+"""Makes the calls of the blocking and the asyncio client: routing, retries, transports and streams."""

@@ -15,7 +15,7 @@ T = TypeVar("T")
 
 
 class AsyncStream(Generic[T]):
-    """An asynchronous iterator over a watch or a log, for one reading task. It starts with the first `anext`, and
+    """Iterates asynchronously over a watch or a log, for one reading task. It starts with the first `anext`, and
     cancelling the reader ends it. Use it in an `async with` block, or call `close`."""
 
     def __init__(self, transport: AsyncTransport, steps: Steps[object]) -> None:
@@ -47,7 +47,7 @@ class AsyncStream(Generic[T]):
             self._open.cancel()
 
     async def _advance(self) -> tuple[bool, Any]:
-        """(True, the next item), or (False, the operation's result)."""
+        """Performs steps until it can return (True, the next item), or (False, the operation's result)."""
         result: Any = None
         emitted = False
         try:
@@ -96,6 +96,6 @@ class AsyncStream(Generic[T]):
 
 
 async def run(transport: AsyncTransport, steps: Steps[T]) -> T:
-    """The result of an operation that emits nothing."""
+    """Runs an operation that emits nothing, and returns its result."""
     result: T = (await AsyncStream[None](transport, steps)._advance())[1]
     return result

@@ -1,4 +1,4 @@
-"""The asyncio transport: executes the decisions of `routing` and `retries` on grpc.aio channels."""
+"""Implements the asyncio transport, which executes the decisions of `routing` and `retries` on grpc.aio."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ T = TypeVar("T")
 
 
 class AsyncTransport(Router):
-    """Belongs to the event loop of its first call."""
+    """Makes calls with failover and retries. It belongs to the event loop of its first call."""
 
     def __init__(self, addresses: Sequence[str], **options: Any) -> None:
         super().__init__(addresses, **options)
@@ -63,7 +63,8 @@ class AsyncTransport(Router):
         request_id: str = "",
         age_ms: int = 0,
     ) -> Any:
-        """As `Transport.call`. A caller that retries a write itself gives its id, and the time since its first try."""
+        """Makes a unary call with failover and retries, like `Transport.call`. A caller that retries a write itself
+        gives its id, and the time since its first try."""
         retries = self._retries(method, request, write=write, timeout_ms=timeout_ms)
         if write and request_id:
             retries.attempts.request_id = request_id
@@ -83,7 +84,7 @@ class AsyncTransport(Router):
                 return answer
 
     async def _locate(self, timeout_ms: int | None) -> None:
-        """As `Transport.locate`."""
+        """Searches for the coordinators if that is allowed and no known address answers, like `Transport.locate`."""
         if self._may_search(timeout_ms):
             for address in self._candidates():
                 if await self._answers(address):
@@ -92,11 +93,12 @@ class AsyncTransport(Router):
             await asyncio.to_thread(self._search)
 
     async def _follow_if_outdated(self) -> None:
+        """Follows a rotation of the CA, if the credentials are outdated or another task is doing so."""
         if self._outdated or self._following.locked():
             await asyncio.to_thread(self._follow_rotation)
 
     async def _ask(self, service: str, method: str, request: Message, retries: Retries, at_most_once: bool) -> Any:
-        """Every coordinator once, until one answers. The other calls are cancelled."""
+        """Tries every coordinator once, and returns the first answer. The other calls are cancelled."""
         candidates = self._candidates()
         if at_most_once:  # without hedging, a silent coordinator would use up the deadline
             candidates.insert(0, await self._reachable(candidates))
@@ -133,7 +135,7 @@ class AsyncTransport(Router):
                 call.cancel()
 
     async def _reachable(self, waiting: list[str]) -> str:
-        """Takes the next coordinator that answers; the last one without a check."""
+        """Removes addresses from `waiting` until one answers, and returns it; the last one without a check."""
         while len(waiting) > 1:
             address = waiting.pop(0)
             if address in self._answered or await self._answers(address):
@@ -153,8 +155,8 @@ class AsyncTransport(Router):
 
 
 class OpenStream:
-    """A streaming call, which fails over as `Transport.stream` does. Requests in a list or from an
-    asynchronous iterator are sent only once."""
+    """Is a streaming call, which fails over as `Transport.stream` does. Requests in a list or from an asynchronous
+    iterator are sent only once."""
 
     def __init__(
         self, transport: AsyncTransport, service: str, method: str, request: Any, *, timeout_ms: int | None
@@ -172,7 +174,7 @@ class OpenStream:
         self._begun = self._cancelled = False
 
     async def receive(self) -> Any | None:
-        """The next message; None at the end."""
+        """Returns the next message, or None at the end."""
         once = isinstance(self._request, list | AsyncIterator)
         if self._call is None and self._transport._may_search(None):
             await self._transport._locate(None)

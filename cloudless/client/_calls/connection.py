@@ -1,4 +1,4 @@
-"""What both clients share: finding the fabric and the credential, and the transport's settings."""
+"""Implements what both clients share: finding the fabric and the credential, and the transport's settings."""
 
 from __future__ import annotations
 
@@ -41,8 +41,8 @@ class Connection:
         namespace: str = "",
         timeout_s: float = TIMEOUT_S,
     ) -> Self:
-        """Uses the context that `cloudlessctl` would use, including its environment variables. In a replica with a
-        service account, that is the account. Raises NotFound, InvalidArgument."""
+        """Returns a client for the context that `cloudlessctl` would use, including its environment variables. In a
+        replica with a service account, that is the account. Raises NotFound, InvalidArgument."""
         environment = os.environ
         path = contexts.default_path(environment) if config_file is None else Path(config_file).expanduser()
         context = contexts.select(
@@ -64,8 +64,9 @@ class Connection:
         namespace: str = "default",
         timeout_s: float = TIMEOUT_S,
     ) -> Self:
-        """`coordinators` are HOST:PORT addresses. `token` is a bearer token, or the `Path` of a file that is read for
-        each call. `ca_file` holds the output of `cloudlessctl cluster ca bundle`. Raises InvalidArgument."""
+        """Returns a client that authenticates with a token. `coordinators` are HOST:PORT addresses. `token` is a bearer
+        token, or the `Path` of a file that is read for each call. `ca_file` holds the output of `cloudlessctl cluster
+        ca bundle`. Raises InvalidArgument."""
         try:
             with Path(ca_file).expanduser().open("rb") as file:
                 bundle = file.read(contexts.MAX_BYTES).decode("latin-1")
@@ -89,7 +90,7 @@ class Connection:
 
     @property
     def namespace(self) -> str:
-        """The namespace of calls that name none."""
+        """Returns the namespace of calls that name none."""
         return self._namespace
 
     def __repr__(self) -> str:
@@ -105,7 +106,7 @@ class Connection:
         }
 
     def _with_token(self, token: str, router: Router) -> Self:
-        """A client of the same fabric with another credential."""
+        """Returns a client of the same fabric with another credential."""
         if router.closed:
             raise closed_error()
         context = self._context.with_token(bearer.checked(token, "the token argument"))

@@ -8,7 +8,7 @@ from cloudless.changes.finding import Finding, Reason
 
 
 class ChangeWarning(UserWarning):
-    """A write puts something at risk. `finding` has the `reason`, `resource`, `message` and `remedy`."""
+    """Warns that a write puts something at risk. `finding` has the `reason`, `resource`, `message` and `remedy`."""
 
     def __init__(self, finding: Finding) -> None:
         super().__init__(finding)

@@ -23,7 +23,7 @@ _ABORT: Final = struct.pack("ii", 1, 0)  # SO_LINGER: close with a reset
 
 
 class PortRelay:
-    """One connection and its RPC. Call `open` until it succeeds, then `run`, and `close` in any case. All block."""
+    """Relays one connection over its RPC. Call `open` until it succeeds, then `run`, and always `close`. All block."""
 
     def __init__(self, transport: Transport, local: socket.socket) -> None:
         self._transport = transport

@@ -18,7 +18,7 @@ RECONNECT_ATTEMPTS_MAX: Final = 20  # without any message in between
 
 
 def list_options(request: Any) -> Any:
-    """A request takes its filter and page either as `options` or as fields of its own."""
+    """Returns the part of a request that has its filter and page: its `options`, or else the request itself."""
     return request.options if "options" in request.DESCRIPTOR.fields_by_name else request
 
 
@@ -41,7 +41,7 @@ class Pages:
 
 
 class Cursor:
-    """The position of a watch. `left_ms` bounds the whole watch, and raises DeadlineExceeded."""
+    """Tracks the position of a watch. `left_ms` bounds the whole watch, and raises DeadlineExceeded."""
 
     def __init__(self, revision: int, left_ms: Callable[[], int] | None) -> None:
         self.revision = revision
@@ -51,7 +51,7 @@ class Cursor:
 
     @property
     def starts_over(self) -> bool:
-        """Whether the next stream lists the current state again, because there is no revision to resume from."""
+        """Returns whether the next stream lists the current state again, as there is no revision to resume from."""
         return self._connected and not self.revision
 
     def timeout_ms(self) -> int | None:
@@ -62,8 +62,8 @@ class Cursor:
         self.revision = max(self.revision, revision)
 
     def ended(self, error: CloudlessError | None, *, coordinators: int) -> int:
-        """The pause in ms before the next stream; 0 while another coordinator is untried. `error` is None if the
-        coordinator stopped gracefully. Raises it if the watch cannot continue."""
+        """Records a stream's end, and returns the pause in ms before the next; 0 while another coordinator is untried.
+        `error` is None if the coordinator stopped gracefully. Raises it if the watch cannot continue."""
         self._failures += 1
         if isinstance(error, Compacted | WatchLagged):
             self.revision, self._connected = 0, True
@@ -84,7 +84,8 @@ def reconnect_delay_ms(failures: int) -> int:
 
 
 def log_may_return(error: CloudlessError) -> bool:
-    """Whether a broken log stream can be opened again: a coordinator failed, or the node is changing coordinators."""
+    """Returns whether a broken log stream can be reopened: a coordinator failed, or the node is changing
+    coordinators."""
     if isinstance(error, Unavailable):
         return True
     return isinstance(error, FailedPrecondition) and error.reason == "NodeNotConnected"

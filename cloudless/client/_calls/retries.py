@@ -29,17 +29,17 @@ Metadata = tuple[tuple[str, str], ...]
 
 
 def was_never_sent(error: CloudlessError) -> bool:
-    """Whether the connection could not be established."""
+    """Returns whether the connection could not be established."""
     return "failed to connect" in error.message
 
 
 def had_no_effect(error: CloudlessError) -> bool:
-    """Whether it is certain that no coordinator executed the request."""
+    """Returns whether it is certain that no coordinator executed the request."""
     return was_never_sent(error) or error.reason == "NoLeader"
 
 
 class Attempts:
-    """The attempts of one call. Without a request ID, they are independent."""
+    """Tracks the attempts of one call. Without a request ID, they are independent."""
 
     def __init__(self, request_id: str, clock: Clock) -> None:
         self.request_id = request_id
@@ -50,13 +50,13 @@ class Attempts:
         self._lost = False  # whether an attempt may have been executed, and its response lost
 
     def continue_from(self, age_ms: int) -> None:
-        """The caller first sent this request so long ago, and it may have been executed."""
+        """Records that the caller first sent this request `age_ms` ago, and that it may have been executed."""
         self._sent = self._clock.monotonic_ms() - age_ms, self._clock.now_ms() - age_ms
         self._arrived = self._lost = True
 
     @property
     def in_doubt(self) -> bool:
-        """Whether an earlier attempt may have applied the write, even if a later one is refused."""
+        """Returns whether an earlier attempt may have applied the write, even if a later one is refused."""
         return bool(self.request_id) and (self._lost or self._open > 0)
 
     def record_failure(self, error: CloudlessError) -> None:
@@ -65,7 +65,7 @@ class Attempts:
         self._lost = self._lost or (isinstance(error, Unavailable | DeadlineExceeded) and not had_no_effect(error))
 
     def metadata(self) -> Metadata:
-        """The metadata of the next attempt, which counts as sent."""
+        """Returns the metadata of the next attempt, which then counts as sent."""
         self._open += 1
         if not self.request_id:
             return ()
@@ -86,7 +86,7 @@ class Attempts:
 
 
 class Retries:
-    """The rounds of one unary call. A call with a `request_id` is a write.
+    """Schedules the rounds of one unary call. A call with a `request_id` is a write.
 
     `unreachable` explains the last error of a call that no coordinator answered. `timeout_hint` tells the user how to
     allow more time.
@@ -117,12 +117,12 @@ class Retries:
         return self._deadline_ms - self._clock.monotonic_ms()
 
     def left_s(self) -> float:
-        """The timeout of the next attempt; never 0."""
+        """Returns the timeout of the next attempt, which is never 0."""
         return max(self.left_ms(), 1) / 1000
 
     def delay_s(self, error: CloudlessError) -> float:
-        """The pause before the next round, after one that ended with `error`. Raises the call's error instead if there
-        is no next round."""
+        """Returns the pause before the next round, after one that ended with `error`. Raises the call's error instead
+        if there is no next round."""
         now_ms = self._clock.monotonic_ms()
         left_ms, waited_ms = self._deadline_ms - now_ms, now_ms - self._started_ms
         if (final := self._final(error, left_ms=left_ms, waited_ms=waited_ms)) is not None:
@@ -132,6 +132,7 @@ class Retries:
         return min(self._backoff_ms, left_ms) / 1000
 
     def _final(self, error: CloudlessError, *, left_ms: int, waited_ms: int) -> CloudlessError | None:
+        """Returns the error that ends the call after this failure, or None if the call is retried."""
         in_doubt = self.attempts.in_doubt
         if isinstance(error, DeadlineExceeded) and not error.remedy:
             if self._refusal is not None and not self._write:
@@ -156,6 +157,7 @@ class Retries:
         return error
 
     def _late(self, waited_ms: int) -> DeadlineExceeded:
+        """Returns the DeadlineExceeded error for a call that was not answered in time."""
         unknown = f"{NOT_KNOWN}; " if self._write else ""
         cause = None if self._refusal is None or was_never_sent(self._refusal) else self._refusal
         detail = f": {cause.message}" if cause else ""
@@ -167,14 +169,14 @@ class Retries:
 
 
 def _should_retry(error: Unavailable, waited_ms: int, *, write: bool) -> bool:
-    """A read waits only for an election, and a write that was never sent waits only briefly for a connection."""
+    """Returns whether to retry: a read only during an election, and an unsent write only briefly."""
     if not write:
         return error.reason == "NoLeader" and waited_ms < LEADERLESS_GRACE_MS
     return not (was_never_sent(error) and waited_ms >= CONNECT_GRACE_MS)
 
 
 def deadline(clock: Clock, timeout_ms: int) -> Callable[[], int]:
-    """A function that returns how many ms are left, at least 1; raises DeadlineExceeded when none are."""
+    """Returns a function that gives the milliseconds left, at least 1, and raises DeadlineExceeded when none are."""
     end_ms = clock.monotonic_ms() + timeout_ms
 
     def left_ms() -> int:

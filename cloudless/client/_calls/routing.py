@@ -63,12 +63,12 @@ _TRANSPORT_REASONS: Final = ("CoordinatorUnreachable", "Unavailable")
 
 
 def can_fail_over(error: CloudlessError) -> bool:
-    """Whether the call may succeed at another coordinator."""
+    """Returns whether the call may succeed at another coordinator."""
     return isinstance(error, Unavailable) or (isinstance(error, Unauthenticated) and error.reason in _HANDSHAKE_REASONS)
 
 
 def is_response(error: grpc.RpcError) -> bool:
-    """Whether a failed health check still shows that a coordinator is there."""
+    """Returns whether a failed health check still shows that a coordinator is there."""
     code: Any = getattr(error, "code", lambda: grpc.StatusCode.UNAVAILABLE)
     return code() not in (grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.DEADLINE_EXCEEDED)
 
@@ -90,7 +90,7 @@ def findings_to(receiver: Callable[[Finding], None]) -> Iterator[None]:
 
 
 class Round:
-    """One round of a call: each coordinator is asked at most once, in order.
+    """Tracks one round of a call, in which each coordinator is asked at most once, in order.
 
     With `at_most_once`, the next one is asked only when the previous one has certainly not executed the request.
     """
@@ -102,7 +102,8 @@ class Round:
         self._refusal: CloudlessError | None = None
 
     def next(self) -> str | None:
-        """The coordinator to ask now; None: only wait. Raises the most informative failure when all have failed."""
+        """Returns the coordinator to ask now, or None to only wait. Raises the most informative failure when all
+        failed."""
         if self._may_ask:
             self._running += 1
             return self._waiting.pop(0)
@@ -111,11 +112,11 @@ class Round:
         return None
 
     def wait_s(self, left_ms: int) -> float:
-        """How long to wait for a response before calling `next` again."""
+        """Returns how long to wait for a response before calling `next` again."""
         return max(min(HEDGE_MS, left_ms) if self._may_ask else left_ms, 1) / 1000
 
     def failed(self, failure: CloudlessError) -> None:
-        """Raises it, unless another coordinator may be asked."""
+        """Records an attempt's failure, and raises it unless another coordinator may be asked."""
         self._running -= 1
         if not can_fail_over(failure):
             raise failure from None
@@ -134,7 +135,7 @@ class Round:
 
 
 class Router:
-    """The base of both transports: what a client knows of one fabric's coordinators. Thread-safe.
+    """Holds what a client knows of one fabric's coordinators, as the base of both transports. It is thread-safe.
 
     `consistency` is `linearizable`, or `stale` for reads that any coordinator may answer from its local state. With
     `on_learnt`, the client adopts changes of the coordinators' addresses and passes them to it, the responding one
@@ -197,7 +198,7 @@ class Router:
 
     @property
     def answering(self) -> str:
-        """The address of the coordinator that answered last."""
+        """Returns the address of the coordinator that answered last."""
         return self._first
 
     def _retries(self, method: str, request: Message, *, write: bool, timeout_ms: int | None) -> Retries:
@@ -212,7 +213,7 @@ class Router:
         )
 
     def _candidates(self) -> list[str]:
-        """All coordinators: first the one that answered last, last those that could not be reached a moment ago."""
+        """Returns all coordinators: first the one that answered last, last those that were unreachable a moment ago."""
         if len(self.addresses) == 1:
             return [self.addresses[0]]
         now_ms = self._clock.monotonic_ms()
@@ -226,6 +227,7 @@ class Router:
             self._avoided_until_ms[address] = self._clock.monotonic_ms() + AVOIDED_MS
 
     def _succeeded(self, address: str, trailers: Iterable[tuple[str, Any]] | None) -> None:
+        """Records that a coordinator answered, and handles its trailers: new addresses, findings and a changed CA."""
         with self._lock:
             self._first = address
             self._accepted = True
@@ -238,14 +240,14 @@ class Router:
                 from cloudless.api.v1.change_pb2 import ChangePlan
                 from cloudless.changes.finding import Finding
 
-                for each in ChangePlan.FromString(value).findings:
-                    _RECEIVER.get(self._on_finding)(Finding.of(each))
+                for finding in ChangePlan.FromString(value).findings:
+                    _RECEIVER.get(self._on_finding)(Finding.of(finding))
             elif key == TRUST_TRAILER and self._credentials is not None:
                 self._outdated = self._outdated or value != bundle_digest(self._credentials.bundle_pem)
 
     def _may_search(self, timeout_ms: int | None) -> bool:
-        """Whether to check before a call that a coordinator answers. A call to a former address may take its whole
-        timeout to fail."""
+        """Returns whether to check before a call that a coordinator answers. A call to a former address may take its
+        whole timeout to fail."""
         return (
             not self._answered
             and self._on_learnt is not None
@@ -282,7 +284,7 @@ class Router:
             for address in found.values():
                 self._reached(address)
                 if address not in self.addresses:
-                    self.moved_from = tuple(each for each in self.addresses if choice.any_on_lan([each]))
+                    self.moved_from = tuple(known for known in self.addresses if choice.any_on_lan([known]))
                     self._found = address
                     self._adopt((address, *self.addresses))
 
@@ -305,7 +307,7 @@ class Router:
                 self._on_rotated(fresh)
 
     def _may_repeat(self, error: CloudlessError, used: Credentials | None, *, at_most_once: bool) -> bool:
-        """Whether a call that failed with these credentials is repeated at once with new ones."""
+        """Returns whether a call that failed with these credentials is repeated at once with new ones."""
         return self._credentials is not used and (not at_most_once or isinstance(error, Unauthenticated))
 
     def _learn(self, answered: str, now: tuple[str, ...]) -> None:
@@ -332,7 +334,8 @@ class Router:
         self._on_learnt(learnt)
 
     def _failed(self, address: str, error: grpc.RpcError) -> CloudlessError:
-        """What the failure means. A coordinator that cannot be reached is asked last for a while."""
+        """Converts a gRPC failure to a CloudlessError. A coordinator that cannot be reached is asked last for a
+        while."""
         raised = error_from_rpc(error, credentials=self._credentials, now_ms=self._clock.now_ms())
         code = getattr(error, "code", None)
         if callable(code) and code() is grpc.StatusCode.CANCELLED and not _is_from_coordinator(error):
@@ -364,7 +367,7 @@ class Router:
             return channel
 
     def _stub(self, address: str, service: str) -> Any:
-        """Kept with its channel: making one prepares every method of the service."""
+        """Returns a service's stub. It is cached with its channel, because making one prepares every method."""
         channel, known = self._channel(address), self._stubs.get((address, service))
         if known is None or known[0] is not channel:
             known = self._stubs[address, service] = channel, _stub_class(service)(channel)
@@ -385,6 +388,7 @@ class Router:
             self._trace(f"# {text} {self._clock.monotonic_ms() - started_ms} ms")
 
     def _take_channels(self) -> list[Any]:
+        """Forgets all channels and returns them, for the caller to close."""
         with self._lock:
             channels = [*self._replaced, *self._channels.values()]
             self._replaced, self._channels, self._stubs = [], {}, {}
@@ -396,7 +400,7 @@ class Router:
     def _stream_failed(
         self, address: str, error: grpc.RpcError, *, begun: bool, once: bool, waiting: Sequence[str]
     ) -> None:
-        """Raises what the failure means, unless the stream can be opened with one of the `waiting` coordinators."""
+        """Raises a stream's failure as a CloudlessError, unless one of the `waiting` coordinators can reopen it."""
         raised = self._failed(address, error)
         if raised.reason == "CertificateRetired":  # a watch resumes with the new certificate
             raised = Unavailable(raised.message, reason=raised.reason, remedy=raised.remedy)
@@ -404,6 +408,7 @@ class Router:
             raise self._broke(raised, address, begun=begun, once=once) from None
 
     def _broke(self, error: CloudlessError, address: str, *, begun: bool, once: bool) -> CloudlessError:
+        """Returns the error for a broken stream, which warns if a command may still be running."""
         # The program may be running without output so far, unless the request never reached a coordinator.
         sent = begun or (error.reason in _TRANSPORT_REASONS and not was_never_sent(error))
         if sent and once and isinstance(error, Unavailable) and not error.remedy:
@@ -416,6 +421,7 @@ class Router:
         return self._unreachable(error) if isinstance(error, Unavailable) else error
 
     def _unreachable(self, error: Unavailable) -> CloudlessError:
+        """Returns an error that names the addresses and a remedy if no coordinator answered, or else `error` itself."""
         if error.remedy or error.reason not in _TRANSPORT_REASONS:
             return error
         where = " or ".join(self.addresses)
@@ -428,20 +434,20 @@ class Router:
 
 
 def _search_methods() -> set[str]:
-    """The variable is that of the daemons' setting `discovery.methods`."""
+    """Returns the allowed ways to search a LAN, from the variable of the daemons' setting `discovery.methods`."""
     allowed = os.environ.get("CLOUDLESS_DISCOVERY_METHODS", ",".join(choice.METHODS))
     return {choice.LOCALHOST, choice.MDNS}.intersection(allowed.replace(",", " ").split())
 
 
 @cache
 def _stub_class(service: str) -> Any:
-    """The generated stub of a service. The caller has imported the service's messages, which registers its file."""
+    """Returns a service's generated stub class. The caller has imported its messages, which registers its file."""
     file = descriptor_pool.Default().FindServiceByName(f"cloudless.api.v1.{service}Service").file.name
     module = importlib.import_module(f"{file.removesuffix('.proto').replace('/', '.')}_pb2_grpc")
     return getattr(module, f"{service}ServiceStub")
 
 
 def _is_from_coordinator(error: grpc.RpcError) -> bool:
-    """Whether a coordinator returned the error, and not the transport."""
+    """Returns whether a coordinator returned the error, and not the transport."""
     trailing = getattr(error, "trailing_metadata", None)
     return any(key == ERROR_TRAILER for key, _ in (trailing() if callable(trailing) else None) or ())

@@ -17,11 +17,12 @@ if TYPE_CHECKING:
 
 @cache
 def rpcs() -> Mapping[str, Rpc[Any, Any]]:
-    """Every RPC of the API, by its name. That is also the name of its request message without `Request`."""
-    return {name: each for name, each in vars(_generated).items() if isinstance(each, Rpc)}
+    """Returns every RPC of the API by its name, which is also that of its request message without `Request`."""
+    return {name: value for name, value in vars(_generated).items() if isinstance(value, Rpc)}
 
 
 def call(method: str, **fields: object) -> Call:
+    """Builds the step that calls the named RPC with these request fields."""
     rpc = rpcs()[method]
     return rpc.call(rpc.request(**fields))
 

@@ -1,4 +1,4 @@
-"""Operations as generators of steps, so that the blocking and the asyncio client run the same code.
+"""Defines operations as generators of steps, so that the blocking and the asyncio client run the same code.
 
 An operation yields a step and is resumed with its result, or with the CloudlessError that it raised.
 """
@@ -59,12 +59,14 @@ Steps: TypeAlias = Generator[Call | Open | Receive | Addresses | Sleep | Emit, A
 
 
 def milliseconds(timeout_s: float, name: str = "timeout_s") -> int:
+    """Converts a timeout to milliseconds. Raises InvalidArgument unless it is above 0 and at most a year."""
     if not 0 < timeout_s <= _TIMEOUT_S_MAX:
         raise InvalidArgument(f"{name} is {timeout_s}", remedy="give a number of seconds above 0, up to a year")
     return max(round(timeout_s * 1000), 1)
 
 
 def time_limit(timeout_s: float | None) -> Callable[[], int] | None:
+    """Returns a function that gives the milliseconds left of the timeout, or None without a timeout."""
     return None if timeout_s is None else deadline(SystemClock(), milliseconds(timeout_s))
 
 
@@ -76,7 +78,7 @@ def all_pages(service: str, method: str, request: Message, field: str) -> Steps[
 
 
 class Feed:
-    """The messages of a watch, across broken streams. `request` makes the request that resumes after a revision."""
+    """Reads a watch's messages across broken streams. `request` makes the request that resumes after a revision."""
 
     def __init__(
         self,
@@ -94,7 +96,7 @@ class Feed:
         self._open = False
 
     def next(self) -> Steps[Any | None]:
-        """The next message, which may be a repeat. None: the watch could not resume, and starts from revision 0."""
+        """Returns the next message, which may be a repeat, or None if the watch could not resume and starts over."""
         cursor = self._cursor
         while True:
             error = None

@@ -15,7 +15,7 @@ T = TypeVar("T")
 
 
 class Stream(Generic[T]):
-    """An iterator over a watch or a log, for one reading thread. It starts with the first `next`. Use it in a `with`
+    """Iterates over a watch or a log, for one reading thread. It starts with the first `next`. Use it in a `with`
     block, or call `close`."""
 
     def __init__(self, transport: Transport, steps: Steps[object]) -> None:
@@ -47,7 +47,7 @@ class Stream(Generic[T]):
         self._cancel()
 
     def _advance(self) -> tuple[bool, Any]:
-        """(True, the next item), or (False, the operation's result)."""
+        """Performs steps until it can return (True, the next item), or (False, the operation's result)."""
         result: Any = None
         emitted = False
         try:
@@ -89,11 +89,12 @@ class Stream(Generic[T]):
 
 
 def run(transport: Transport, steps: Steps[T]) -> T:
-    """The result of an operation that emits nothing."""
+    """Runs an operation that emits nothing, and returns its result."""
     result: T = Stream[None](transport, steps)._advance()[1]
     return result
 
 
 def _held_open(requests: list[object], closed: threading.Event) -> Iterator[Any]:
+    """Yields the requests, and then blocks until `closed`, which keeps the stream open."""
     yield from requests
     closed.wait()

@@ -1,4 +1,4 @@
-"""The blocking transport: executes the decisions of `routing`, `retries` and `resuming` on gRPC channels."""
+"""Implements the blocking transport, which executes the decisions of `routing`, `retries` and `resuming` on gRPC."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ T = TypeVar("T")
 
 
 class Transport(Router):
-    """Thread-safe. `options` are those of `Router`."""
+    """Makes blocking calls with failover and retries. It is thread-safe. `options` are those of `Router`."""
 
     def __init__(
         self, addresses: Sequence[str], *, sleep: Callable[[float], object] = time.sleep, **options: Any
@@ -51,8 +51,8 @@ class Transport(Router):
         timeout_ms: int | None = None,
         at_most_once: bool = False,
     ) -> Any:
-        """One unary call, e.g. `call("Node", "GetNode", request)`. `at_most_once` is for a read with an effect, which
-        coordinators do not deduplicate. Raises CloudlessError."""
+        """Makes one unary call, such as `call("Node", "GetNode", request)`. `at_most_once` is for a read with an
+        effect, which coordinators do not deduplicate. Raises CloudlessError."""
         retries = self._retries(method, request, write=write, timeout_ms=timeout_ms)
         self.locate(timeout_ms)
         while True:
@@ -68,7 +68,7 @@ class Transport(Router):
                 return answer
 
     def send(self, call: Call) -> Any:
-        """`deploy.fabric.Fabric.send`."""
+        """Makes a call without reporting its findings, for `deploy.fabric.Fabric.send`."""
         with _routing.findings_to(lambda _: None):
             return self.call(call.service, call.method, call.request, write=call.write, at_most_once=call.at_most_once)
 
@@ -90,11 +90,12 @@ class Transport(Router):
             self._follow_rotation()
 
     def _ask(self, service: str, method: str, request: Message, retries: Retries, at_most_once: bool) -> Any:
-        """Every coordinator once, until one answers."""
+        """Tries every coordinator once, and returns the first answer."""
         attempts = retries.attempts
         suffix = f" request_id={attempts.request_id}" if attempts.request_id else ""
 
         def explain(address: str, error: grpc.RpcError) -> CloudlessError:
+            """Logs and records a failed attempt, and returns its CloudlessError."""
             self._log(f"{service}.{method} {address}{suffix}", started_ms)
             failure = self._failed(address, error)
             attempts.record_failure(failure)
@@ -130,7 +131,7 @@ class Transport(Router):
         explain: Callable[[str, grpc.RpcError], CloudlessError],
         retries: Retries,
     ) -> tuple[str, Any]:
-        """The coordinator that answered, and its finished call. The other calls are cancelled."""
+        """Runs a round, and returns the coordinator that answered with its finished call. The others are cancelled."""
         ended: queue.SimpleQueue[tuple[str, Any]] = queue.SimpleQueue()
         running: dict[str, Any] = {}
         try:
@@ -158,11 +159,12 @@ class Transport(Router):
     def stream(
         self, service: str, method: str, request: object, *, timeout_ms: int | None = None
     ) -> tuple[Iterator[Any], Callable[[], None]]:
-        """A call that answers with a stream: its messages, and a function that ends it. `request` may be an iterator
-        of messages. The messages raise CloudlessError where the call fails; after being ended they just stop.
+        """Opens a streaming call, and returns its messages and a function that ends it. `request` may be an iterator of
+        messages. The messages raise CloudlessError where the call fails; after being ended they just stop.
 
         Before the first message it fails over to the next coordinator, unless `request` is an iterator, which cannot be
-        replayed. A stream that breaks later is not resumed here, because only its reader knows the position."""
+        replayed. A stream that breaks later is not resumed here, because only its reader knows the position.
+        """
         self.locate(timeout_ms)
         self._follow_if_outdated()
         once = isinstance(request, Iterator)
@@ -210,14 +212,14 @@ class Transport(Router):
         return messages(begin()), cancel
 
     def pages(self, service: str, method: str, request: Message, field: str) -> tuple[list[Any], int]:
-        """Every item of a list, over all its pages, and the revision to watch from (0 where the list has none)."""
+        """Returns every item of a list, over all its pages, and the revision to watch from (0 if the list has none)."""
         pages = Pages(request, field)
         while not pages.complete:
             pages.add(self.call(service, method, request))
         return pages.items, pages.revision
 
     def _reachable(self, waiting: list[str]) -> str:
-        """Takes the next coordinator that answers; the last one without a check."""
+        """Removes addresses from `waiting` until one answers, and returns it; the last one without a check."""
         while len(waiting) > 1:
             address = waiting.pop(0)
             if address in self._answered or self._answers(address):
@@ -236,5 +238,5 @@ class Transport(Router):
         return open_sync_channel(address, credentials)
 
     def _abandons(self, held: object) -> bool:
-        """Whether these gRPC objects must not be touched any more, as in a program that a signal is ending."""
+        """Returns whether these gRPC objects must not be touched any more, as in a program that a signal is ending."""
         return False

@@ -1,1 +1,1 @@
-"""The library for workers of workflow steps."""
+"""Provides the library for workers of workflow steps."""

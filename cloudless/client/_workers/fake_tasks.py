@@ -1,4 +1,4 @@
-"""`FakeTasks`: runs a worker's handlers in a test, without a fabric."""
+"""Provides `FakeTasks`, which runs a worker's handlers in a test, without a fabric."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ _ATTEMPTS_MAX = 1000  # a handler can grant itself retries without end
 
 @dataclass(frozen=True, slots=True)
 class TaskOutcome:
-    """What a step would see. For a business error, `output` is the payload."""
+    """Holds the outcome of a task as its step would see it. For a business error, `output` is the payload."""
 
     state: Literal["succeeded", "failed", "business_error"]
     attempts: int
@@ -31,7 +31,7 @@ class TaskOutcome:
 
 
 class FakeTasks:
-    """Values pass through JSON with a fabric's limits, and a failed attempt is retried at once."""
+    """Runs a worker's handlers locally. Values pass through JSON with a fabric's limits, and retries start at once."""
 
     def __init__(self, worker: BaseWorker) -> None:
         self._worker = worker
@@ -52,7 +52,7 @@ class FakeTasks:
         key: str = "",
         headers: Mapping[str, str] | None = None,
     ) -> TaskOutcome:
-        """As `run`, on the caller's event loop."""
+        """Does one task to its end like `run`, but on the caller's event loop."""
         subscriptions = self._worker._subscriptions
         if type not in subscriptions:
             raise NotFound(f"the worker has no handler for {type!r}", remedy=f"it has: {', '.join(subscriptions)}")

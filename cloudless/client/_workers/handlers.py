@@ -1,4 +1,4 @@
-"""What a worker's handler gets and may raise, and how its outcome becomes a report to the coordinator."""
+"""Defines what a worker's handler gets and may raise, and turns its outcome into a report to the coordinator."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ log: Final = logging.getLogger("cloudless.worker")
 
 @dataclass(frozen=True, slots=True)
 class Task:
-    """One attempt of a `worker` step. A step runs at least once: use `key` to make its effects happen only once."""
+    """Is one attempt of a `worker` step. A step runs at least once: use `key` to make its effects happen only once."""
 
     type: str
     input: Any = field(repr=False)
@@ -55,8 +55,8 @@ class TaskError(Exception):
 
 
 class BusinessError(Exception):
-    """An outcome that the workflow expects, and catches by its `code`. It is never retried. `payload` becomes the
-    output of the step that catches it."""
+    """Signals an outcome that the workflow expects, and catches by its `code`. It is never retried. `payload` becomes
+    the output of the step that catches it."""
 
     def __init__(self, code: str, message: str = "", *, payload: object = None) -> None:
         super().__init__(f"{code}: {message}" if message else code)
@@ -68,7 +68,7 @@ Report: TypeAlias = task_pb2.CompleteTaskRequest | task_pb2.FailTaskRequest
 
 
 async def attempt(handler: Handler, task: Task) -> Report:
-    """Runs a handler. The report does not name its task yet."""
+    """Runs a handler, and returns the report of its result or failure, which does not name its task yet."""
     try:
         with _span(task):
             output = handler(task) if inspect.iscoroutinefunction(handler) else await _in_thread(handler, task)
@@ -96,7 +96,7 @@ def failure(error: BaseException, task: Task) -> task_pb2.FailTaskRequest:
 
 
 def _unusable(error: InvalidArgument) -> task_pb2.FailTaskRequest:
-    """Not retried: the handler has had its effects, and would return the same again."""
+    """Reports an unusable result as a failure without retries: the handler had its effects, and would repeat it."""
     return _failed(error.reason, str(error), retries=0)
 
 
@@ -108,7 +108,7 @@ def _failed(code: object, message: object, **fields: Any) -> task_pb2.FailTaskRe
 
 
 async def _in_thread(handler: Handler, task: Task) -> Any:
-    """In a daemon thread: one of a pool would keep the process from exiting after the worker's grace period."""
+    """Runs a handler in a daemon thread. One of a pool would keep the process from exiting after the grace period."""
     loop = asyncio.get_running_loop()
     ended: asyncio.Future[tuple[Any, BaseException | None]] = loop.create_future()
 
@@ -133,7 +133,7 @@ def is_blocking(handler: Handler) -> bool:
 
 
 def _span(task: Task) -> contextlib.AbstractContextManager[object]:
-    """A span of the program's tracer provider, below that of the attempt."""
+    """Returns a span of the program's tracer provider below that of the attempt, or a no-op without tracing."""
     if not task.traceparent or (found := _opentelemetry()) is None:
         return contextlib.nullcontext()
     trace, propagator = found

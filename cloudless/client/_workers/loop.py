@@ -36,7 +36,7 @@ class Subscription:
 
 
 class Consumer:
-    """It asks only for as many tasks as it has free slots, so no task waits here while another worker is idle."""
+    """Works on the tasks of one type. It asks only for as many as it has free slots, so none waits here needlessly."""
 
     def __init__(self, subscription: Subscription, call: Call, *, namespace: str, worker: str) -> None:
         self._subscription, self._call = subscription, call
@@ -46,7 +46,7 @@ class Consumer:
         self._polling = True
 
     async def poll(self) -> None:
-        """Until it is cancelled. Raises a refusal that no retry can change."""
+        """Polls for tasks and starts them until it is cancelled. Raises a refusal that no retry can change."""
         try:
             while True:
                 while (free := self._subscription.concurrency - len(self.slots)) <= 0:
@@ -83,13 +83,13 @@ class Consumer:
             failures += 1
 
     async def _work(self, leased: Any) -> None:
-        """Keeps its slot for as long as each completion brings another task."""
+        """Runs and reports a task, and keeps its slot for as long as each completion brings another task."""
         while leased is not None:
             report = await self._attempt(leased)
             leased = None if report is None else await self._report(leased.id, report)
 
     async def _attempt(self, leased: task_pb2.WorkerTask) -> Report | None:
-        """None: the result is no longer wanted."""
+        """Runs the handler while renewing the lease, and returns its report, or None if that is no longer wanted."""
         task, handler = _task_of(leased), self._subscription.handler
         running = asyncio.create_task(_handlers.attempt(handler, task))
         renewal = asyncio.create_task(self._renew(leased.id, task, running))
@@ -135,7 +135,7 @@ class Consumer:
             log.warning("a task of run/%d is offered again only when its lease ends", id.run_id)
 
     async def _report(self, id: task_pb2.TaskAttempt, report: Report) -> Any | None:
-        """Returns the next task, if the coordinator had one ready. A report is repeated until it is answered."""
+        """Sends a report until it is answered, and returns the next task if the coordinator had one ready."""
         report.namespace = self._namespace
         report.id.CopyFrom(id)
         try:

@@ -1,4 +1,4 @@
-"""`Worker` and `AsyncWorker`: programs that do the `worker` steps of workflows."""
+"""Provides `Worker` and `AsyncWorker`, for programs that do the `worker` steps of workflows."""
 
 from __future__ import annotations
 
@@ -49,8 +49,8 @@ class BaseWorker:
         self._wake: Callable[[], object] | None = None  # while it runs
 
     def handler(self, type: str, *, concurrency: int | None = None, lease_s: float | None = None) -> Callable[[H], H]:
-        """A decorator for the function that does the tasks of this type. It takes a `Task`, and returns the step's
-        output as a JSON value. An `async` function runs on the event loop, and any other in a thread."""
+        """Returns a decorator for the function that does the tasks of this type. That takes a `Task`, and returns the
+        step's output as a JSON value. An `async` function runs on the event loop, and any other in a thread."""
         if not isinstance(type, str) or not type:
             raise InvalidArgument("the task type is missing", remedy='write @worker.handler("TYPE")')
         slots = self._concurrency if concurrency is None else concurrency
@@ -97,26 +97,26 @@ class BaseWorker:
             self._wake = None
             return
         consumers = [
-            Consumer(each, call, namespace=namespace, worker=self._name) for each in self._subscriptions.values()
+            Consumer(wanted, call, namespace=namespace, worker=self._name) for wanted in self._subscriptions.values()
         ]
-        polls = [asyncio.create_task(each.poll()) for each in consumers]
+        polls = [asyncio.create_task(consumer.poll()) for consumer in consumers]
         for poll in polls:
             poll.add_done_callback(lambda _: stopping.set())
         try:
             await stopping.wait()
             await cancel_all(polls)
-            if slots := [slot for each in consumers for slot in each.slots]:
+            if slots := [slot for consumer in consumers for slot in consumer.slots]:
                 await asyncio.wait(slots, timeout=self._grace_s)
         finally:
             self._wake = None
-            await cancel_all([*polls, *(slot for each in consumers for slot in each.slots)])
+            await cancel_all([*polls, *(slot for consumer in consumers for slot in consumer.slots)])
         for poll in polls:
             if not poll.cancelled():
                 poll.result()
 
 
 class AsyncWorker(BaseWorker):
-    """A worker within an asyncio program."""
+    """Is a worker within an asyncio program."""
 
     async def run(self) -> None:
         """Works until `stop`. Cancelling it skips the grace period. It outlasts any outage of the coordinators, and
@@ -125,7 +125,7 @@ class AsyncWorker(BaseWorker):
 
 
 class Worker(BaseWorker):
-    """A worker with an event loop of its own."""
+    """Is a worker with an event loop of its own."""
 
     def run(self) -> None:
         """Works until `stop`, or in the main thread until SIGINT or SIGTERM; a second signal skips the grace period. It

@@ -1,4 +1,5 @@
-"""The source of a project as the console edits it: that of an app's revision, if any, with the user's changes."""
+"""Assembles the source of a project as the console edits it: that of an app's revision, if any, with the user's
+changes."""
 
 from __future__ import annotations
 
@@ -28,7 +29,7 @@ _SUFFIXES: Final = (".yaml", ".yml", ".json", ".bpmn", ".dmn", ".form")
 
 @dataclass(frozen=True, slots=True)
 class Revision:
-    """Without fields, the start of a new app."""
+    """Holds an app's revision with its source and resources. Without fields, it stands for the start of a new app."""
 
     app: Any = field(default_factory=app_pb2.App)
     record: Any = field(default_factory=app_pb2.AppRevision)
@@ -36,15 +37,17 @@ class Revision:
     resources: Mapping[tuple[str, str], Any] = field(default_factory=dict, repr=False)  # as `Mounted` takes them
 
     def flag(self, name: str) -> tuple[str, ...]:
+        """Returns the values of a Compose flag, such as `-f`, with which the revision was applied."""
         words = self.source.arguments if self.source.type == "compose" else []
         return tuple(value for flag, value in zip(words[::2], words[1::2], strict=False) if flag == name)
 
     @property
     def is_local(self) -> bool:
-        """Whether it came from a directory whose path means the same here."""
+        """Returns whether the revision came from a directory whose path means the same here."""
         return bool(self.source.type == "compose" and self.source.origin.startswith("/"))
 
     def files(self) -> dict[str, bytes]:
+        """Returns the source files, plus the pseudo-file SHELL with the variables that no env file states."""
         files, stated = dict(self.source.files), {"PWD": self.source.origin}
         for name in self.flag("--env-file") or (".env",):
             with suppress(DotenvError):
@@ -55,21 +58,21 @@ class Revision:
 
 
 def _states(data: bytes, name: str) -> bool:
-    """A name without a value takes it from the shell."""
+    """Returns whether an env file sets the variable itself. A name without a value takes it from the shell."""
     return name.encode() not in map(bytes.strip, data.splitlines())
 
 
 async def fetch(api: Api, namespace: str, name: str, number: int) -> Revision:
-    """0 is the current revision. The audit log records the read. Raises CloudlessError."""
+    """Fetches an app's revision; 0 is the current one. The audit log records the read. Raises CloudlessError."""
     found = await ask(api, "GetAppContent", namespace=namespace, name=name, number=number)
     resources = {}
-    for each in found.content.resources:
-        if (kind := each.WhichOneof("resource")) != "stored":
-            resources[kind, getattr(each, kind).metadata.name] = getattr(each, kind)
-        elif each.stored.kind == "ConfigMap":
+    for resource in found.content.resources:
+        if (kind := resource.WhichOneof("resource")) != "stored":
+            resources[kind, getattr(resource, kind).metadata.name] = getattr(resource, kind)
+        elif resource.stored.kind == "ConfigMap":
             with suppress(NotFound):
-                stored = await ask(api, "GetConfigMap", namespace=namespace, name=each.stored.name)
-                resources["configmap", each.stored.name] = stored.configmap
+                stored = await ask(api, "GetConfigMap", namespace=namespace, name=resource.stored.name)
+                resources["configmap", resource.stored.name] = stored.configmap
     app = (await ask(api, "GetApp", namespace=namespace, name=name)).app
     return Revision(app, found.revision, found.content.source, resources)
 
@@ -77,7 +80,8 @@ async def fetch(api: Api, namespace: str, name: str, number: int) -> Revision:
 def opened(
     base: Revision, changes: Mapping[str, bytes | None], omitted: Iterable[str] = (), name: str = ""
 ) -> ProjectFiles:
-    """`changes` has None for a removed file. `name` is that of a new project. Raises DotenvError, about SHELL."""
+    """Returns the project's files: the revision's, with `changes` applied (None removes a file). `name` is that of a
+    new project. Raises DotenvError, about SHELL."""
     if base.source.type:
         name = "" if base.is_local else base.app.metadata.labels.get(COMPOSE_PROJECT, "")
     directory = Path(base.source.origin if base.is_local else PASTED_DIRECTORY)
@@ -92,7 +96,8 @@ def opened(
 
 
 def sources_of(base: Revision, local: ProjectFiles) -> list[Source]:
-    """The files to parse: those of the revision, or as Compose finds them, or else all manifests. Raises OSError."""
+    """Returns the files to parse: those of the revision, or as Compose finds them, or else all manifests. Raises
+    OSError."""
     home = local.directory
     paths = [local.resolve(name) for name in base.flag("-f")]
     if not base.source.type:
@@ -108,7 +113,8 @@ def sources_of(base: Revision, local: ProjectFiles) -> list[Source]:
 
 
 def contents(local: ProjectFiles) -> dict[str, bytes]:
-    """By the names that `opened` takes. After parsing, it includes the mounted files."""
+    """Returns the project's file contents, by the names that `opened` takes. After parsing, they include the mounted
+    files."""
     files = {
         (os.path.relpath(path, local.directory) if _is_near(local, path) else str(path)): file.data
         for path, file in local.files.items()
@@ -118,4 +124,5 @@ def contents(local: ProjectFiles) -> dict[str, bytes]:
 
 
 def _is_near(local: ProjectFiles, path: Path) -> bool:
+    """Returns whether the path is under the same top-level directory as the project."""
     return path.parts[:2] == local.directory.parts[:2]

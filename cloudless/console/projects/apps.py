@@ -1,4 +1,4 @@
-"""The source of an app's revision, the difference of two, and following a git repository."""
+"""Serves the source of an app's revision, the difference of two, and the setup of following a git repository."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ class _Follow(Form, frozen=True):
 
 
 async def _opened(exchange: Exchange, share: str, asked: _Revisions, number: int) -> tuple[Revision, Reading]:
-    """Parsing finds the files that the services mount."""
+    """Fetches a revision and opens its files. A Compose project is also parsed, to find the files that it mounts."""
     base = await app_source.fetch(exchange.api, asked.namespace, asked.name, number)
     if base.source.type != "compose":
         return base, Reading(app_source.opened(base, {}))
@@ -58,6 +58,7 @@ async def source(exchange: Exchange) -> web.Response:
     base, reading = await _opened(exchange, share, asked, asked.revision)
 
     def described() -> dict[str, Any]:
+        """Returns the response: the files' texts in order, why they are read-only, and the warnings."""
         files = {name: diffs.text_of(data) for name, data in app_source.contents(reading.local).items()}
         first = {name: files[name] for name in base.flag("-f") if name in files}
         ordered = [{"name": name, "text": text} for name, text in (first | dict(sorted(files.items()))).items()]
@@ -87,6 +88,7 @@ async def diff(exchange: Exchange) -> web.Response:
     asked = await read_form(exchange.request, _Revisions)
 
     async def files(number: int) -> dict[str, bytes]:
+        """Returns a revision's file contents, plus a pseudo-file that lists its images."""
         base, reading = await _opened(exchange, share, asked, number)
         images = "".join(f"{name} {digest}\n" for name, digest in sorted(base.record.images.items()))
         return app_source.contents(reading.local) | {"(images)": images.encode()}
@@ -96,6 +98,7 @@ async def diff(exchange: Exchange) -> web.Response:
 
 
 async def follow(exchange: Exchange) -> web.Response:
+    """Makes an app follow a git repository, stores its credentials, and answers with the deploy key, if any."""
     api = exchange.api
     await admit(api, "PutApp")
     asked = await read_form(exchange.request, _Follow, _FOLLOW_BYTES_MAX)

@@ -1,4 +1,4 @@
-"""Differences of files and of resources, as the pages show them: `{name, change, lines}`, with a unified diff."""
+"""Computes differences of files and resources, as the pages show them: `{name, change, lines}`, with a unified diff."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ _CONTEXT: Final = 3
 
 
 def text_of(data: bytes) -> str | None:
-    """None for a binary file."""
+    """Decodes a file as UTF-8; None for a binary file."""
     try:
         return None if b"\0" in data else data.decode()
     except UnicodeDecodeError:
@@ -26,21 +26,23 @@ def differences(before: Mapping[str, bytes], after: Mapping[str, bytes]) -> list
     names = sorted(name for name in {*before, *after} if before.get(name) != after.get(name))
     found = [_difference(name, before.get(name), after.get(name)) for name in names[:_FILES_MAX]]
     rest = {"name": f"{len(names) - _FILES_MAX} more files", "change": "changed", "lines": []}
-    return found + [rest] * (len(names) > _FILES_MAX)
+    return [*found, rest] if len(names) > _FILES_MAX else found
 
 
 def _difference(name: str, before: bytes | None, after: bytes | None) -> dict[str, object]:
     old, new = text_of(before or b""), text_of(after or b"")
     lines = ["@@ not text"] if old is None or new is None else list(islice(_lines(old, new), _LINES_MAX + 1))
     change = "added" if before is None else "removed" if after is None else "changed"
-    lines[_LINES_MAX:] = ["@@ the rest is not shown"] * (len(lines) > _LINES_MAX)
+    if len(lines) > _LINES_MAX:
+        lines[_LINES_MAX:] = ["@@ the rest is not shown"]
     return {"name": name, "change": change, "lines": [line[:2000] for line in lines]}
 
 
 def _lines(before: str, after: str) -> Iterator[str]:
+    """Yields the lines of a unified diff, or a note if too many lines would have to be compared."""
     old, new = before.splitlines(), after.splitlines()
-    start = max(_shared(old, new) - _CONTEXT, 0)
-    end = max(_shared(old[start:][::-1], new[start:][::-1]) - 2 * _CONTEXT, 0)
+    start = max(_common_prefix_length(old, new) - _CONTEXT, 0)
+    end = max(_common_prefix_length(old[start:][::-1], new[start:][::-1]) - 2 * _CONTEXT, 0)
     old, new = old[start : len(old) - end], new[start : len(new) - end]
     if old and new and max(len(old), len(new)) > _COMPARED_MAX:
         yield f"@@ more than {_COMPARED_MAX:,} lines from line {start + 1} on are not compared"
@@ -52,5 +54,5 @@ def _lines(before: str, after: str) -> Iterator[str]:
             yield from ("+" + line for line in new[new_from:new_to] if tag != "equal")
 
 
-def _shared(one: list[str], other: list[str]) -> int:
+def _common_prefix_length(one: list[str], other: list[str]) -> int:
     return sum(1 for _ in takewhile(bool, map(eq, one, other)))

@@ -47,13 +47,14 @@ _COMPARED_MAX: Final = 50  # resources
 
 class _Page(sequence.FrontEnd):
     def awaiting_images(self, write: Callable[[], T]) -> T:
-        """The page shows the progress and repeats its request, because a proxy would end a long one."""
+        """Calls `write` once, without waiting for images. The page shows the progress and repeats its request, because
+        a proxy would end a long one."""
         return write()
 
 
 @contextmanager
 def fabric_of(api: Api, namespace: str, warnings: list[Problem]) -> Iterator[Fabric]:
-    """For a thread."""
+    """Yields a blocking client of the API for use in a thread. Its notes are appended to `warnings`."""
 
     def show(text: str) -> None:
         warnings.append(problem(0, text.partition(": ")[2]))
@@ -74,12 +75,13 @@ async def apply(exchange: Exchange) -> web.Response:
 
 
 async def _serve(exchange: Exchange, *, dry_run: bool) -> web.Response:
+    """Parses the request's files, applies them or only plans that, and answers with the result."""
     api, warnings = exchange.api, list[Problem]()
     share = await admit(api, "ApplyWorkloads")  # every kind needs at least the role for workloads
     pasted = (await read_form(exchange.request, Pasted, BODY_BYTES_MAX)).with_text_as_file()
     namespace = pasted.namespace or exchange.host.namespace
     base = await app_source.fetch(api, namespace, pasted.name, pasted.revision) if pasted.revision else None
-    size_bytes = sum(len(each or b"") for each in pasted.files.values())
+    size_bytes = sum(len(data or b"") for data in pasted.files.values())
     result: dict[str, Any] = {"resources": [], "diffs": []}
     with fabric_of(api, namespace, warnings) as fabric:
         reading = await work_pool.run(share, read, pasted, namespace, fabric, base, size_bytes=size_bytes)
@@ -88,8 +90,8 @@ async def _serve(exchange: Exchange, *, dry_run: bool) -> web.Response:
             deployment = await work_pool.run(share, _planned, fabric, reading, pasted, dry_run)
             done = await asyncio.to_thread(deployment.run)  # the handlers of its calls need the pool
             result |= {"resources": _resources(done), "findings": list(map(asdict, done.findings))}
-            warnings += (problem(0, each.message, each.remedy) for each in done.findings)
-            if dry_run and not any(each.error for each in done.outcomes):
+            warnings += (problem(0, finding.message, finding.remedy) for finding in done.findings)
+            if dry_run and not any(outcome.error for outcome in done.outcomes):
                 request = await work_pool.run(share, _placement, reading.parsed, warnings)
                 result["plan"] = await _forecast(api, request)
                 result["resourceDiffs"] = await work_pool.run(share, _resource_diffs, fabric, reading.parsed, done)
@@ -99,7 +101,7 @@ async def _serve(exchange: Exchange, *, dry_run: bool) -> web.Response:
 
 
 def _planned(fabric: Fabric, reading: Reading, pasted: Pasted, dry_run: bool) -> sequence.Deployment:
-    """Raises CloudlessError."""
+    """Prepares and checks the deployment of the parsed files, without running it. Raises CloudlessError."""
     is_app = pasted.name and not reading.parsed.projects
     options = sequence.Options(
         cause="console",
@@ -114,7 +116,7 @@ def _planned(fabric: Fabric, reading: Reading, pasted: Pasted, dry_run: bool) ->
     parsed = sequence.prepare(fabric, reading.parsed, options, sequence.FrontEnd())
     deployment = sequence.Deployment(fabric, parsed, options, _Page())
     deployment.refuse()
-    for name in (each.request.metadata.name for each in deployment.apps if not pasted.revision):
+    for name in (planned.request.metadata.name for planned in deployment.apps if not pasted.revision):
         if (app := compose_apps.find_app(fabric, fabric.namespace, name)) and app.history:
             remedy = "change it on its page, or use another name"
             raise AlreadyExists(f"namespace {fabric.namespace} already has an app {name}{NOTHING}", remedy=remedy)
@@ -124,17 +126,17 @@ def _planned(fabric: Fabric, reading: Reading, pasted: Pasted, dry_run: bool) ->
 
 
 def _resources(result: sequence.Result) -> list[dict[str, object]]:
-    """Raises an error that is of no single resource, or that denies the first."""
-    errors = [each.error for each in result.outcomes]
+    """Returns the outcome of each resource. Raises an error that is of no single resource, or that denies the first."""
+    errors = [outcome.error for outcome in result.outcomes]
     if (error := result.error) is not None and (
         error not in errors or (isinstance(error, PermissionDenied | Unauthenticated) and errors[0] is error)
     ):
         raise error
     return [
-        {"kind": each.kind, "namespace": each.namespace, "name": each.name, "changed": each.changed}
-        | ({"error": words_of(each.error)} if each.error else {})
-        for each in result.outcomes
-        if each.changed != "orphaned"
+        {"kind": outcome.kind, "namespace": outcome.namespace, "name": outcome.name, "changed": outcome.changed}
+        | ({"error": words_of(outcome.error)} if outcome.error else {})
+        for outcome in result.outcomes
+        if outcome.changed != "orphaned"
     ]
 
 
@@ -145,34 +147,41 @@ def _source_diffs(base: Revision, reading: Reading) -> list[dict[str, object]]:
 
 
 def _resource_diffs(fabric: Fabric, parsed: Parsed, result: sequence.Result) -> list[dict[str, object]]:
-    """Against what is stored, so that it also shows a manual change that the source undoes."""
-    updated = {(each.kind, each.namespace, each.name) for each in result.outcomes if each.changed == "updated"}
-    compared = [each for each in parsed.documents if (each.kind.name, *each.key) in updated]
+    """Returns the diffs of updated resources against the stored ones, so they also show a manual change that is
+    undone."""
+    updated = {
+        (outcome.kind, outcome.namespace, outcome.name) for outcome in result.outcomes if outcome.changed == "updated"
+    }
+    compared = [entry for entry in parsed.documents if (entry.kind.name, *entry.key) in updated]
     before, after = {}, {}
-    for each in [each for each in compared if each.kind.name not in ("Secret", "App")][:_COMPARED_MAX]:
-        if (stored := fabric.get(each.kind.name, *each.key)) is not None:
-            name = f"{each.kind.singular}/{each.key[1]}"
-            before[name] = to_yaml(to_manifest(each.kind, stored)).encode()
-            after[name] = to_yaml(as_stored(fabric, each)).encode()
+    for document in [entry for entry in compared if entry.kind.name not in ("Secret", "App")][:_COMPARED_MAX]:
+        if (stored := fabric.get(document.kind.name, *document.key)) is not None:
+            name = f"{document.kind.singular}/{document.key[1]}"
+            before[name] = to_yaml(to_manifest(document.kind, stored)).encode()
+            after[name] = to_yaml(as_stored(fabric, document)).encode()
     return diffs.differences(before, after)
 
 
 def _placement(parsed: Parsed, warnings: list[Problem]) -> control_pb2.PlanWorkloadsRequest:
+    """Builds the PlanWorkloads request, and adds a warning for each resource that the plan ignores."""
     request = control_pb2.PlanWorkloadsRequest()
     for batch in workload_batches(parsed.manifests, dry_run=True):
         request.workloads.extend(batch.workloads)
     for volume in _volumes(parsed):
         planned = request.volumes.add(size_bytes=volume.spec.size_bytes, node=volume.spec.node)
         convert.fill(volume.metadata, planned.metadata)
-    for each in parsed.others:
-        if each.affects_placement and each.kind.name != "Volume":
+    for other in parsed.others:
+        if other.affects_placement and other.kind.name != "Volume":
             warnings.append(
-                problem(each.line, f"the placements below do not account for this {each.kind.singular}", file=each.file)
+                problem(
+                    other.line, f"the placements below do not account for this {other.kind.singular}", file=other.file
+                )
             )
     return request
 
 
 async def _forecast(api: Api, request: control_pb2.PlanWorkloadsRequest) -> object:
+    """Calls PlanWorkloads, unless there is nothing to place, and returns its response as JSON data."""
     response = control_pb2.PlanWorkloadsResponse()
     if request.workloads or request.volumes:
         response = await api.call("PlanWorkloads", request)
@@ -180,14 +189,15 @@ async def _forecast(api: Api, request: control_pb2.PlanWorkloadsRequest) -> obje
 
 
 def _volumes(parsed: Parsed) -> list[Any]:
-    return [each for each in parsed.others if each.kind.name == "Volume"]
+    return [other for other in parsed.others if other.kind.name == "Volume"]
 
 
 def shown(problems: Sequence[Problem]) -> list[dict[str, Any]]:
+    """Converts problems to JSON data for the page: at most `_SHOWN_MAX`, and then a count of the rest."""
     if len(problems) > _SHOWN_MAX:
         problems = [*problems[:_SHOWN_MAX], problem(0, f"... and {len(problems) - _SHOWN_MAX} more")]
     return [
-        {"file": each.file, "line": int(each.line), "remedy": each.remedy}
-        | {"message": ": ".join(filter(None, (each.path, each.message)))}
-        for each in problems
+        {"file": found.file, "line": int(found.line), "remedy": found.remedy}
+        | {"message": ": ".join(filter(None, (found.path, found.message)))}
+        for found in problems
     ]

@@ -70,12 +70,14 @@ def problem(line: int, message: str, remedy: str = "", file: str = "") -> Proble
 
 
 def _at(place: str, message: str, remedy: str = "") -> Problem:
+    """Builds a problem at `place`, which has the form FILE:LINE."""
     file, _, line = place.rpartition(":")
     return problem(int(line), message, remedy, file)
 
 
 def _asking(local: ProjectFiles, deployed: Fabric | None) -> ProjectFiles:
-    """The console cannot import data, so the manifests carry a small directory even if it looks like data."""
+    """Returns the project's files with the lookups of deployed state that the parser needs. The console cannot import
+    data, so the manifests carry a small directory even if it looks like data."""
     if deployed is None:
         return replace(local, app_names=lambda _: {}, volume_content=lambda _: Holds.UNRECORDED)
     names = partial(deployed.app_names, adopting=True)
@@ -84,7 +86,8 @@ def _asking(local: ProjectFiles, deployed: Fabric | None) -> ProjectFiles:
 
 
 def read(pasted: Pasted, namespace: str, deployed: Fabric | None = None, base: Revision | None = None) -> Reading:
-    """Blocks on `deployed`. Raises CloudlessError."""
+    """Parses the pasted files over the revision `base`, and returns them with their problems and warnings. Blocks on
+    `deployed`. Raises CloudlessError."""
     base = base or Revision()
     try:
         reading = Reading(app_source.opened(base, pasted.files, pasted.omitted, pasted.name))
@@ -106,14 +109,18 @@ def read(pasted: Pasted, namespace: str, deployed: Fabric | None = None, base: R
         _compare(reading, stored, is_edit=bool(pasted.revision))
         parsed = as_apps(reading.parsed, reading.sources, reading.local)
         # The revision would record relative names as if they were in the server's working directory.
-        models = (replace(e, sources=tuple(str(reading.local.resolve(n)) for n in e.sources)) for e in parsed.projects)
+        models = (
+            replace(model, sources=tuple(str(reading.local.resolve(n)) for n in model.sources))
+            for model in parsed.projects
+        )
         reading.parsed = replace(parsed, projects=tuple(models))
     return reading
 
 
 def _obstacles(parsed: Parsed, pasted: Pasted, base: Revision) -> Iterator[Problem]:
-    for each in parsed.nodes:
-        yield problem(each.line, "the console does not apply Node manifests", USE_THE_CLI, each.file)
+    """Yields the problems that keep the console from applying the parsed files."""
+    for node in parsed.nodes:
+        yield problem(node.line, "the console does not apply Node manifests", USE_THE_CLI, node.file)
     if not parsed.nodes and not parsed.manifests and not parsed.others:
         yield problem(0, "there is no manifest to apply")
     if pasted.revision and bool(parsed.projects) != (base.source.type == "compose"):
@@ -122,7 +129,7 @@ def _obstacles(parsed: Parsed, pasted: Pasted, base: Revision) -> Iterator[Probl
         yield problem(0, "these files are separate projects, with different names", "give the files of one project")
     for model in parsed.projects:
         # Unnamed projects would share their volumes. The released form allows those that have none.
-        may_be_unnamed = base.is_local or (pasted.text and all(each.kind.name != "Volume" for each in parsed.documents))
+        may_be_unnamed = base.is_local or (pasted.text and all(doc.kind.name != "Volume" for doc in parsed.documents))
         if not model.is_named and not may_be_unnamed:
             yield problem(0, "the app needs a name", "enter one, or add `name:` at the top of the file")
         elif pasted.revision and dns_label(model.name) != pasted.name:
@@ -130,6 +137,7 @@ def _obstacles(parsed: Parsed, pasted: Pasted, base: Revision) -> Iterator[Probl
 
 
 def _keep_images(reading: Reading, stored: dict[tuple[str, str], spec_pb2.WorkloadSpec]) -> None:
+    """Gives services with a build their deployed images, and adds a warning or a problem for each build."""
     reading.parsed, kept = with_deployed_images(reading.parsed, stored)
     for build in reading.parsed.builds:
         note = partial(_at, build.at)
@@ -143,42 +151,46 @@ def _keep_images(reading: Reading, stored: dict[tuple[str, str], spec_pb2.Worklo
 
 
 def _check_uploads(reading: Reading, pasted: Pasted, base: Revision) -> None:
-    """Only the CLI copies into a volume what the manifests cannot carry."""
+    """Reports directories that the manifests cannot carry, which only the CLI can copy into a volume."""
     given = [reading.local.resolve(name) for name in (*pasted.files, *pasted.omitted)]
-    for each in reading.parsed.uploads:
-        if each.is_small or not any(path.is_relative_to(each.directory) for path in given):
+    for upload in reading.parsed.uploads:
+        if upload.is_small or not any(path.is_relative_to(upload.directory) for path in given):
             continue
-        shown, before = reading.local.shown(each.directory), base.resources.get(("volume", each.volume))
+        shown, before = reading.local.shown(upload.directory), base.resources.get(("volume", upload.volume))
         if before is not None and before.metadata.annotations.get(COMPOSE_CONTENT) == Holds.DATA:
-            reading.warnings.append(_at(each.at, f"{shown} is not copied: volume/{each.volume} already has its data"))
+            reading.warnings.append(
+                _at(upload.at, f"{shown} is not copied: volume/{upload.volume} already has its data")
+            )
         else:
             what = f"the console cannot copy {shown} into a volume: it is data, or has more than 256 files or 700 KiB"
-            reading.problems.append(_at(each.at, what, f"{USE_COMPOSE}, with --import-data"))
+            reading.problems.append(_at(upload.at, what, f"{USE_COMPOSE}, with --import-data"))
 
 
 def _compare(reading: Reading, stored: dict[tuple[str, str], Any], *, is_edit: bool) -> None:
     """Reports what a service would lack because the user's files are not here."""
-    for mine in (each for each in reading.parsed.manifests if COMPOSE_SERVICE in each.metadata.labels):
+    for mine in (manifest for manifest in reading.parsed.manifests if COMPOSE_SERVICE in manifest.metadata.labels):
         before, name = stored.get(mine.key), f"workload/{mine.key[1]}"
-        had = {each.name: each for each in (before.volumes if before else ())}
-        now = {each.name: each for each in mine.spec.volumes}
+        had = {volume.name: volume for volume in (before.volumes if before else ())}
+        now = {volume.name: volume for volume in mine.spec.volumes}
         lacking = {
-            BIND_DIRECTORY + each.removeprefix(prefix)
-            for each in had.keys() - now.keys()
+            BIND_DIRECTORY + gone.removeprefix(prefix)
+            for gone in had.keys() - now.keys()
             for prefix in _FROM_FILES
-            if each.startswith(prefix) and f"seed-{each.removeprefix(prefix)}" not in now
+            if gone.startswith(prefix) and f"seed-{gone.removeprefix(prefix)}" not in now
         }
         lacking |= {
             key
-            for key, each in now.items()
-            if each.ephemeral and key.startswith("directory-") and not (key in had and had[key].HasField("ephemeral"))
+            for key, volume in now.items()
+            if volume.ephemeral and key.startswith("directory-") and not (key in had and had[key].HasField("ephemeral"))
         }
-        for mount in (each for container in mine.spec.containers for each in container.volume_mounts):
+        for mount in (entry for container in mine.spec.containers for entry in container.volume_mounts):
             if mount.name in lacking:
                 what = f"{mount.mount_path} of {name} needs files from your machine"
                 reading.problems.append(problem(mine.line, what, "drop the project's directory", mine.file))
-        names = {each.name for container in mine.spec.containers for each in container.env}
-        lost = sorted({each.name for one in (before.containers if before else ()) for each in one.env} - names)
+        names = {variable.name for container in mine.spec.containers for variable in container.env}
+        lost = sorted(
+            {variable.name for container in (before.containers if before else ()) for variable in container.env} - names
+        )
         if lost and not is_edit:
             remedy = "if they came from .env, add that file"
             reading.warnings.append(problem(mine.line, f"{name} loses the variables {listed(lost)}", remedy, mine.file))

@@ -1,4 +1,4 @@
-"""The files of a project that the console parses. They are in memory, and none is the server's."""
+"""Holds the files of a project that the console parses. They are in memory, and none is the server's."""
 
 from __future__ import annotations
 
@@ -39,26 +39,26 @@ def _status(mode: int, size_bytes: int) -> os.stat_result:
 
 
 class Mounted:
-    """The local files that a revision's services mount. Its source lacks them, but `binds` has packed them into its
-    resources, under names that follow from their paths."""
+    """Recovers the local files that a revision's services mount. Its source lacks them, but `binds` has packed them
+    into its resources, under names that follow from their paths."""
 
     def __init__(self, resources: Mapping[tuple[str, str], Any]) -> None:
-        """`resources`: the put requests of the revision, by kind in lower case and name."""
+        """Indexes the volumes of `resources`, the put requests of the revision by kind in lower case and name."""
         self._resources = resources
         self._volumes: dict[str, list[Any]] = {}
-        for (kind, _), each in resources.items():
-            for volume in each.spec.volumes if kind == "workload" else ():
+        for (kind, _), resource in resources.items():
+            for volume in resource.spec.volumes if kind == "workload" else ():
                 self._volumes.setdefault(volume.name, []).append(volume)
 
     def is_directory(self, identity: str) -> bool:
         return any(prefix + digest(identity) in self._volumes for prefix in (BIND_DIRECTORY, "directory-"))
 
     def at(self, path: Path, identity: str) -> dict[Path, File]:
-        """The file at `path`, or those below it. `identity` is the path relative to the project."""
+        """Returns the file at `path`, or those below it. `identity` is the path relative to the project."""
         key, is_directory = digest(identity), self.is_directory(identity)
         names = [path.name] if path.as_posix() in _TIME_ZONE else [f"file-{key}", f"directory-{key}", f"seed-{key}"]
         found: dict[Path, File] = {}
-        for volume in (each for name in names for each in self._volumes.get(name, ())):
+        for volume in (entry for name in names for entry in self._volumes.get(name, ())):
             for name, file in self._files(volume.projected):
                 own = path / name if is_directory else path
                 # The mode was widened for the services that run as another user.
@@ -86,7 +86,8 @@ class Mounted:
 
 @dataclass(frozen=True, slots=True)
 class ProjectFiles(Workstation):
-    """`files` gains those of `mounted` when their mount is parsed. None stands for a file that the user removed."""
+    """Serves a project's files from memory. `files` gains those of `mounted` when their mount is parsed. None stands
+    for a file that the user removed."""
 
     files: dict[Path, File | None] = field(default_factory=dict, kw_only=True, repr=False)
     mounted: Mounted = field(default=Mounted({}), kw_only=True, repr=False)
@@ -104,9 +105,10 @@ class ProjectFiles(Workstation):
         return None
 
     def is_file(self, path: Path) -> bool:
-        for own, file in self.mounted.at(path, self._identity(path)).items():
-            given = self.files.get(own, self.restored.setdefault(own, file))
-            self.files[own] = given and File(given.data, file.mode)
+        """Returns whether the project has this file, after adding the files that the revision mounts from that path."""
+        for found, file in self.mounted.at(path, self._identity(path)).items():
+            given = self.files.get(found, self.restored.setdefault(found, file))
+            self.files[found] = given and File(given.data, file.mode)
         return self.files.get(path) is not None
 
     def read(self, path: Path) -> bytes:
@@ -115,15 +117,17 @@ class ProjectFiles(Workstation):
         return data
 
     def files_below(self, directory: Path) -> Iterator[tuple[Path, os.stat_result | None]]:
-        """In the order of a real directory's, which the names of uploads depend on."""
+        """Yields the files below a directory in the order of a real directory's, which the names of uploads depend
+        on."""
         prefix = os.path.join(directory, "")
         below = {path: file for path, file in self.files.items() if file and str(path).startswith(prefix)}
-        for path in sorted(below, key=lambda each: (_Walked(each.parent.parts), each.name)):
+        for path in sorted(below, key=lambda entry: (_Walked(entry.parent.parts), entry.name)):
             if not self._is_withheld(path, directory):
                 yield path, below[path].status()
 
     def _is_withheld(self, path: Path, directory: Path) -> bool:
-        """The variables of `app follow` are in the source, and must not enter a mount when the source is edited."""
+        """Returns whether an env file is left out of a mounted directory. The variables of `app follow` are in the
+        source, and must not enter a mount when the source is edited."""
         followed = self.directory / ENV_FILE
         if path not in (followed, self.directory / ".env"):
             return False
@@ -137,6 +141,7 @@ class ProjectFiles(Workstation):
         return file
 
     def _identity(self, path: Path) -> str:
+        """Returns the path relative to the project's directory."""
         return os.path.relpath(path, self.directory)
 
 
@@ -152,4 +157,5 @@ class _Walked:
 
 
 def _missing() -> OSError:
+    """Returns the error for a file that the console does not have."""
     return OSError(errno.EACCES, "the console does not have it; add the file, or drop the project's directory")

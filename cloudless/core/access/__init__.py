@@ -1,1 +1,1 @@
-"""The records of the CA, certificates, master keys, image signatures and the audit log."""
+"""Defines the records of the CA, certificates, master keys, image signatures and the audit log."""

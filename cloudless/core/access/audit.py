@@ -1,4 +1,4 @@
-"""Records and checkpoints of the audit log, and the bytes that are hashed and signed. These never change."""
+"""Defines the audit log's records and checkpoints, and the bytes that are hashed and signed, which never change."""
 
 from __future__ import annotations
 
@@ -55,9 +55,10 @@ class AuditCheckpoint:
 
     @property
     def signed(self) -> bytes:
+        """Returns the bytes that the checkpoint's signature covers."""
         return f"{self.first_sequence}\n{self.previous_hash}\n{self.sequence}\n{self.hash}\n{self.time_ms}".encode()
 
 
 def chain_hash(previous_hash: str, fields: Sequence[object]) -> str:
-    """The hash of a record. The fields are all of the record's except `hash`, in their order."""
+    """Returns a record's hash, chained to the previous one. `fields` are all of its fields but `hash`, in order."""
     return hashlib.sha256((_HASHED % (previous_hash, *fields)).encode(errors="replace")).hexdigest()

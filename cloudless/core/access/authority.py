@@ -1,4 +1,4 @@
-"""The public state of the fabric's certificate authority (CA): its roots and the phase of a rotation.
+"""Defines the public state of the fabric's certificate authority (CA): its roots and the phase of a rotation.
 
 stable --rotate--> preparing --a majority has the keys--> issuing --finish--> stable (new root)
                        |                                     |
@@ -31,7 +31,7 @@ class AuthorityRoot:
 
 @quick_frozen
 class Authority:
-    """Exists from the first rotation on. `signing` and `other` are hashes of `roots`."""
+    """Holds the CA's state, from the first rotation on. `signing` and `other` are hashes of `roots`."""
 
     roots: tuple[AuthorityRoot, ...] = ()  # oldest first, retired ones included
     phase: str = STABLE
@@ -46,12 +46,13 @@ class Authority:
         return next(root for root in self.roots if root.sha256 == sha256)
 
     def accepts(self, sha256: str) -> bool:
+        """Returns whether this is the hash of the signing root, or of the other root of a rotation in progress."""
         return sha256 in (self.signing, self.other) and bool(sha256)
 
     @property
     def trusted(self) -> tuple[AuthorityRoot, ...]:
-        """The trust bundle, oldest first. The next root is left out until it signs, so an early abort leaves no
-        trace on members."""
+        """Returns the roots of the trust bundle, oldest first. The next root is left out until it signs, so an early
+        abort leaves no trace on members."""
         names = (self.signing,) if self.phase == PREPARING else (self.signing, self.other)
         return tuple(root for root in self.roots if root.sha256 in names)
 
@@ -61,4 +62,5 @@ class Authority:
 
     @property
     def history_pem(self) -> str:
+        """Returns the PEM text of all roots, including the retired ones."""
         return "".join(root.root_pem for root in self.roots)

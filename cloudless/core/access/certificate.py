@@ -1,4 +1,4 @@
-"""The TLS certificates of the hosts of ingresses. `certificate.proto` describes the fields."""
+"""Defines the records of the TLS certificates of ingress hosts. `certificate.proto` describes the fields."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The replicated record of the fabric's master keys. It holds no key in the clear.
+"""Defines the replicated record of the fabric's master keys. It holds no key in the clear.
 
 Master keys are numbered, and each is derived from a root key: the join token key, or an external key. The classes
 mirror `proto/cloudless/api/v1/master_key.proto` field for field.
@@ -31,7 +31,7 @@ class CoordinatorReport:
 
 @quick_frozen
 class MasterKeys:
-    """There is at most one record. A fabric without a record uses the defaults."""
+    """Holds the state of the master keys. There is at most one record; a fabric without one uses the defaults."""
 
     metadata: Metadata = Metadata("master-keys", "")
     revision: int = 0
@@ -57,5 +57,5 @@ class SealedKey:
 
 
 def external_key_of(keys: MasterKeys, master_key: int) -> ExternalKey | None:
-    """None: this master key derives from the join token key."""
-    return next((each for each in reversed(keys.external) if each.first_master_key <= master_key), None)
+    """Returns the external key that a master key derives from; None if it derives from the join token key."""
+    return next((key for key in reversed(keys.external) if key.first_master_key <= master_key), None)

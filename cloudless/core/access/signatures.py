@@ -29,7 +29,7 @@ class BadKey(ValueError):
 
 @lru_cache(256)
 def public_key(pem: str) -> PublicKey:
-    """The key in a PEM text of one public key. Raises BadKey."""
+    """Parses a PEM text of exactly one public key. Raises BadKey."""
     if "PRIVATE KEY" in pem:
         raise BadKey("this is a private key: use the public key, and replace this key pair, which is now exposed")
     if pem.count("-----BEGIN ") != 1:
@@ -50,7 +50,7 @@ def public_key(pem: str) -> PublicKey:
 
 
 def is_by(pem: str, data: bytes, signature: bytes) -> bool:
-    """Whether the signature of `data` verifies with this key. False for an invalid key."""
+    """Returns whether the signature of `data` verifies with this key; False for an invalid key."""
     try:
         key = public_key(pem)
         if isinstance(key, ec.EllipticCurvePublicKey):

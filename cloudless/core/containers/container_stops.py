@@ -1,4 +1,4 @@
-"""Stops of single containers, for the Compose services that share a replica through `network_mode`."""
+"""Supports stopping single containers, for Compose services that share a replica through `network_mode`."""
 
 from __future__ import annotations
 
@@ -10,8 +10,8 @@ STOPPED_BY_USER: Final = "StoppedByUser"  # the reason of such a container
 
 
 def by_workload(containers: Iterable[str]) -> dict[str, set[str]]:
-    """Groups entries of the form WORKLOAD/CONTAINER."""
+    """Returns the container names by workload, from entries of the form WORKLOAD/CONTAINER."""
     found: dict[str, set[str]] = {}
-    for workload, _, name in (each.partition("/") for each in containers):
+    for workload, _, name in (entry.partition("/") for entry in containers):
         found.setdefault(workload, set()).add(name)
     return found

@@ -34,7 +34,7 @@ class CopiedFiles(NamedTuple):
 
     @property
     def is_whole(self) -> bool:
-        """Whether these are all files of the source. In a manifest, other workloads may bring more."""
+        """Returns whether these are all files of the source. In a manifest, other workloads may bring more."""
         return self.name.startswith((BIND_DIRECTORY, BIND_FILE)) and not self.is_sparse
 
 
@@ -44,7 +44,7 @@ def copied_files(spec: WorkloadSpec) -> Iterator[CopiedFiles]:
         listed = spec.replica_annotations.get(_DELETED + name)
         if (claim := volume.persistent) is not None and (claim.copy_from or listed is not None):
             files, is_sparse = by_name.get(claim.copy_from, Volume()), SPARSE + name in spec.replica_annotations
-            yield CopiedFiles(name, claim.name, files, _paths(listed or "[]"), is_sparse)
+            yield CopiedFiles(name, claim.name, files, _parse_paths(listed or "[]"), is_sparse)
 
 
 def is_only_mirrored(spec: WorkloadSpec, name: str) -> bool:
@@ -57,8 +57,8 @@ def deletion_annotation(name: str, deleted: Iterable[str]) -> tuple[str, str]:
     return _DELETED + name, json.dumps(sorted(deleted)[:_DELETED_MAX])
 
 
-def _paths(text: str) -> tuple[str, ...]:
-    """Anybody who may write a workload can set the annotation, so an invalid one lists nothing."""
+def _parse_paths(text: str) -> tuple[str, ...]:
+    """Parses a JSON list of paths. Anybody who may write a workload can set it, so an invalid one lists nothing."""
     try:
         listed = json.loads(text)
     except (ValueError, RecursionError):

@@ -1,4 +1,4 @@
-"""The downward API: facts about a replica, and its containers' resources, as text for variables and files."""
+"""Implements the downward API: a replica's metadata and its containers' resources, as text for variables and files."""
 
 from __future__ import annotations
 
@@ -41,7 +41,8 @@ class ReplicaFacts:
 
 
 def field_value(reference: FieldReference, facts: ReplicaFacts) -> str:
-    """An unset label or annotation is empty. The full set is written as `key="value"` lines, as in Kubernetes."""
+    """Returns the value of the referenced field. An unset label or annotation is empty. The full set is written as
+    `key="value"` lines, as in Kubernetes."""
     maps = dict(zip(MAPS, (facts.labels, facts.spec.replica_annotations), strict=True))
     field = reference.field_path
     if found := _SUBSCRIPT.fullmatch(field):
@@ -61,9 +62,10 @@ def field_value(reference: FieldReference, facts: ReplicaFacts) -> str:
 
 
 def resource_value(reference: ResourceFieldReference, facts: ReplicaFacts, *, container: str) -> str:
-    """`container` is the default if the reference names no container."""
+    """Returns a container's request or limit in units of the divisor, rounded up. An unset limit is what the node
+    lends. `container` is the default if the reference names no container."""
     name = reference.container_name or container
-    resources = next(each.resources for each in all_containers(facts.spec) if each.name == name)
+    resources = next(candidate.resources for candidate in all_containers(facts.spec) if candidate.name == name)
     side, _, resource = reference.resource.partition(".")
     attribute = "cpu_millis" if resource == "cpu" else f"{resource}_bytes"
     amount = getattr(getattr(resources, side), attribute)
@@ -83,7 +85,7 @@ def _escaped(character: str) -> str:
 
 
 def field_violations(reference: FieldReference, path: str, *, in_file: bool) -> Iterator[Violation]:
-    """Only a file can hold all labels or annotations."""
+    """Yields a violation if the field is unknown. Only a file can hold all labels or annotations."""
     field = reference.field_path
     found = _SUBSCRIPT.fullmatch(field)
     if field in FIELDS or (in_file and field in MAPS) or (found and is_label_key(found[2].lower())):
@@ -105,6 +107,6 @@ def resource_field_violations(reference: ResourceFieldReference, path: str) -> I
 
 
 def _divisor(reference: ResourceFieldReference) -> int:
-    """In milli-CPUs or bytes. As in Kubernetes, 0 means 1."""
+    """Returns the reference's divisor in milli-CPUs or bytes. As in Kubernetes, 0 means 1."""
     parse = parse_cpu if reference.resource.endswith(".cpu") else parse_bytes
     return parse(reference.divisor or "0") or parse("1")

@@ -1,4 +1,4 @@
-"""The port that an image declares with EXPOSE. Only the node that pulls the image knows it, and reports it."""
+"""Finds the port that an image declares with EXPOSE. Only the node that pulls the image knows it, and reports it."""
 
 from __future__ import annotations
 
@@ -14,15 +14,21 @@ _TCP: Final = re.compile(r"([0-9]{1,5})(/tcp)?")
 
 
 def choose_port(exposed: object) -> int:
-    """Of an image's `ExposedPorts`: 80 if it is there, otherwise the lowest TCP port; 0 if there is none."""
+    """Returns 80 if an image's `ExposedPorts` has it, otherwise their lowest TCP port; 0 if there is none."""
     found = map(_TCP.fullmatch, exposed) if isinstance(exposed, dict) else ()
-    ports = {int(each[1]) for each in found if each and 0 < int(each[1]) < 2**16}
+    ports = {int(match[1]) for match in found if match and 0 < int(match[1]) < 2**16}
     return 80 if 80 in ports else min(ports, default=0)
 
 
 def image_port(spec: WorkloadSpec | None, status: ReplicaStatus) -> int:
-    """That of a replica's first container; 0 if it is not known. A node may report any number."""
+    """Returns the image port of a replica's first container; 0 if unknown or invalid, as a node may report any
+    number."""
     first = spec.containers[0].name if spec is not None and spec.containers else None
     return next(
-        (each.image_port for each in status.containers if each.name == first and 0 < each.image_port < 2**16), 0
+        (
+            container.image_port
+            for container in status.containers
+            if container.name == first and 0 < container.image_port < 2**16
+        ),
+        0,
     )

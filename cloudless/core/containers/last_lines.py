@@ -1,4 +1,4 @@
-"""The end of a failed container's output, as a node reports it and the coordinators store it."""
+"""Defines the tail of a failed container's output, as a node reports it and the coordinators store it."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ ITEMS_PER_CALL: Final = 32
 
 @quick_frozen
 class LastLines:
-    """The fields are the columns of an on-disk table: only append."""
+    """Holds the tail of one container's output. The fields are the columns of an on-disk table: only append."""
 
     namespace: str = ""
     replica_id: str = ""
@@ -27,7 +27,7 @@ class LastLines:
 
 
 def text_of(output: str) -> str:
-    """The last whole lines within the limits, or the end of a longer line."""
+    """Returns the last whole lines within the limits, or the end of a longer line."""
     lines = output.encode(errors="surrogateescape").decode(errors="replace").rstrip().split("\n")[-LINES_MAX:]
     data = "\n".join(lines).encode()
     if len(data) > TEXT_BYTES_MAX:

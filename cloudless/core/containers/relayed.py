@@ -1,4 +1,4 @@
-"""Which ports of a service reach replicas that use their node's network.
+"""Decides which ports of a service reach replicas that use their node's network.
 
 Processes and images under proot have no address in the fabric. Their endpoints are relayed: each connection is a tunnel
 through a coordinator, to a TCP port on the loopback interface of the replica's node.
@@ -16,19 +16,24 @@ RUNTIMES: Final = ("process", "proot")
 
 
 def port_obstacle(port: ServicePort, spec: WorkloadSpec, *, any_port: bool) -> str:
-    """Why a relayed replica cannot serve this port; empty if it can. `any_port`: it has a loopback address of its own.
-    Otherwise an undeclared port may be one of the device's owner."""
+    """Returns why a relayed replica cannot serve this port; empty if it can. `any_port`: it has a loopback address of
+    its own. Otherwise an undeclared port may belong to the node's owner."""
     if port.protocol not in (None, Protocol.TCP):
         return f"port {port.port} is not TCP, which alone reaches a process or an image under proot; use a container"
     target = port.target_port or str(port.port)
-    declared = (each for c in running_containers(spec) for each in c.ports if each.protocol in (None, Protocol.TCP))
-    if any_port or any(target in (each.name, str(each.container_port)) for each in declared):
+    declared = (
+        listed
+        for container in running_containers(spec)
+        for listed in container.ports
+        if listed.protocol in (None, Protocol.TCP)
+    )
+    if any_port or any(target in (listed.name, str(listed.container_port)) for listed in declared):
         return ""
     return f"it does not declare the target port {target}; add that to its container's ports"
 
 
 def obstacle(service: ServiceSpec, spec: WorkloadSpec, runtime: str = "", *, any_port: bool = False) -> str:
-    """Why a replica is no endpoint of the service, or of one of its ports; empty if nothing is known against it.
+    """Returns why a replica cannot be an endpoint of the service, or of one of its ports; empty if no reason is known.
     `runtime`: the replica's; empty if it is not placed yet."""
     sources = sources_for(spec)
     if runtime == "wasm" or sources == (Source.MODULE,):

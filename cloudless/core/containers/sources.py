@@ -1,4 +1,4 @@
-"""The sources of a container's program. A container that names several runs on any device that supports one."""
+"""Defines the sources of a container's program. A container that names several runs on any node that supports one."""
 
 from __future__ import annotations
 
@@ -29,13 +29,13 @@ PREFERENCE: Final = (Source.IMAGE, Source.MODULE, Source.PROCESS)  # the most is
 
 
 def sources_of(container: Container) -> tuple[Source, ...]:
-    """The sources that the container names, in order of preference."""
+    """Returns the sources that the container names, in order of preference."""
     return tuple(source for source in PREFERENCE if getattr(container, source))
 
 
 def sources_for(spec: WorkloadSpec) -> tuple[Source, ...]:
-    """The sources that every container names and that the runtime classes allow, by preference: containers of one
-    replica share a runtime."""
+    """Returns the sources that every container names and that the runtime classes allow, by preference: containers of
+    one replica share a runtime."""
     contexts = (spec.security_context, *(container.security_context for container in all_containers(spec)))
     classes = {context.runtime_class_name for context in contexts if context is not None}
     return tuple(
@@ -47,8 +47,8 @@ def sources_for(spec: WorkloadSpec) -> tuple[Source, ...]:
 
 
 def narrowed(container: Container, source: Source) -> Container:
-    """The container with this source and no other. `process` is a whole argv; `command` applies to images, and `args`
-    to images and modules."""
+    """Returns the container with this source and no other. `process` is a whole argv; `command` applies to images, and
+    `args` to images and modules."""
     if source is Source.IMAGE:
         return replace(container, module="", process=()) if container.module or container.process else container
     if source is Source.MODULE:

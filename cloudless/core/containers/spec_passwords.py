@@ -44,61 +44,63 @@ _NO_PASSWORD: Final = re.compile(
 
 @remembered
 def passwords_in(spec: WorkloadSpec) -> frozenset[bytes]:
-    found = (value for each in all_containers(spec) for value in _passwords(each, spec.termination.pre_stop))
+    found = (value for container in all_containers(spec) for value in _passwords(container, spec.termination.pre_stop))
     return frozenset(value.encode(errors="replace") for value in found)
 
 
 def _passwords(container: Container, hook: PreStop | None) -> set[str]:
-    """Without a default such as `postgres` that is also the image's or a user's name: masking those would reveal it."""
-    public = {each.value for each in container.env if each.name.upper().endswith(("USER", "USERNAME"))}
+    """Returns a container's passwords, except a default such as `postgres` that is also the image's or a user's name:
+    masking those would reveal it."""
+    public = {variable.value for variable in container.env if variable.name.upper().endswith(("USER", "USERNAME"))}
     public.update(re.split("[/:@]", container.image))
-    return {each for each in _candidates(container, hook) if each not in public and not _NO_PASSWORD.fullmatch(each)}
+    return {text for text in _candidates(container, hook) if text not in public and not _NO_PASSWORD.fullmatch(text)}
 
 
 def _candidates(container: Container, hook: PreStop | None) -> Iterator[str]:
+    """Yields the strings that look like passwords in a container's variables, commands, probes and hooks."""
     checks = (container.startup_probe, container.liveness_probe, container.readiness_probe)
     probes: list[Probe | Hook | PreStop] = [*filter(None, checks), *container.post_start, *container.pre_stop]
     probes += [hook] if hook else []
     commands = [(*container.process, *container.command, *container.args)]
-    commands += [each.exec.command for each in probes if each.exec]
+    commands += [probe.exec.command for probe in probes if probe.exec]
     commands += [container.health_check.command] if container.health_check else []
-    named = [(each.name, each.value) for each in container.env]
-    named += [header for each in probes if each.http for header in each.http.headers.items()]
+    named = [(variable.name, variable.value) for variable in container.env]
+    named += [header for probe in probes if probe.http for header in probe.http.headers.items()]
     named += [pair for words in commands for pair in pairwise(words) if pair[0].startswith("-")]
-    yield from _among([*named, *(("", word) for words in commands for word in words)])
+    yield from _passwords_in_pairs([*named, *(("", word) for words in commands for word in words)])
     yield from ("".join(groups) for words in commands for groups in _OF_CLIENT.findall(" ".join(words)))
 
 
-def _among(named: Iterable[tuple[str, str]]) -> Iterator[str]:
+def _passwords_in_pairs(named: Iterable[tuple[str, str]]) -> Iterator[str]:
     for name, text in named:
         yield from [text] if _NAME.search(name) else ()
         yield from ("".join(groups) for groups in _INLINE.findall(text))
-        yield from (form for each in _IN_URL.findall(text) for form in (each, unquote(each)))
+        yield from (form for password in _IN_URL.findall(text) for form in (password, unquote(password)))
         yield from (*_TOKEN_IN_URL.findall(text), *_IN_HEADER.findall(text))
 
 
 def passwords_among(variables: Iterable[tuple[str, str]]) -> frozenset[bytes]:
-    """For the entries of config maps. Long ones are files, which are not searched."""
-    found = _among(each for each in variables if len(each[1]) <= _VARIABLE_LENGTH_MAX)
-    return frozenset(each.encode(errors="replace") for each in found if not _NO_PASSWORD.fullmatch(each))
+    """Returns the passwords in the entries of config maps. Long entries are files, which are not searched."""
+    found = _passwords_in_pairs(entry for entry in variables if len(entry[1]) <= _VARIABLE_LENGTH_MAX)
+    return frozenset(password.encode(errors="replace") for password in found if not _NO_PASSWORD.fullmatch(password))
 
 
 def passwords_within(secrets: Iterable[bytes]) -> frozenset[bytes]:
-    """Those in secrets that are a URL or JSON, as connections are. A short one, or one that is also the user's name, is
-    a default such as `airflow`, which ordinary output is full of."""
-    texts = (each.decode(errors="replace") for each in secrets if len(each) <= _WITHIN_SECRET_MAX)
-    found = {each for text in texts for each in _within("", text) if len(each) >= _WITHIN_LENGTH_MIN}
-    return frozenset(each.encode(errors="replace") for each in found if not _NO_PASSWORD.fullmatch(each))
+    """Returns the passwords inside secrets that are a URL or JSON, as connections are. It omits a short one, or one
+    that is also the user's name: that is a default such as `airflow`, which ordinary output is full of."""
+    texts = (secret.decode(errors="replace") for secret in secrets if len(secret) <= _WITHIN_SECRET_MAX)
+    found = {password for text in texts for password in _within("", text) if len(password) >= _WITHIN_LENGTH_MIN}
+    return frozenset(password.encode(errors="replace") for password in found if not _NO_PASSWORD.fullmatch(password))
 
 
 def _within(name: str, value: object, depth: int = 4) -> Iterator[str]:
-    """The `extra` of a connection is JSON within JSON."""
+    """Yields the passwords in a string or nested mapping. It parses JSON within JSON, as in a connection's `extra`."""
     if isinstance(value, dict) and depth:
-        yield from (found for key, each in value.items() for found in _within(key, each, depth - 1))
+        yield from (password for key, item in value.items() for password in _within(key, item, depth - 1))
     elif isinstance(value, str):
-        logins = [each for user, each in _LOGIN_IN_URL.findall(value) if each != user]
+        logins = [password for user, password in _LOGIN_IN_URL.findall(value) if password != user]
         inline = ["".join(groups) for groups in _INLINE.findall(value)]
-        yield from (form for each in (*logins, *inline) for form in (each, unquote(each)))
+        yield from (form for password in (*logins, *inline) for form in (password, unquote(password)))
         yield from [value] if _NAME.search(name) else ()
         if value.lstrip().startswith("{"):
             with contextlib.suppress(ValueError, RecursionError):

@@ -16,18 +16,19 @@ from cloudless.core.syntax.quantity import format_bytes
 
 
 class Claim(NamedTuple):
-    """The devices of one replica."""
+    """Holds the devices that were allocated to one replica, and those that its spec names."""
 
     allocated: tuple[GpuAllocation, ...] = ()
     named: tuple[str, ...] = ()
 
     def uses(self, device: CdiDevice) -> bool:
-        return any(is_same(each.device, device) for each in self.allocated) or any(
+        return any(is_same(gpu.device, device) for gpu in self.allocated) or any(
             covers(name, device) for name in self.named
         )
 
     def excludes(self, device: CdiDevice) -> bool:
-        return any(not each.shared and is_same(each.device, device) for each in self.allocated)
+        """Returns whether this claim holds the device exclusively."""
+        return any(not gpu.shared and is_same(gpu.device, device) for gpu in self.allocated)
 
 
 def claim_of(spec: WorkloadSpec, allocated: tuple[GpuAllocation, ...] = ()) -> Claim:
@@ -39,7 +40,8 @@ def uses_devices(spec: WorkloadSpec) -> bool:
 
 
 def requests_of(spec: WorkloadSpec) -> list[Device]:
-    return [each for container in all_containers(spec) for each in container.devices if is_counted(each)]
+    """Returns the counted device requests of all containers."""
+    return [device for container in all_containers(spec) for device in container.devices if is_counted(device)]
 
 
 def kind_of(name: str) -> str:
@@ -47,52 +49,53 @@ def kind_of(name: str) -> str:
 
 
 def covers(name: str, device: CdiDevice) -> bool:
-    """Whether a CDI name or a host path gives access to the device."""
+    """Returns whether a CDI name or a host path gives access to the device."""
     return name == device.name or name in device.aliases or any(is_within(file, name) for file in device.files)
 
 
 def is_same(one: CdiDevice, other: CdiDevice) -> bool:
-    """Also true if the device was renamed between the two descriptions."""
+    """Returns whether both describe the same device, even if it was renamed in between."""
     return covers(one.name, other) or covers(other.name, one) or not set(one.files).isdisjoint(other.files)
 
 
 def is_lent(device: CdiDevice, entries: Sequence[str], *, dedicated: bool) -> bool:
-    """An owner lends a device by listing any of its names, or by dedicating the node."""
+    """Returns whether the owner lends the device, by listing any of its names or by dedicating the node."""
     return dedicated or any(is_device_listed(name, entries) for name in (device.name, *device.aliases))
 
 
 def contested(claim: Claim, others: Iterable[Claim]) -> str:
-    """The name of a device that `claim` and another use, although one of them has it alone; empty if there is none."""
+    """Returns the name of a device that `claim` and another both use, although one holds it exclusively; else empty."""
     for other in others:
         for holder, user in ((claim, other), (other, claim)):
-            for each in holder.allocated:
-                if not each.shared and user.uses(each.device):
-                    return each.device.name
+            for gpu in holder.allocated:
+                if not gpu.shared and user.uses(gpu.device):
+                    return gpu.device.name
     return ""
 
 
 def suits(device: CdiDevice, request: Device) -> bool:
+    """Returns whether the device is of the requested kind and has enough memory."""
     return kind_of(device.name) == request.cdi and device.memory_bytes >= request.min_memory_bytes
 
 
 def describe_request(request: Device) -> str:
     memory = f" with {format_bytes(request.min_memory_bytes)}" if request.min_memory_bytes else ""
-    return f"{request.count or 1} {'shared ' * request.shared}{request.cdi}{memory}"
+    return f"{request.count or 1} {'shared ' if request.shared else ''}{request.cdi}{memory}"
 
 
 def allocate(spec: WorkloadSpec, devices: Sequence[CdiDevice], others: Sequence[Claim]) -> Claim | str:
-    """The claim of one more replica on a node that lends `devices`, or why it does not fit there.
+    """Returns the claim of one more replica on a node that lends `devices`, or the reason why it does not fit.
 
     As in Kubernetes, containers that run together get different GPUs, and init containers reuse them.
     """
     if name := contested(claim_of(spec), others):
         return f"another replica has {name} alone"
     allocated: list[GpuAllocation] = []
-    for stage in (tuple(running_containers(spec)), *((each,) for each in spec.init_containers if not each.sidecar)):
+    for stage in (tuple(running_containers(spec)), *((init,) for init in spec.init_containers if not init.sidecar)):
         earlier, claims = Claim(tuple(allocated)), list(others)
-        asked = [(each, container.name) for container in stage for each in container.devices if is_counted(each)]
+        asked = [(device, container.name) for container in stage for device in container.devices if is_counted(device)]
         for request, container in sorted(asked, key=lambda pair: (pair[0].shared, -pair[0].min_memory_bytes)):
-            free, count = _free(request, devices, claims, preferred=earlier), request.count or 1
+            free, count = _free_devices(request, devices, claims, preferred=earlier), request.count or 1
             if len(free) < count:
                 return f"insufficient gpus: asks {describe_request(request)}, free {len(free)}"
             taken = tuple(GpuAllocation(container, device, request.shared) for device in free[:count])
@@ -101,12 +104,20 @@ def allocate(spec: WorkloadSpec, devices: Sequence[CdiDevice], others: Sequence[
     return claim_of(spec, tuple(allocated))
 
 
-def _free(
+def _free_devices(
     request: Device, devices: Sequence[CdiDevice], claims: Sequence[Claim], *, preferred: Claim
 ) -> list[CdiDevice]:
-    """The least used first, then the smallest, which keeps large GPUs for the requests that need them."""
+    """Returns the devices that can serve the request: the preferred first, then the least used, then the smallest,
+    which keeps large GPUs for the requests that need them."""
     blocks = Claim.excludes if request.shared else Claim.uses
-    free = (each for each in devices if suits(each, request) and not any(blocks(claim, each) for claim in claims))
+    free = (
+        device for device in devices if suits(device, request) and not any(blocks(claim, device) for claim in claims)
+    )
     return sorted(
-        free, key=lambda each: (not preferred.uses(each), sum(c.uses(each) for c in claims), each.memory_bytes)
+        free,
+        key=lambda device: (
+            not preferred.uses(device),
+            sum(claim.uses(device) for claim in claims),
+            device.memory_bytes,
+        ),
     )

@@ -17,11 +17,14 @@ READ_ONLY_SUFFIX: Final = ":ro"
 
 
 def uses_host(spec: WorkloadSpec) -> bool:
-    return any(volume.host_path for volume in spec.volumes) or any(c.devices for c in all_containers(spec))
+    """Returns whether the spec mounts a host path or uses a device."""
+    return any(volume.host_path for volume in spec.volumes) or any(
+        container.devices for container in all_containers(spec)
+    )
 
 
 def host_access_refusal(spec: WorkloadSpec, *, host_paths: Iterable[str], devices: Iterable[str]) -> str:
-    """Why the owner's lists of host paths and devices do not allow the spec; empty if they allow it."""
+    """Returns why the owner's lists of host paths and devices do not allow the spec; empty if they allow it."""
     host_paths, devices = tuple(host_paths), tuple(devices)
     for volume in spec.volumes:
         if volume.host_path is not None:
@@ -35,7 +38,7 @@ def host_access_refusal(spec: WorkloadSpec, *, host_paths: Iterable[str], device
 
 
 def is_written(spec: WorkloadSpec, volume: Volume) -> bool:
-    """Whether a container mounts the host path writable, or the node may have to create it."""
+    """Returns whether a container mounts the host path writable, or the node may have to create it."""
     if volume.host_path is not None and volume.host_path.type.endswith("OrCreate"):
         return True
     mounts = (mount for container in all_containers(spec) for mount in container.volume_mounts)
@@ -43,39 +46,44 @@ def is_written(spec: WorkloadSpec, volume: Volume) -> bool:
 
 
 def device_names(spec: WorkloadSpec) -> Iterator[str]:
-    """The device files and CDI names of all containers, without counted requests."""
+    """Yields the device files and CDI names of all containers, without counted requests."""
     return (
-        access_name(each) for container in all_containers(spec) for each in container.devices if not is_counted(each)
+        access_name(device)
+        for container in all_containers(spec)
+        for device in container.devices
+        if not is_counted(device)
     )
 
 
 def is_counted(device: Device) -> bool:
-    """Whether it asks for a number of devices of a CDI kind, instead of naming one."""
+    """Returns whether it asks for a number of devices of a CDI kind, instead of naming one."""
     return bool(device.cdi) and "=" not in device.cdi
 
 
 def access_name(device: Device) -> str:
-    """What a grant must allow. A counted request may get any device of its kind."""
+    """Returns the name that a grant must allow: `KIND=*` for a counted request, which may get any device of its
+    kind."""
     return f"{device.cdi}=*" if is_counted(device) else device.host_path or device.cdi
 
 
 def policy_names(device: Device) -> list[str]:
-    """What policies must allow. Stored policies may list single GPUs, and expect a count to mean the first ones."""
+    """Returns the names that policies must allow. Stored policies may list single GPUs, and expect a count to mean the
+    first ones."""
     return [f"{device.cdi}={n}" for n in range(device.count or 1)] if is_counted(device) else [access_name(device)]
 
 
 def split_entry(entry: str) -> tuple[str, bool]:
-    """The path of an entry of the owner's list, and whether it allows reading only."""
+    """Returns the path of an entry of the owner's list, and whether the entry is read-only."""
     return entry.removesuffix(READ_ONLY_SUFFIX), entry.endswith(READ_ONLY_SUFFIX)
 
 
 def is_within(path: str, directory: str) -> bool:
-    """Whether the normalized `path` is `directory` or lies below it."""
+    """Returns whether the normalized `path` is `directory` or lies below it."""
     return path == directory or path.startswith(directory.rstrip("/") + "/")
 
 
 def path_refusal(path: str, entries: Iterable[str], *, writes: bool) -> str:
-    """Why the entries do not allow the path; empty if they do. The longest entry that contains the path decides.
+    """Returns why the entries do not allow the path; empty if they do. The longest entry that contains it decides.
 
     A writable mount is also refused if it contains a read-only entry, which it would make writable.
     """
@@ -91,11 +99,12 @@ def path_refusal(path: str, entries: Iterable[str], *, writes: bool) -> str:
 
 
 def listing_command(entries: Iterable[str], entry: str) -> str:
-    """The command with which an owner adds a host path. The flag replaces the list, so it repeats the others."""
-    others = (each for each in entries if split_entry(each)[0] != split_entry(entry)[0])
+    """Returns the command with which an owner adds a host path. The flag replaces the list, so it repeats the
+    others."""
+    others = (other for other in entries if split_entry(other)[0] != split_entry(entry)[0])
     return shlex.join(["sudo", "cloudless-agent", "owner", "set", "--host-paths", ",".join((*others, entry))])
 
 
 def is_device_listed(name: str, entries: Iterable[str]) -> bool:
-    """Whether an entry names this device file or CDI device. In an entry, `*` matches any text without a slash."""
+    """Returns whether an entry names this device file or CDI device. In an entry, `*` matches any text but a slash."""
     return any(name.count("/") == entry.count("/") and fnmatchcase(name, entry) for entry in entries)

@@ -1,4 +1,4 @@
-"""The values of a node that selectors and node affinity compare."""
+"""Looks up the values of a node that selectors and node affinity compare."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from cloudless.core.model import Node
 
 
 def built_in(node: Node, key: str) -> str | None:
-    """The value of a key that every node has without a label; None for other keys."""
+    """Returns the value of a key that every node has without a label, such as `arch`; None for other keys."""
     match key:
         case "node" | "hostname":
             return node.id
@@ -22,13 +22,15 @@ def built_in(node: Node, key: str) -> str | None:
             return node.device.device_class or ""
     if key.startswith("feature/"):
         name = key.removeprefix("feature/")
-        return "true" if any(f.name == name and f.available for f in node.device.features) else "false"
+        return (
+            "true" if any(feature.name == name and feature.available for feature in node.device.features) else "false"
+        )
     return None
 
 
 def value_of(node: Node, key: str) -> str | None:
-    """The value that a node selector compares; None if the node lacks the key. The precedence is: administrator's
-    label, built-in key, device's label. A device therefore cannot move itself to another zone."""
+    """Returns the value that a node selector compares; None if the node lacks the key. The precedence is:
+    administrator's label, built-in key, device's label. A device therefore cannot move itself to another zone."""
     label = node.labels.get(key)
     if label is None:
         label = built_in(node, key)
@@ -36,6 +38,6 @@ def value_of(node: Node, key: str) -> str | None:
 
 
 def label_of(node: Node, key: str) -> str | None:
-    """The value that node affinity compares. Like `value_of`, but an empty built-in key counts as absent."""
+    """Returns the value that node affinity compares. Like `value_of`, but an empty built-in key counts as absent."""
     value = value_of(node, key)
     return None if not value and key not in node.labels and built_in(node, key) is not None else value

@@ -1,4 +1,4 @@
-"""The states in which a node reports its node ports. Any other state is the reason why a port is closed."""
+"""Defines the states in which a node reports its node ports. Any other state is the reason why a port is closed."""
 
 from __future__ import annotations
 

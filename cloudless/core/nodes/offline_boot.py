@@ -1,4 +1,4 @@
-"""Whether a node keeps its secrets for a boot without a coordinator, and how its feature says so."""
+"""Decides whether a node keeps its secrets for a boot without a coordinator, and defines how it reports that."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ FAILED: Final = "cannot keep its secrets: "
 
 
 def refusal(*, dedicated: bool, keep_secrets: str, is_new: bool, has_systemd: bool) -> str:
-    """Why a node keeps nothing; empty if it keeps. `is_new`: it joined with release 0.3 or later."""
+    """Returns why a node keeps no secrets; empty if it does. `is_new`: it joined with release 0.3 or later."""
     if not dedicated:
         return LENT
     if keep_secrets != "auto":

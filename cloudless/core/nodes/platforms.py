@@ -1,4 +1,4 @@
-"""The platform whose images a node runs, as OCI writes it: `linux/amd64`, `linux/arm/v7`."""
+"""Finds the platform whose images a node runs, as OCI writes it: `linux/amd64`, `linux/arm/v7`."""
 
 from __future__ import annotations
 
@@ -11,6 +11,6 @@ PLATFORM_MISSING: Final = "PlatformMissing"  # the reason of a failed pull, and 
 
 
 def platform_of(device: DeviceInfo) -> str:
-    """An older agent reports no variant."""
-    stated = next((each.detail for each in device.features if each.name == FEATURE), "")
+    """Returns the platform that the node reports, or `linux/ARCH` for an older agent, which reports no variant."""
+    stated = next((feature.detail for feature in device.features if feature.name == FEATURE), "")
     return stated[:64] or f"linux/{device.arch[:32]}"

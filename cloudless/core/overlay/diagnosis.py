@@ -88,12 +88,12 @@ class Facts:
 
 
 def examine(facts: Facts) -> list[Finding]:
-    """Every check, in a fixed order."""
-    return [*_overlay(facts), *_kernel(facts), *_routes(facts)]
+    """Runs every check, in a fixed order, and returns the findings."""
+    return [*_check_overlay(facts), *_check_forwarding_and_firewall(facts), *_check_route_overlaps(facts)]
 
 
 def of_clock(skew_ms: int) -> Finding:
-    """`skew_ms`: how far the node's clock is ahead of the coordinators'."""
+    """Returns the finding for a node whose clock is `skew_ms` ahead of the coordinators'."""
     text = f"{abs(skew_ms) / 1000:.0f} s {'ahead of' if skew_ms > 0 else 'behind'} the coordinators'"
     remedy = "synchronize the node's clock (NTP)"
     if -skew_ms > _BEHIND_MS_MAX or skew_ms > _AHEAD_MS_MAX:
@@ -104,11 +104,12 @@ def of_clock(skew_ms: int) -> Finding:
 
 
 def of_silence(why: str, remedy: str, *, expected: bool) -> Finding:
-    """The finding for a node that could not be queried. `expected`: it should have been reachable."""
+    """Returns the finding for a node that could not be queried. `expected`: it should have been reachable."""
     return Finding(PROBLEM if expected else WARNING, "session", why, remedy)
 
 
-def _overlay(facts: Facts) -> Iterator[Finding]:
+def _check_overlay(facts: Facts) -> Iterator[Finding]:
+    """Yields whether the node is in the overlay, and if it has peers, checks of its port, NAT, paths and MTU."""
     if facts.why_not:
         text = f"the node is not in the overlay network: {facts.why_not}"
         if facts.port_wanted:
@@ -126,21 +127,21 @@ def _overlay(facts: Facts) -> Iterator[Finding]:
             f"the node knows {facts.others} of the other nodes, and asks a coordinator for the rest when it needs them"
         )
     yield Finding(OK, "overlay", text)
-    yield _port(facts)
-    yield _nat(facts)
+    yield _check_listen_port(facts)
+    yield _check_nat(facts)
     yield _coordinators(facts)
-    yield from _ways(facts)
-    yield from _sizes(facts)
+    yield from _check_peer_paths(facts)
+    yield from _check_mtu(facts)
 
 
-def _port(facts: Facts) -> Finding:
+def _check_listen_port(facts: Facts) -> Finding:
     if facts.port_wanted in (0, facts.port):
         return Finding(OK, "port", f"{facts.port}/udp")
     text = f"{facts.port}/udp: port {facts.port_wanted} is in use by another program or agent"
     return Finding(WARNING, "port", text, "if a firewall allows only that port, free it or set mesh.listen")
 
 
-def _nat(facts: Facts) -> Finding:
+def _check_nat(facts: Facts) -> Finding:
     outside = ", ".join(facts.outside)
     match facts.nat:
         case Nat.NONE:
@@ -166,6 +167,7 @@ def _nat(facts: Facts) -> Finding:
 
 
 def _coordinators(facts: Facts) -> Finding:
+    """Returns the finding on whether the coordinators answer over UDP."""
     asked = [server for server in facts.servers if server.relays]
     silent = ", ".join(server.where for server in asked if not server.answers)
     if not silent:
@@ -177,7 +179,7 @@ def _coordinators(facts: Facts) -> Finding:
     return Finding(level, "coordinators", f"no answer over UDP from {silent}", remedy)
 
 
-def _ways(facts: Facts) -> Iterator[Finding]:
+def _check_peer_paths(facts: Facts) -> Iterator[Finding]:
     kinds = Counter(way.kind for way in facts.ways)
     words = {Kind.DIRECT: "directly", Kind.PUNCHED: "by hole punching", Kind.RELAYED: "through a relay"}
     reached = ", ".join(f"{kinds[kind]} {text}" for kind, text in words.items() if kinds[kind])
@@ -191,7 +193,7 @@ def _ways(facts: Facts) -> Iterator[Finding]:
         yield Finding(WARNING, "peers", text, f"see `cloudlessctl describe node {off[0]}`")
 
 
-def _sizes(facts: Facts) -> Iterator[Finding]:
+def _check_mtu(facts: Facts) -> Iterator[Finding]:
     there = [way for way in facts.ways if way.kind is not None]
     if cut := ", ".join(way.node_id for way in there if not way.whole):
         text = f"packets of {facts.mtu} bytes do not arrive at {cut}, but small ones do"
@@ -206,14 +208,14 @@ def _sizes(facts: Facts) -> Iterator[Finding]:
         yield Finding(OK, "mtu", f"packets of {facts.mtu} bytes arrive")
 
 
-def _kernel(facts: Facts) -> Iterator[Finding]:
+def _check_forwarding_and_firewall(facts: Facts) -> Iterator[Finding]:
     if facts.nftables:
         remedy = "install the package nftables; the agent needs CAP_NET_ADMIN"
         yield Finding(PROBLEM, "nftables", facts.nftables, remedy)
     if not facts.forwards:
         remedy = "run sysctl -w net.ipv4.ip_forward=1, and find out what disables it"
         yield Finding(PROBLEM, "forwarding", "IP forwarding is disabled, so replicas cannot reach other nodes", remedy)
-    yield from map(_firewall, facts.blocked)
+    yield from map(_firewall_finding, facts.blocked)
     if facts.closed:
         text = f"{', '.join(facts.closed)} drops packets by default: traffic to and from replicas may be blocked"
         remedy = f"make sure that it allows forwarding from and to {' and '.join(facts.links)}"
@@ -222,14 +224,14 @@ def _kernel(facts: Facts) -> Iterator[Finding]:
         yield Finding(OK, "kernel", "IP forwarding and nftables are available")
 
 
-def _firewall(found: FirewallBlock) -> Finding:
+def _firewall_finding(found: FirewallBlock) -> Finding:
     verb = "blocks" if found.certain else "may block"
     text = f"{found.firewall} {verb} the replicas' {', '.join(found.traffic)}: {'; '.join(found.rules)}"
     kept = "" if found.firewall in ("ufw", "firewalld") else ", and add it to the firewall's saved rules"
     return Finding(PROBLEM if found.certain else WARNING, "firewall", text, f"run as root{kept}: {found.command}")
 
 
-def _routes(facts: Facts) -> Iterator[Finding]:
+def _check_route_overlaps(facts: Facts) -> Iterator[Finding]:
     taken = [
         (network, link, ours)
         for network, link in facts.foreign

@@ -24,12 +24,12 @@ class Embedding:
         self.prefix = self.network.network_address.packed[: PREFIX_BITS // 8]
 
     def of(self, address: IPv4Address | IPv4Network | str) -> str:
-        """The IPv6 address or network that corresponds to an IPv4 one."""
+        """Returns the IPv6 address or network that corresponds to an IPv4 one."""
         host, _, length = str(address).partition("/")
         one, two, three, four = map(int, host.split("."))
         found = f"{self._prefix}{one << 8 | two:x}:{three << 8 | four:x}"
         return f"{found}/{PREFIX_BITS + int(length)}" if length else found
 
     def read(self, address: bytes) -> bytes:
-        """The IPv4 address (4 bytes) embedded in an IPv6 address (16 bytes); empty if it is outside the fabric."""
+        """Returns the IPv4 address (4 bytes) within an IPv6 address (16 bytes); empty if that is outside the fabric."""
         return address[len(self.prefix) :] if address.startswith(self.prefix) else b""

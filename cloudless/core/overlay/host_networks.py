@@ -19,8 +19,8 @@ _HIDDEN_PREFIX: Final = 20
 
 @dataclass(frozen=True, slots=True)
 class HostNetworks:
-    """`vital`: the host cannot work without them. `routed`: its other networks, such as a VPN's or Docker's. `wide`:
-    those that are too large to be spared as a whole."""
+    """Classifies the networks of a host. `vital`: the host cannot work without them. `routed`: its other networks, such
+    as a VPN's or Docker's. `wide`: those that are too large to be spared as a whole."""
 
     vital: tuple[IPv4Network, ...] = ()
     routed: tuple[IPv4Network, ...] = ()
@@ -35,43 +35,51 @@ class HostNetworks:
         routers: Iterable[IPv4Address] = (),
         hosts: Iterable[IPv4Address] = (),
     ) -> HostNetworks:
-        """`on_link`: the networks of its addresses. `routers`: those of its default routes. `hosts`: its own addresses,
-        and those of its name servers, coordinators and known neighbours."""
+        """Classifies the host's networks and addresses as vital, routed or wide. `on_link`: the networks of its
+        addresses. `routers`: those of its default routes. `hosts`: its own addresses, and those of its name servers,
+        coordinators and known neighbours."""
         on_link, routers = set(on_link), set(routers)
-        every = {each for each in (*on_link, *routes) if each.prefixlen >= WIDEST_PREFIX and not each.is_loopback}
-        wide = {each for each in every if each.prefixlen < _SPARED_PREFIX_MIN}
-        vital = {IPv4Network(each) for each in (*routers, *hosts) if not each.is_loopback}
+        every = {
+            network for network in (*on_link, *routes) if network.prefixlen >= WIDEST_PREFIX and not network.is_loopback
+        }
+        wide = {network for network in every if network.prefixlen < _SPARED_PREFIX_MIN}
+        vital = {IPv4Network(address) for address in (*routers, *hosts) if not address.is_loopback}
         for router in routers:
-            around = {each for each in on_link if router in each}
+            around = {network for network in on_link if router in network}
             vital |= around & every - wide if around else {IPv4Network((router, _HIDDEN_PREFIX), strict=False)}
         return cls(merged(vital), merged(every - wide - vital), merged(wide))
 
     def spared(self, *ranges: IPv4Network) -> tuple[IPv4Network, ...]:
-        """The parts of `ranges` that the host keeps."""
-        found = (max(each, ours, key=_prefix) for each, ours in _pairs((*self.vital, *self.routed), ranges))
+        """Returns the parts of `ranges` that the host keeps."""
+        found = (
+            max(theirs, ours, key=_prefix_length)
+            for theirs, ours in _overlapping_pairs((*self.vital, *self.routed), ranges)
+        )
         return merged(found)
 
     def needs(self, subnet: IPv4Network) -> bool:
-        """Whether a bridge with this subnet would cut the host off."""
+        """Returns whether a bridge with this subnet would cut the host off."""
         return any(map(subnet.overlaps, self.vital))
 
     def covering(self, *ranges: IPv4Network) -> tuple[IPv4Network, ...]:
-        """The wide networks that overlap `ranges`."""
-        return merged(each for each, _ in _pairs(self.wide, ranges))
+        """Returns the wide networks that overlap `ranges`."""
+        return merged(network for network, _ in _overlapping_pairs(self.wide, ranges))
 
 
 def without(network: IPv4Network, spared: Iterable[IPv4Network]) -> tuple[IPv4Network, ...]:
-    """The rest of `network`."""
+    """Returns the parts of `network` that lie outside `spared`."""
     left = [network]
     for gone in spared:
-        cut = (each.address_exclude(gone) if gone.subnet_of(each) else [each] for each in left)
+        cut = (block.address_exclude(gone) if gone.subnet_of(block) else [block] for block in left)
         left = [part for parts in cut for part in parts if not part.subnet_of(gone)]
     return merged(left)
 
 
-def _pairs(some: Iterable[IPv4Network], others: Iterable[IPv4Network]) -> list[tuple[IPv4Network, IPv4Network]]:
-    return [(one, other) for one in some for other in others if one.overlaps(other)]
+def _overlapping_pairs(
+    some: Iterable[IPv4Network], others: Iterable[IPv4Network]
+) -> list[tuple[IPv4Network, IPv4Network]]:
+    return [(network, other) for network in some for other in others if network.overlaps(other)]
 
 
-def _prefix(network: IPv4Network) -> int:
+def _prefix_length(network: IPv4Network) -> int:
     return network.prefixlen

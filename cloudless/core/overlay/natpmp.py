@@ -21,7 +21,7 @@ class PortMapping:
 
 
 def asks_port(port: int, *, lifetime_s: int) -> bytes:
-    """A mapping request that prefers the same external port. A lifetime of 0 deletes the mapping."""
+    """Encodes a mapping request that prefers the same external port. A lifetime of 0 deletes the mapping."""
     return struct.pack("!BBHHHI", 0, _UDP, 0, port, port if lifetime_s else 0, lifetime_s)
 
 
@@ -39,6 +39,7 @@ def read_port(message: bytes, port: int) -> PortMapping:
 
 
 def _read(message: bytes, asked: int, length: int) -> bytes:
+    """Returns the message if it is a successful response to the opcode `asked`. Raises ValueError otherwise."""
     if len(message) != length or message[:2] != bytes((0, asked | _ANSWER)):
         raise ValueError("not a NAT-PMP response")
     if refusal := int.from_bytes(message[2:4], "big"):

@@ -30,12 +30,12 @@ Addresses: TypeAlias = tuple[bytes, bytes]
 
 
 def is_quic(datagram: bytes) -> bool:
-    """Whether the datagram may be a QUIC packet. The port's other protocols start with other bytes (RFC 9443)."""
+    """Returns whether the datagram may be QUIC. The port's other protocols start with other bytes (RFC 9443)."""
     return bool(datagram) and bool(datagram[0] & _FIXED_BIT)
 
 
 def connection_id(datagram: bytes) -> bytes:
-    """The datagram's QUIC connection id; empty if it is not QUIC (a STUN message, for example)."""
+    """Returns the datagram's QUIC connection id; empty if it is not QUIC (a STUN message, for example)."""
     if len(datagram) < 1 + CONNECTION_ID_BYTES or not datagram[0] & _FIXED_BIT:
         return b""
     if not datagram[0] & _LONG_HEADER:
@@ -47,33 +47,34 @@ def connection_id(datagram: bytes) -> bytes:
 
 
 def may_begin(datagram: bytes) -> bool:
-    """Whether the datagram can be the first of a connection: a QUIC version 1 Initial."""
+    """Returns whether the datagram can be the first of a connection: a QUIC version 1 Initial."""
     return len(datagram) >= INITIAL_BYTES_MIN and datagram[0] & 0xF0 == 0xC0 and datagram[1:5] == b"\0\0\0\1"
 
 
 def addresses(packet: bytes, ipv6: Embedding | None = None) -> Addresses | None:
-    """The source and destination of a packet between fabric addresses; None for any other packet. If `ipv6` is None,
-    IPv6 packets give None."""
-    return _ipv6(packet, ipv6) if ipv6 is not None and packet[:1] and packet[0] >> 4 == 6 else _ipv4(packet)
+    """Returns the source and destination of a packet between fabric addresses; None for any other packet. If `ipv6` is
+    None, IPv6 packets give None."""
+    return _ipv6(packet, ipv6) if ipv6 is not None and packet[:1] and packet[0] >> 4 == 6 else _ipv4_addresses(packet)
 
 
 def _ipv6(packet: bytes, ipv6: Embedding) -> Addresses | None:
+    """Returns the IPv4 addresses embedded in an IPv6 packet's source and destination; None if it has none."""
     if len(packet) < _IPV6_HEADER or int.from_bytes(packet[4:6], "big") != len(packet) - _IPV6_HEADER:
         return None
     source, destination = ipv6.read(packet[8:24]), ipv6.read(packet[24:40])
     return (source, destination) if source and destination else None
 
 
-def _ipv4(packet: bytes) -> Addresses | None:
+def _ipv4_addresses(packet: bytes) -> Addresses | None:
     if len(packet) < _IPV4_HEADER_MIN or packet[0] >> 4 != 4 or int.from_bytes(packet[2:4], "big") != len(packet):
         return None
     return packet[12:16], packet[16:20]
 
 
 def unreachable(packet: bytes, ipv6: Embedding | None = None) -> bytes:
-    """The ICMP destination-unreachable message (RFC 792, RFC 4443) for a packet. Its source is the packet's
-    destination, because a kernel drops packets from its own addresses. Empty if none may be sent: for an ICMP error, a
-    later fragment, or a packet that `addresses` rejects."""
+    """Returns the ICMP destination-unreachable message (RFC 792, RFC 4443) for a packet. Its source is the packet's
+    destination, because a kernel drops packets from its own addresses. It is empty if none may be sent: for an ICMP
+    error, a later fragment, or a packet that `addresses` rejects."""
     if addresses(packet, ipv6) is None:
         return b""
     if packet[0] >> 4 == 6:
@@ -102,7 +103,7 @@ def _unreachable_ipv6(packet: bytes) -> bytes:
 
 
 def _checksum(data: bytes) -> bytes:
-    """RFC 1071."""
+    """Returns the Internet checksum (RFC 1071)."""
     padded = data + b"\0" * (len(data) % 2)
     total = sum(struct.unpack(f"!{len(padded) // 2}H", padded))
     while total >> 16:

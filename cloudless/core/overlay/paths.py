@@ -1,4 +1,4 @@
-"""Path selection: which of a peer's addresses to dial, which session to use, and when to abandon one.
+"""Selects paths: which of a peer's addresses to dial, which session to use, and when to abandon one.
 
 A path is one of a peer's addresses, or a relay. Two nodes can have several sessions, because both dialled at once or a
 direct path was found in addition to a relay. Both then choose the same session without negotiating. Times are monotonic
@@ -55,7 +55,7 @@ class Kind(Enum):
 
 
 def kind(path: Path, *, nat_addresses: Collection[str]) -> Kind:
-    """`nat_addresses`: the peer's addresses that belong to a NAT."""
+    """Classifies a path as direct, punched or relayed. `nat_addresses`: the peer's addresses that belong to a NAT."""
     if path.alias:
         return Kind.RELAYED
     return Kind.PUNCHED if path.host in nat_addresses else Kind.DIRECT
@@ -72,7 +72,8 @@ class Nat(Enum):
 
 
 def nat(seen: Iterable[Endpoint], *, own: Collection[str], port: int) -> Nat:
-    """The NAT type, from the addresses at which several servers saw the node's socket. Arguments as in `outside`."""
+    """Infers the NAT type from the addresses at which several servers saw the node's socket. Arguments as in
+    `outside`."""
     seen = list(seen)
     changed = _changed(seen, own=own, port=port)
     if not changed:
@@ -80,29 +81,29 @@ def nat(seen: Iterable[Endpoint], *, own: Collection[str], port: int) -> Nat:
     ports: dict[str, list[int]] = {}
     for host, at in changed:
         ports.setdefault(host, []).append(at)
-    if any(len(set(found)) > 1 for found in ports.values()):
+    if any(len(set(numbers)) > 1 for numbers in ports.values()):
         return Nat.SYMMETRIC
-    return Nat.CONE if any(len(found) > 1 for found in ports.values()) else Nat.UNCLEAR
+    return Nat.CONE if any(len(numbers) > 1 for numbers in ports.values()) else Nat.UNCLEAR
 
 
 def outside(seen: Iterable[Endpoint], *, own: Collection[str], port: int) -> tuple[Endpoint, ...]:
-    """The external endpoints of a node behind a NAT, from the addresses at which several servers saw its socket. A
-    symmetric NAT's endpoints are omitted, as it uses a new port for each peer."""
+    """Returns the external endpoints of a node behind a NAT, from the addresses at which several servers saw its
+    socket. A symmetric NAT's endpoints are omitted, as it uses a new port for each peer."""
     ports: dict[str, set[int]] = {}
     for host, at in _changed(seen, own=own, port=port):
         ports.setdefault(host, set()).add(at)
-    return tuple((host, min(found)) for host, found in sorted(ports.items()) if len(found) == 1)
+    return tuple((host, min(numbers)) for host, numbers in sorted(ports.items()) if len(numbers) == 1)
 
 
 def _changed(seen: Iterable[Endpoint], *, own: Collection[str], port: int) -> list[Endpoint]:
-    """The observed endpoints that differ from the node's own address and port."""
+    """Returns the observed endpoints that differ from the node's own address and port, except loopback ones."""
     return [(host, at) for host, at in seen if not ip_address(host).is_loopback and not (host in own and at == port)]
 
 
 def in_order(endpoints: Iterable[Endpoint], *, own: Collection[str], worked: Endpoint | None = None) -> list[Endpoint]:
-    """A peer's endpoints in dial order: the last working endpoint, endpoints on this device's networks, public
+    """Returns a peer's endpoints in dial order: the last working endpoint, endpoints on this node's networks, public
     endpoints, then the rest (mostly networks inside the peer). Each group keeps the peer's order. Addresses that this
-    device has itself are omitted."""
+    node has itself are omitted."""
     near = [ip_network((address, 64 if ":" in address else 24), strict=False) for address in own]
 
     def rank(endpoint: Endpoint) -> int:
@@ -119,8 +120,8 @@ def in_order(endpoints: Iterable[Endpoint], *, own: Collection[str], worked: End
 
 
 def retry_s(failures: int, *, relayed: bool = False) -> float:
-    """The delay before a peer is dialled again after `failures` consecutive failures. `relayed`: only direct dials
-    failed."""
+    """Returns the delay before a peer is dialled again after `failures` consecutive failures. `relayed`: only direct
+    dials failed."""
     shortest, longest = (DIRECT_S_MIN, DIRECT_S_MAX) if relayed else (RETRY_S_MIN, RETRY_S_MAX)
     return min(shortest * 2.0 ** min(max(failures, 1) - 1, 16), longest)
 
@@ -146,7 +147,7 @@ class SessionAction(Enum):
 
 
 def care(session: Condition, *, now: float, here: str, spare: bool = False) -> SessionAction:
-    """The next action for a session. `here`: this node's id; `spare`: traffic uses another session."""
+    """Returns the next action for a session. `here`: this node's id; `spare`: traffic uses another session."""
     silent_s = 0.0 if session.asked_at is None else now - session.asked_at
     if silent_s >= LOST_S:
         return SessionAction.END_LOST
@@ -163,7 +164,8 @@ def care(session: Condition, *, now: float, here: str, spare: bool = False) -> S
 
 
 def preferred(sessions: Sequence[Condition], *, now: float) -> int:
-    """The index of the session to send on. Prefers, in order: responsive, direct, dialled by the lower id, newest."""
+    """Returns the index of the session to send on. Prefers, in order: responsive, direct, dialled by the lower id,
+    newest."""
 
     def rank(at: int) -> tuple[bool, bool, str, float]:
         session = sessions[at]

@@ -34,22 +34,22 @@ class Overlap:
 
 
 def overlaps(taken: Iterable[IPv4Network], fabric_ranges: Mapping[str, str] = DEFAULTS) -> tuple[Overlap, ...]:
-    """The collisions of a host's networks `taken` with `fabric_ranges`, which maps settings to networks. Default routes
-    and their halves are ignored."""
-    networks = _networks(taken)
+    """Returns the collisions of a host's networks `taken` with `fabric_ranges`, which maps settings to networks.
+    Default routes and their halves are ignored."""
+    networks = _without_default_routes(taken)
     ranges = {setting: IPv4Network(text) for setting, text in fabric_ranges.items() if text}
-    return tuple(Overlap(key, ours, each) for key, ours in ranges.items() for each in networks if each.overlaps(ours))
+    return tuple(Overlap(key, ours, host) for key, ours in ranges.items() for host in networks if host.overlaps(ours))
 
 
 def free_ranges(taken: Iterable[IPv4Network]) -> Mapping[str, str]:
-    """The coordinator settings that keep a new fabric clear of a host's networks `taken`; empty if the defaults do.
-    Raises FailedPrecondition(reason="NoFreeRange")."""
-    used = _networks(taken)
-    colliding = {each.setting for each in overlaps(used)}
+    """Returns the coordinator settings that keep a new fabric clear of a host's networks `taken`; empty if the defaults
+    do. Raises FailedPrecondition(reason="NoFreeRange")."""
+    used = _without_default_routes(taken)
+    colliding = {overlap.setting for overlap in overlaps(used)}
     used += [IPv4Network(text) for setting, text in DEFAULTS.items() if setting not in colliding]
     chosen = {}
-    for setting in (each for each in DEFAULTS if each in colliding):
-        found = next((each for each in _candidates(setting) if not any(map(each.overlaps, used))), None)
+    for setting in (key for key in DEFAULTS if key in colliding):
+        found = next((network for network in _candidates(setting) if not any(map(network.overlaps, used))), None)
         if found is None:
             raise FailedPrecondition(
                 f"the host's networks leave no private range for {setting}",
@@ -61,15 +61,16 @@ def free_ranges(taken: Iterable[IPv4Network]) -> Mapping[str, str]:
     return chosen
 
 
-def _networks(taken: Iterable[IPv4Network]) -> list[IPv4Network]:
-    return sorted({each for each in taken if each.prefixlen >= WIDEST_PREFIX})
+def _without_default_routes(taken: Iterable[IPv4Network]) -> list[IPv4Network]:
+    return sorted({network for network in taken if network.prefixlen >= WIDEST_PREFIX})
 
 
 def _candidates(setting: str) -> Iterator[IPv4Network]:
-    popular = [IPv4Network(each) for each in _POPULAR]
+    """Yields the private networks that a setting could use: unpopular ones first, and among those the largest."""
+    popular = [IPv4Network(text) for text in _POPULAR]
     for is_popular in (False, True):
         for prefix in _PREFIXES[setting]:
-            for space in (each for each in map(IPv4Network, _PRIVATE) if each.prefixlen <= prefix):
+            for space in (network for network in map(IPv4Network, _PRIVATE) if network.prefixlen <= prefix):
                 # From the top, because networks are usually numbered from the bottom.
                 found = reversed(list(space.subnets(new_prefix=prefix)))
-                yield from (each for each in found if any(map(each.overlaps, popular)) == is_popular)
+                yield from (subnet for subnet in found if any(map(subnet.overlaps, popular)) == is_popular)

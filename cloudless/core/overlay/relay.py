@@ -1,4 +1,4 @@
-"""The relay, which forwards datagrams between nodes that cannot reach each other directly.
+"""Implements the relay, which forwards datagrams between nodes that cannot reach each other directly.
 
 A node registers by proving its identity from the address that it then sends from. Unauthenticated clients get only STUN
 responses. The proof signs a cookie that is valid only for the address it was sent to, so a client cannot direct
@@ -35,7 +35,7 @@ _BURST_BYTES_MIN: Final = 3000
 
 
 def alias(node_id: str) -> bytes:
-    """The short name that identifies a node in datagrams."""
+    """Returns the short name that identifies a node in datagrams."""
     return hashlib.sha256(node_id.encode()).digest()[:ALIAS_BYTES]
 
 
@@ -44,13 +44,14 @@ def wrap(datagram: bytes, name: bytes) -> bytes:
 
 
 def unwrap(datagram: bytes) -> tuple[bytes, bytes] | None:
-    """The alias and the inner datagram; None if the datagram is not relayed."""
+    """Returns the alias and the inner datagram; None if the datagram is not relayed."""
     if len(datagram) <= HEADER_BYTES or datagram[:1] != RELAYED:
         return None
     return datagram[1:HEADER_BYTES], datagram[HEADER_BYTES:]
 
 
 def _allowance(per_s: float, *, at_once: int) -> TokenBucket:
+    """Returns a token bucket for this rate, with a burst of at least `at_once`."""
     return TokenBucket(burst=max(per_s * _BURST_S, at_once), rate=per_s)
 
 
@@ -110,12 +111,16 @@ class Relay:
         return stun.encode(Message(stun.SUCCESS, request.transaction, answer)), source
 
     def _relay(self, datagram: bytes, source: Endpoint, now: float) -> tuple[bytes, Endpoint] | None:
+        """Returns the datagram to forward and its destination; None if either end is unregistered or a rate limit is
+        hit."""
         name = self._at.get(source)
         if name is None or (inner := unwrap(datagram)) is None:
             return None
         sender, receiver = self._members[name], self._members.get(inner[0])
         sender.heard_at = now
-        if receiver is None or not all(each.take(len(datagram), now) for each in (sender.allowance, self._allowance)):
+        if receiver is None or not all(
+            bucket.take(len(datagram), now) for bucket in (sender.allowance, self._allowance)
+        ):
             return None
         return wrap(inner[1], name), receiver.endpoint
 
@@ -124,6 +129,7 @@ class Relay:
         return hmac.digest(self._secret, text.encode(), "sha256")[:COOKIE_BYTES]
 
     def _admit(self, request: Message, cookie: bytes, source: Endpoint, now: float) -> bool:
+        """Registers the sender if its cookie and proof are valid, and returns whether it did."""
         if not any(hmac.compare_digest(cookie, self._cookie(source, now, age=age)) for age in (0, 1)):
             return False
         node_id = request.attributes.get(stun.USERNAME, b"").decode(errors="replace")

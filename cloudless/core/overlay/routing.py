@@ -27,22 +27,22 @@ class Peer:
 
 
 def owners(peers: Iterable[Peer]) -> Mapping[int, str]:
-    """The node of each block of addresses (`subnets.blocks`)."""
+    """Returns the id of the node that owns each block of addresses (`subnets.blocks`)."""
     return {block: peer.node_id for peer in peers for subnet in peer.subnets for block in blocks(subnet)}
 
 
 def beside(peers: Iterable[Peer], network: str) -> dict[str, list[str]]:
-    """The subnets outside the fabric's replica network `network`, by node."""
+    """Returns the subnets outside the fabric's replica network `network`, by node."""
     known = [network] if network else []
     found = {peer.node_id: [subnet for subnet in peer.subnets if not lies_in(subnet, known)] for peer in peers}
     return {node_id: subnets for node_id, subnets in found.items() if subnets}
 
 
 def owner(known: Mapping[int, str], address: bytes) -> str:
-    """The node that owns this IPv4 address (4 bytes); empty if none does."""
+    """Returns the id of the node that owns this IPv4 address (4 bytes); empty if none does."""
     return known.get(int.from_bytes(address, "big") >> _BLOCK_BITS, "")
 
 
 def block_of(address: bytes) -> int:
-    """The block that holds this IPv4 address (4 bytes)."""
+    """Returns the number of the block that holds this IPv4 address (4 bytes)."""
     return int.from_bytes(address, "big") >> _BLOCK_BITS

@@ -29,7 +29,7 @@ _FAMILIES: Final = {4: 1, 16: 2}  # by the length of the address
 
 @dataclass(frozen=True, slots=True)
 class Message:
-    """`attributes` are keyed by type. Of duplicates, only the first counts (RFC 8489, 14)."""
+    """Holds a STUN message. `attributes` are keyed by type. Of duplicates, only the first counts (RFC 8489, 14)."""
 
     kind: int
     transaction: bytes
@@ -44,7 +44,7 @@ def encode(message: Message) -> bytes:
 
 
 def decode(datagram: bytes) -> Message | None:
-    """None if the datagram is not a STUN message."""
+    """Parses a STUN message; returns None if the datagram is not one."""
     if len(datagram) < _HEADER.size or datagram[0] > 3:
         return None
     kind, length, magic, transaction = _HEADER.unpack_from(datagram)
@@ -63,18 +63,18 @@ def decode(datagram: bytes) -> Message | None:
 
 
 def is_answerable(request: Message) -> bool:
-    """Whether the message is a Binding request without unknown required attributes."""
+    """Returns whether the message is a Binding request without unknown required attributes."""
     return request.kind == REQUEST and all(kind > _REQUIRED_MAX or kind == USERNAME for kind in request.attributes)
 
 
 def mapped_address(endpoint: Endpoint, transaction: bytes) -> bytes:
-    """The value of XOR-MAPPED-ADDRESS (14.2) for a request's source address."""
+    """Encodes the value of XOR-MAPPED-ADDRESS (14.2) for a request's source address."""
     host = ip_address(endpoint[0]).packed
     return struct.pack("!xBH", _FAMILIES[len(host)], endpoint[1] ^ _MAGIC >> 16) + _xor(host, transaction)
 
 
 def mapped(answer: Message) -> Endpoint | None:
-    """The client's address as the server saw it; None if the response lacks it."""
+    """Returns the client's address as the server saw it; None if the response lacks it."""
     value = answer.attributes.get(XOR_MAPPED_ADDRESS, b"")
     host = value[4:]
     if len(value) < 4 or _FAMILIES.get(len(host)) != value[1]:
@@ -84,4 +84,4 @@ def mapped(answer: Message) -> Endpoint | None:
 
 
 def _xor(host: bytes, transaction: bytes) -> bytes:
-    return bytes(one ^ other for one, other in zip(host, struct.pack("!I", _MAGIC) + transaction, strict=False))
+    return bytes(byte ^ other for byte, other in zip(host, struct.pack("!I", _MAGIC) + transaction, strict=False))

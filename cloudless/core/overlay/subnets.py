@@ -1,4 +1,4 @@
-"""The address plan: each node has a subnet for its replicas, and no two subnets overlap.
+"""Defines the address plan: each node has a subnet for its replicas, and no two subnets overlap.
 
 Subnets are allocated in blocks of 256 addresses. A larger subnet takes several blocks, and a smaller one takes a whole
 block. A group is the 256 blocks of one /16.
@@ -21,7 +21,7 @@ _BITS: Final = 32 - BLOCK_PREFIX
 
 @lru_cache(maxsize=16384)
 def blocks(subnet: str) -> range:
-    """The numbers of the blocks that a node's subnet occupies; empty for an invalid subnet."""
+    """Returns the numbers of the blocks that a node's subnet occupies; empty for an invalid subnet."""
     try:
         network = IPv4Network(subnet)
     except ValueError:
@@ -33,8 +33,8 @@ def blocks(subnet: str) -> range:
 
 
 def lies_in(subnet: str, networks: Iterable[str]) -> bool:
-    first, last = _ends(subnet)
-    return any(start <= first and last <= end for start, end in map(_ends, networks))
+    first, last = _first_and_last_address(subnet)
+    return any(start <= first and last <= end for start, end in map(_first_and_last_address, networks))
 
 
 def is_network(text: str) -> bool:
@@ -45,8 +45,8 @@ def is_network(text: str) -> bool:
 
 
 def overlaps(subnet: str, networks: Iterable[str]) -> bool:
-    first, last = _ends(subnet)
-    return any(start <= last and first <= end for start, end in map(_ends, networks))
+    first, last = _first_and_last_address(subnet)
+    return any(start <= last and first <= end for start, end in map(_first_and_last_address, networks))
 
 
 def holds(subnets: Iterable[str], address: str) -> bool:
@@ -54,11 +54,11 @@ def holds(subnets: Iterable[str], address: str) -> bool:
         number = int(IPv4Address(address))
     except ValueError:
         return False
-    return any(first <= number <= last for first, last in map(_ends, subnets))
+    return any(first <= number <= last for first, last in map(_first_and_last_address, subnets))
 
 
 @lru_cache(maxsize=16384)
-def _ends(subnet: str) -> tuple[int, int]:
+def _first_and_last_address(subnet: str) -> tuple[int, int]:
     network = IPv4Network(subnet)
     return int(network.network_address), int(network.broadcast_address)
 
@@ -74,14 +74,14 @@ def is_full(group: int, taken: Container[int]) -> bool:
 def first_free(
     replicas: str, taken: Container[int], avoided: Iterable[str] = (), *, full_groups: Iterable[int] = ()
 ) -> str:
-    """The lowest free subnet of the fabric's network `replicas` that overlaps none of `avoided`; empty if there is
-    none, or if `replicas` is invalid. The search skips `full_groups`, so that a join does not scan all nodes."""
+    """Returns the lowest free subnet of the fabric's network `replicas` that overlaps none of `avoided`; empty if there
+    is none, or if `replicas` is invalid. The search skips `full_groups`, so that a join does not scan all nodes."""
     try:
         network = IPv4Network(replicas)
     except ValueError:
         return ""
     first, last = int(network.network_address) >> _BITS, int(network.broadcast_address) >> _BITS
-    gaps = [(start >> _BITS, end >> _BITS) for start, end in map(_ends, avoided)]
+    gaps = [(start >> _BITS, end >> _BITS) for start, end in map(_first_and_last_address, avoided)]
     gaps += ((group * BLOCKS_MAX, (group + 1) * BLOCKS_MAX - 1) for group in full_groups)
     for start, end in (*sorted(gaps), (last + 1, last + 1)):
         block = next(filterfalse(taken.__contains__, range(first, min(start, last + 1))), None)
@@ -92,17 +92,17 @@ def first_free(
 
 
 def merged(subnets: Iterable[IPv4Network]) -> tuple[IPv4Network, ...]:
-    """The same addresses in as few networks as possible, in order."""
+    """Returns the same addresses in as few networks as possible, in order."""
     return tuple(collapse_addresses(subnets))
 
 
 def endpoint(address: str, port: int) -> str:
-    """`address:port`, with an IPv6 address in brackets."""
+    """Formats `address:port`, with an IPv6 address in brackets."""
     return f"[{address}]:{port}" if ":" in address else f"{address}:{port}"
 
 
 def parse_endpoint(text: str) -> tuple[str, int]:
-    """The IP address and the port. Raises ValueError for anything else."""
+    """Parses `address:port` into an IP address and a port. Raises ValueError for anything else."""
     host, _, port = text.rpartition(":")
     address = ip_address(host[1:-1] if host.startswith("[") and host.endswith("]") else host)
     if not (port.isascii() and port.isdigit() and len(port) <= 5 and 0 < int(port) <= 65535):

@@ -1,1 +1,1 @@
-"""Validation and defaults. `validation` checks a whole workload; most other modules check one part of it."""
+"""Validates specs and fills in defaults. `validation` checks a whole workload; most other modules check one part."""

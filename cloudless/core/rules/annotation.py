@@ -15,7 +15,7 @@ _WORDS: Final = ("true", "false")
 
 
 def rebalances(metadata: Metadata) -> bool:
-    """Whether the workload asks for its replicas to be moved to better nodes."""
+    """Returns whether the workload asks for its replicas to be moved to better nodes."""
     return metadata.annotations.get(REBALANCE) == "true"
 
 

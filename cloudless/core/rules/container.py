@@ -50,7 +50,7 @@ _HEADER_NAME: Final = re.compile(r"[A-Za-z0-9!#$%&'*+.^_`|~-]+")
 def containers_violations(
     containers: Sequence[Container], path: str, init_containers: Sequence[Container] = ()
 ) -> Iterator[Violation]:
-    """Rules that hold between the containers of one workload, which share a network and a runtime."""
+    """Checks the rules that hold between the containers of one workload, which share a network and a runtime."""
     if not containers:
         yield Violation(path, "a workload needs at least one container", "add one with a name and an image")
     yield from at_most(CONTAINERS_MAX, "containers", containers, path)
@@ -59,8 +59,8 @@ def containers_violations(
     common = set(Source)
     ports: dict[tuple[Protocol, int], str] = {}
     host_ports: dict[tuple[Protocol, int], str] = {}
-    placed = [(f"{path}[{index}]", each, True) for index, each in enumerate(containers)]
-    placed += [(f"spec.initContainers[{index}]", each, each.sidecar) for index, each in enumerate(init_containers)]
+    placed = [(f"{path}[{index}]", container, True) for index, container in enumerate(containers)]
+    placed += [(f"spec.initContainers[{index}]", init, init.sidecar) for index, init in enumerate(init_containers)]
     for here, container, keeps_running in placed:
         if container.name in names:
             first = names[container.name]
@@ -82,6 +82,7 @@ def containers_violations(
 
 
 def _taken(taken: dict[tuple[Protocol, int], str], port: ContainerPort, number: int, path: str) -> Iterator[Violation]:
+    """Records the port in `taken`, and yields a violation if another field already uses it."""
     protocol = port.protocol or Protocol.TCP
     first = taken.setdefault((protocol, number), path)
     if first != path:
@@ -120,6 +121,7 @@ def container_violations(container: Container, path: str) -> Iterator[Violation]
 
 
 def _source(container: Container, path: str) -> Iterator[Violation]:
+    """Checks that the container has an image, module or process, and that `command` and `args` suit it."""
     if container.process and not container.process[0]:
         yield Violation(f"{path}.process[0]", "the program is empty", "write the program's path or name")
     if not sources_of(container):
@@ -132,6 +134,7 @@ def _source(container: Container, path: str) -> Iterator[Violation]:
 
 
 def _ports(ports: Sequence[ContainerPort], path: str) -> Iterator[Violation]:
+    """Checks the count, names and numbers of a container's ports."""
     yield from at_most(PORTS_MAX, "ports", ports, path)
     names: dict[str, int] = {}
     for index, port in enumerate(ports):
@@ -160,7 +163,7 @@ _AMOUNTS: Final = (
 
 
 def resource_violations(resources: Resources, path: str) -> Iterator[Violation]:
-    """No amount may be negative, no request above its limit, and no limit too low for anything to start."""
+    """Checks that no amount is negative or too large, no request above its limit, and no limit too low to start."""
     for key, attribute, write in _AMOUNTS:
         request, limit = getattr(resources.requests, attribute), getattr(resources.limits, attribute)
         for side, amount in (("requests", request), ("limits", limit)):
@@ -186,6 +189,7 @@ def resource_violations(resources: Resources, path: str) -> Iterator[Violation]:
 
 
 def _probe(probe: Probe, ports: Sequence[ContainerPort], path: str) -> Iterator[Violation]:
+    """Checks a probe's kind, target, durations and thresholds."""
     kinds = [key for key in ("http", "tcp", "exec", "grpc") if getattr(probe, key) is not None]
     if len(kinds) != 1:
         what = f"a probe has one kind, not {' and '.join(kinds)}" if kinds else "a probe needs a kind"
@@ -193,9 +197,9 @@ def _probe(probe: Probe, ports: Sequence[ContainerPort], path: str) -> Iterator[
     if probe.http is not None:
         yield from http_violations(probe.http, ports, f"{path}.http")
     if probe.tcp is not None:
-        yield from _probe_port(probe.tcp.port, ports, f"{path}.tcp.port")
+        yield from _probe_port_violations(probe.tcp.port, ports, f"{path}.tcp.port")
     if probe.grpc is not None:
-        yield from _probe_port(probe.grpc.port, ports, f"{path}.grpc.port")
+        yield from _probe_port_violations(probe.grpc.port, ports, f"{path}.grpc.port")
     if probe.exec is not None:
         yield from command_violations(probe.exec, f"{path}.exec")
     yield from duration(probe.initial_delay_ms, f"{path}.initialDelay")
@@ -207,14 +211,14 @@ def _probe(probe: Probe, ports: Sequence[ContainerPort], path: str) -> Iterator[
 
 
 def http_violations(http: HttpProbe, ports: Sequence[ContainerPort], path: str) -> Iterator[Violation]:
-    yield from _probe_port(http.port, ports, f"{path}.port")
+    yield from _probe_port_violations(http.port, ports, f"{path}.port")
     if http.path and (not http.path.startswith("/") or not http.path.isprintable() or " " in http.path):
         remedy = "start it with /" if not http.path.startswith("/") else "write a space as %20"
         yield Violation(f"{path}.path", f"{http.path[:80]!r} is not a path", remedy)
     if http.scheme not in ("", "HTTP", "HTTPS"):
         yield Violation(f"{path}.scheme", f"{http.scheme[:80]!r} is not a scheme", "use HTTP or HTTPS")
     for name, value in sorted(http.headers.items()):
-        if _HEADER_NAME.fullmatch(name) is None or any(c in value for c in "\r\n\0"):
+        if _HEADER_NAME.fullmatch(name) is None or any(character in value for character in "\r\n\0"):
             yield Violation(f"{path}.headers.{name}", "this is not an HTTP header", "use a header such as X-Probe: 1")
 
 
@@ -225,7 +229,7 @@ def command_violations(program: ExecProbe, path: str) -> Iterator[Violation]:
         yield from text_violations(text, f"{path}.command[{index}]")
 
 
-def _probe_port(text: str, ports: Sequence[ContainerPort], path: str) -> Iterator[Violation]:
+def _probe_port_violations(text: str, ports: Sequence[ContainerPort], path: str) -> Iterator[Violation]:
     if not text:
         yield Violation(path, "a port is required", "write a port's number or name")
     elif text.isascii() and text.isdigit():
@@ -243,7 +247,7 @@ def security_violations(context: SecurityContext, path: str) -> Iterator[Violati
         if value is not None:
             yield from bounded(value, f"{path}.{key}", lowest=0, highest=ID_MAX)
     if context.capabilities is not None:
-        yield from _capabilities(context.capabilities, f"{path}.capabilities")
+        yield from _capability_violations(context.capabilities, f"{path}.capabilities")
     yield from confinement_violations(context, path)
     name = context.runtime_class_name
     if name and name not in RUNTIME_CLASSES:
@@ -260,6 +264,7 @@ def runtime_class_violations(containers: Sequence[Container], name: str, path: s
 
 
 def _mismatch(container: Container, name: str, path: str) -> Iterator[Violation]:
+    """Yields a violation if the runtime class `name` cannot run the container's image, module or process."""
     wanted, named = SOURCE_OF_CLASS.get(name), sources_of(container)
     if wanted is not None and named and wanted not in named:
         have = f"{'an' if named[0] is Source.IMAGE else 'a'} {named[0]}"
@@ -268,7 +273,7 @@ def _mismatch(container: Container, name: str, path: str) -> Iterator[Violation]
         )
 
 
-def _capabilities(capabilities: Capabilities, path: str) -> Iterator[Violation]:
+def _capability_violations(capabilities: Capabilities, path: str) -> Iterator[Violation]:
     for key, names in (("drop", capabilities.drop), ("add", capabilities.add)):
         for index, name in enumerate(names):
             here = f"{path}.{key}[{index}]"

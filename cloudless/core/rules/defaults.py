@@ -78,15 +78,17 @@ STARTING_SPEC: Final = WorkloadSpec(replicas=1, priority=50)
 
 
 def apply(metadata: Metadata, spec: WorkloadSpec) -> tuple[Metadata, WorkloadSpec]:
-    """The same workload with each unset field filled in. Also accepts invalid specs."""
+    """Returns the same workload with each unset field filled in. Also accepts invalid specs."""
     return metadata_of(metadata), spec_of(spec)
 
 
 def metadata_of(metadata: Metadata) -> Metadata:
+    """Returns the metadata, with the default namespace if it has none."""
     return metadata if metadata.namespace else replace(metadata, namespace=NAMESPACE)
 
 
 def spec_of(spec: WorkloadSpec) -> WorkloadSpec:
+    """Returns the spec with each unset field filled in."""
     is_service = spec.type in (None, WorkloadType.SERVICE)
     filled = replace(
         spec,
@@ -96,22 +98,24 @@ def spec_of(spec: WorkloadSpec) -> WorkloadSpec:
         placement=_placement(spec.placement),
         restart_policy=_restart_policy(spec.restart_policy),
         rollout=_rollout(spec.rollout),
-        disruption=_unstated(spec.disruption, _SERVICE_DISRUPTION if is_service else DISRUPTION),
-        termination=_termination(spec.termination),
+        disruption=_fill_unset(spec.disruption, _SERVICE_DISRUPTION if is_service else DISRUPTION),
+        termination=_fill_termination(spec.termination),
     )
     if any(volume.host_path for volume in filled.volumes):
         filled = replace(filled, volumes=tuple(map(_host_path, filled.volumes)))
     if spec.security_context is not None and spec.security_context.host_network:
         filled = replace(
             filled,
-            containers=tuple(map(_on_the_host, filled.containers)),
-            init_containers=tuple(_on_the_host(each) if each.sidecar else each for each in filled.init_containers),
+            containers=tuple(map(_reserve_host_ports, filled.containers)),
+            init_containers=tuple(
+                _reserve_host_ports(init) if init.sidecar else init for init in filled.init_containers
+            ),
         )
     return _of_runs(spec, filled) if spec.type in (WorkloadType.JOB, WorkloadType.CRON) else filled
 
 
 def _of_runs(spec: WorkloadSpec, filled: WorkloadSpec) -> WorkloadSpec:
-    """A job and a cron restart on failure, a bounded number of times, and have no rollout to fill in."""
+    """Fills in a job's or cron's defaults: it restarts on failure, a bounded number of times, and has no rollout."""
     policy = filled.restart_policy
     per_index = spec.completion is not None and spec.completion.max_retries_per_index is not None
     is_replaced = per_index or policy.max_retries == NO_RETRIES
@@ -124,19 +128,19 @@ def _of_runs(spec: WorkloadSpec, filled: WorkloadSpec) -> WorkloadSpec:
             or (RestartPolicyKind.NEVER if is_replaced else RestartPolicyKind.ON_FAILURE),
             max_retries=policy.max_retries or (UNBOUNDED_RETRIES if per_index else RUN_RETRIES),
         ),
-        schedule=_unstated(spec.schedule, SCHEDULE) if spec.schedule else None,
-        completion=_unstated(spec.completion or Completion(), COMPLETION),
+        schedule=_fill_unset(spec.schedule, SCHEDULE) if spec.schedule else None,
+        completion=_fill_unset(spec.completion or Completion(), COMPLETION),
     )
 
 
-def _on_the_host(container: Container) -> Container:
-    """On the host's network, a container's ports are host ports and are reserved as such."""
+def _reserve_host_ports(container: Container) -> Container:
+    """Gives each port a host port: on the host's network, a container's ports are reserved as host ports."""
     ports = tuple(replace(port, host_port=port.host_port or port.container_port) for port in container.ports)
     return container if ports == container.ports else replace(container, ports=ports)
 
 
-def _unstated(value: T, default: T) -> T:
-    """`value` with each of its fields that is zero, empty or None taken from `default`."""
+def _fill_unset(value: T, default: T) -> T:
+    """Returns `value` with each of its fields that is zero, empty or None taken from `default`."""
     if value == default:
         return value
     cls: Any = type(value)
@@ -149,47 +153,49 @@ def _unstated(value: T, default: T) -> T:
 
 @cache
 def _names(cls: Any) -> tuple[str, ...]:
+    """Returns the names of a dataclass's fields."""
     return tuple(field.name for field in dataclasses.fields(cls))
 
 
 def _container(container: Container) -> Container:
+    """Returns the container with the defaults of its ports, resources, probes, hooks and devices filled in."""
     return replace(
         container,
-        ports=tuple(map(_port, container.ports)),
+        ports=tuple(map(_fill_protocol, container.ports)),
         resources=_resources(container.resources),
         startup_probe=_probe(container.startup_probe),
         liveness_probe=_probe(container.liveness_probe),
         readiness_probe=_probe(container.readiness_probe),
-        post_start=tuple(map(_hook, container.post_start)),
-        pre_stop=tuple(map(_hook, container.pre_stop)),
-        devices=tuple(map(_device, container.devices)),
+        post_start=tuple(map(_fill_hook, container.post_start)),
+        pre_stop=tuple(map(_fill_hook, container.pre_stop)),
+        devices=tuple(map(_fill_device, container.devices)),
     )
 
 
-def _hook(hook: Hook) -> Hook:
-    return replace(hook, http=_unstated(hook.http, HTTP_PROBE)) if hook.http else hook
+def _fill_hook(hook: Hook) -> Hook:
+    return replace(hook, http=_fill_unset(hook.http, HTTP_PROBE)) if hook.http else hook
 
 
-def _device(device: Device) -> Device:
+def _fill_device(device: Device) -> Device:
     if is_counted(device):
         return replace(device, count=device.count or 1)
     return replace(device, host_path=normalized(device.host_path), container_path=normalized(device.container_path))
 
 
 def _host_path(volume: Volume) -> Volume:
-    """Normalized, because policies and owners' terms compare paths as text."""
+    """Returns the volume with its host path normalized, because policies and owners' terms compare paths as text."""
     source = volume.host_path
     return replace(volume, host_path=replace(source, path=normalized(source.path))) if source else volume
 
 
-def _port(port: ContainerPort) -> ContainerPort:
+def _fill_protocol(port: ContainerPort) -> ContainerPort:
     return port if port.protocol else replace(port, protocol=Protocol.TCP)
 
 
 def _resources(resources: Resources) -> Resources:
-    """A limit without a request reserves the limit; memory and processes are limited unless `unlimited`."""
+    """Fills in requests and limits. A request defaults to its limit; memory and pids are limited unless `unlimited`."""
     requests, limits = resources.requests, resources.limits
-    requests = _unstated(
+    requests = _fill_unset(
         requests,
         ResourceAmounts(
             cpu_millis=limits.cpu_millis or CPU_REQUEST_MILLIS,
@@ -198,7 +204,7 @@ def _resources(resources: Resources) -> Resources:
     )
     if resources.unlimited:
         return Resources(requests, limits, unlimited=True)
-    limits = _unstated(
+    limits = _fill_unset(
         limits,
         ResourceAmounts(
             memory_bytes=min(requests.memory_bytes * MEMORY_LIMIT_FACTOR, AMOUNT_MAX),
@@ -209,49 +215,52 @@ def _resources(resources: Resources) -> Resources:
 
 
 def _probe(probe: Probe | None) -> Probe | None:
+    """Returns the probe with its defaults filled in."""
     if probe is None:
         return None
-    filled = _unstated(probe, PROBE)
-    return replace(filled, http=_unstated(filled.http, HTTP_PROBE)) if filled.http else filled
+    filled = _fill_unset(probe, PROBE)
+    return replace(filled, http=_fill_unset(filled.http, HTTP_PROBE)) if filled.http else filled
 
 
 def _placement(placement: Placement) -> Placement:
+    """Returns the placement with the defaults of its terms filled in."""
     if not (placement.tolerations or placement.affinity or placement.anti_affinity or placement.spread):
         return placement
     return replace(
         placement,
-        tolerations=tuple(_unstated(toleration, Toleration(operator="Equal")) for toleration in placement.tolerations),
-        affinity=tuple(_unstated(term, Affinity(topology_key="node")) for term in placement.affinity),
-        anti_affinity=tuple(_unstated(term, AntiAffinity(topology_key="node")) for term in placement.anti_affinity),
-        spread=tuple(_unstated(term, SpreadConstraint(max_skew=1)) for term in placement.spread),
+        tolerations=tuple(
+            _fill_unset(toleration, Toleration(operator="Equal")) for toleration in placement.tolerations
+        ),
+        affinity=tuple(_fill_unset(term, Affinity(topology_key="node")) for term in placement.affinity),
+        anti_affinity=tuple(_fill_unset(term, AntiAffinity(topology_key="node")) for term in placement.anti_affinity),
+        spread=tuple(_fill_unset(term, SpreadConstraint(max_skew=1)) for term in placement.spread),
     )
 
 
 def _restart_policy(policy: RestartPolicy) -> RestartPolicy:
-    """Setting one bound of the backoff adjusts the other's default, so that the initial delay is at most the
-    maximum."""
+    """Fills in the restart policy. Setting one bound of the backoff adjusts the other's default, so that the initial
+    delay is at most the maximum."""
     stated = policy.backoff
     ends = replace(
         BACKOFF,
         initial_ms=min(BACKOFF.initial_ms, stated.max_ms or BACKOFF.initial_ms),
         max_ms=max(BACKOFF.max_ms, stated.initial_ms),
     )
-    return replace(policy, policy=policy.policy or RestartPolicyKind.ALWAYS, backoff=_unstated(stated, ends))
+    return replace(policy, policy=policy.policy or RestartPolicyKind.ALWAYS, backoff=_fill_unset(stated, ends))
 
 
-def _termination(termination: Termination) -> Termination:
-    filled = _unstated(termination, TERMINATION)
+def _fill_termination(termination: Termination) -> Termination:
+    filled = _fill_unset(termination, TERMINATION)
     hook = filled.pre_stop
     if hook is None or hook.http is None:
         return filled
-    return replace(filled, pre_stop=replace(hook, http=_unstated(hook.http, HTTP_PROBE)))
+    return replace(filled, pre_stop=replace(hook, http=_fill_unset(hook.http, HTTP_PROBE)))
 
 
 def _rollout(rollout: Rollout) -> Rollout:
-    """Defaults to a surge of one, unless `maxUnavailable` is set or the strategy recreates. The deadline includes the
-    time that a replica must stay ready.
-    """
+    """Fills in the rollout, with a surge of one unless `maxUnavailable` is set or the strategy recreates. The default
+    deadline includes the time that a replica must stay ready."""
     no_surge = rollout.max_unavailable or rollout.strategy is RolloutStrategy.RECREATE
     ready_ms = min(max(0, rollout.min_ready_ms), DURATION_MS_MAX - ROLLOUT.progress_deadline_ms)
     unstated = _ROLLOUT_WITHOUT_SURGE if no_surge else ROLLOUT
-    return _unstated(rollout, replace(unstated, progress_deadline_ms=ROLLOUT.progress_deadline_ms + ready_ms))
+    return _fill_unset(rollout, replace(unstated, progress_deadline_ms=ROLLOUT.progress_deadline_ms + ready_ms))

@@ -31,10 +31,10 @@ def egress_violations(spec: WorkloadSpec) -> Iterator[Violation]:
         yield Violation(path, f"{len(spec.egress.allow)} rules are too many", f"use at most {RULES_MAX}")
         return
     for index, rule in enumerate(spec.egress.allow):
-        yield from _rule(rule, f"{path}[{index}]")
+        yield from _rule_violations(rule, f"{path}[{index}]")
 
 
-def _rule(rule: EgressRule, path: str) -> Iterator[Violation]:
+def _rule_violations(rule: EgressRule, path: str) -> Iterator[Violation]:
     if rule.host and rule.cidr:
         yield Violation(f"{path}.host", "a rule has a cidr or a host, not both", "split it into two rules")
     elif rule.host:
@@ -53,15 +53,15 @@ def _rule(rule: EgressRule, path: str) -> Iterator[Violation]:
 
 
 def is_host(text: str) -> bool:
-    """Whether this is a host name outside the fabric, optionally prefixed with `*.`."""
+    """Returns whether this is a host name outside the fabric, optionally prefixed with `*.`."""
     labels = text.removeprefix("*.").split(".")
     inside = text == DOMAIN or text.endswith(f".{DOMAIN}")
     return len(text) <= HOST_LENGTH_MAX and all(map(is_dns_label, labels)) and not labels[-1].isdigit() and not inside
 
 
 def how_to_write(text: str) -> str:
-    """The remedy for a network that is not in canonical form; empty if it is. Other forms, such as with leading zeros,
-    could be arbitrarily long."""
+    """Returns the remedy for a network that is not in canonical form; empty if it is. Other forms, such as with leading
+    zeros, could be arbitrarily long."""
     try:
         network = ip_network(text, strict=False)
     except ValueError:

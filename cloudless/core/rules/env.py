@@ -59,10 +59,10 @@ def env_violations(container: Container, path: str) -> Iterator[Violation]:
             yield Violation(f"{here}.name", f"{variable.name!r} is already set by {first}", "remove one of the two")
         seen.setdefault(variable.name, index)
         yield from text_violations(variable.value, f"{here}.value")
-        yield from _value_source(variable, f"{here}.valueFrom")
+        yield from _value_from_violations(variable, f"{here}.valueFrom")
     yield from at_most(ENV_SOURCES_MAX, "sources", container.env_from, f"{path}.envFrom")
     for index, source in enumerate(container.env_from):
-        yield from _env_source(source, f"{path}.envFrom[{index}]")
+        yield from _env_from_violations(source, f"{path}.envFrom[{index}]")
 
 
 def downward_violations(spec: WorkloadSpec) -> Iterator[Violation]:
@@ -86,7 +86,7 @@ def downward_violations(spec: WorkloadSpec) -> Iterator[Violation]:
                 )
 
 
-def _value_source(variable: EnvVar, path: str) -> Iterator[Violation]:
+def _value_from_violations(variable: EnvVar, path: str) -> Iterator[Violation]:
     if (source := variable.value_from) is None:
         return
     given = [key for key, attribute in _SOURCES.items() if getattr(source, attribute) is not None]
@@ -109,7 +109,7 @@ def _value_source(variable: EnvVar, path: str) -> Iterator[Violation]:
         yield from resource_field_violations(source.resource_field_ref, here)
 
 
-def _env_source(source: EnvSource, path: str) -> Iterator[Violation]:
+def _env_from_violations(source: EnvSource, path: str) -> Iterator[Violation]:
     if source.prefix and not is_variable_name(source.prefix):
         yield Violation(f"{path}.prefix", f"{source.prefix[:80]!r} cannot begin a variable name", _NAME_REMEDY)
     if (source.config_map_ref is None) == (source.secret_ref is None):

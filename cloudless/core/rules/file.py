@@ -30,12 +30,12 @@ def is_file_volume(volume: Volume) -> bool:
 
 
 def path_parts(path: str) -> tuple[str, ...]:
-    """The names in a path, without empty ones and `.`."""
+    """Returns the names in a path, without empty ones and `.`."""
     return tuple(part for part in path.split("/") if part not in ("", "."))
 
 
 def relative_path_problem(path: str) -> str:
-    """Why this is not a path within a volume; empty if it is one."""
+    """Returns why this is not a path within a volume; empty if it is one."""
     if path.startswith("/"):
         return "is not relative"
     if "\0" in path:
@@ -66,7 +66,7 @@ def mode_violations(mode: int, path: str, *, highest: int = 0o777) -> Iterator[V
 
 
 def file_volume_violations(volume: Volume, path: str, *, containers: Collection[str]) -> Iterator[Violation]:
-    """`containers`: the names of the workload's containers."""
+    """Checks a volume whose content is files. `containers`: the names of the workload's containers."""
     if volume.config is not None:
         yield from _config(volume.config, f"{path}.config")
     elif volume.secret is not None:
@@ -76,10 +76,11 @@ def file_volume_violations(volume: Volume, path: str, *, containers: Collection[
         yield from _source(volume.config_map, f"{path}.configMap")
         yield from _conflicts([item.path for item in volume.config_map.items], f"{path}.configMap.items")
     elif volume.projected is not None:
-        yield from _projected(volume.projected, f"{path}.projected", containers)
+        yield from _projected_violations(volume.projected, f"{path}.projected", containers)
 
 
 def _config(volume: ConfigVolume, path: str) -> Iterator[Violation]:
+    """Checks the names, size and mode of the files that are written in the manifest."""
     files, here = volume.files, f"{path}.files"
     yield from mode_violations(volume.default_mode, f"{path}.defaultMode")
     if not files:
@@ -96,6 +97,7 @@ def _config(volume: ConfigVolume, path: str) -> Iterator[Violation]:
 
 
 def _source(source: SecretVolume | ConfigMapVolume, path: str) -> Iterator[Violation]:
+    """Checks the name, mode and items of a secret or config map that a volume uses."""
     is_secret = isinstance(source, SecretVolume)
     yield from source_name_violations(source.name, f"{path}.name", is_secret=is_secret)
     yield from mode_violations(source.default_mode, f"{path}.defaultMode")
@@ -108,7 +110,7 @@ def _source(source: SecretVolume | ConfigMapVolume, path: str) -> Iterator[Viola
         yield from _file(item.path, item.mode, here)
 
 
-def _projected(volume: ProjectedVolume, path: str, containers: Collection[str]) -> Iterator[Violation]:
+def _projected_violations(volume: ProjectedVolume, path: str, containers: Collection[str]) -> Iterator[Violation]:
     yield from mode_violations(volume.default_mode, f"{path}.defaultMode")
     sources: tuple[SecretVolume | ConfigMapVolume, ...] = (*volume.config_maps, *volume.secrets)
     if len(sources) > PROJECTED_SOURCES_MAX or len(volume.downward) > FILES_MAX:
@@ -120,12 +122,12 @@ def _projected(volume: ProjectedVolume, path: str, containers: Collection[str]) 
     for index, secret in enumerate(volume.secrets):
         yield from _source(secret, f"{path}.secrets[{index}]")
     for index, file in enumerate(volume.downward):
-        yield from _downward(file, f"{path}.downward[{index}]", containers)
+        yield from _downward_file_violations(file, f"{path}.downward[{index}]", containers)
     paths = [item.path for source in sources for item in source.items]
     yield from _conflicts([*paths, *(file.path for file in volume.downward)], path)
 
 
-def _downward(file: DownwardFile, path: str, containers: Collection[str]) -> Iterator[Violation]:
+def _downward_file_violations(file: DownwardFile, path: str, containers: Collection[str]) -> Iterator[Violation]:
     yield from _file(file.path, file.mode, path)
     if (file.field_ref is None) == (file.resource_field_ref is None):
         yield Violation(path, "exactly one source is required", "write fieldRef or resourceFieldRef")
@@ -139,6 +141,7 @@ def _downward(file: DownwardFile, path: str, containers: Collection[str]) -> Ite
 
 
 def _file(file: str, mode: int, path: str) -> Iterator[Violation]:
+    """Checks the path and mode of one file in a volume."""
     yield from mode_violations(mode, f"{path}.mode")
     parts = path_parts(file)
     # Names that begin with two dots hold the versions of the volume's files.
@@ -149,8 +152,9 @@ def _file(file: str, mode: int, path: str) -> Iterator[Violation]:
 
 
 def _conflicts(paths: Sequence[str], path: str) -> Iterator[Violation]:
-    """A path that is listed twice is not a conflict: the last entry wins, as in Kubernetes."""
-    files = sorted({path_parts(each) for each in paths} - {()})
+    """Yields a violation for each path that is both a file and a directory. A path that is listed twice is no conflict:
+    the last entry wins, as in Kubernetes."""
+    files = sorted({path_parts(text) for text in paths} - {()})
     for first, second in pairwise(files):
         if second[: len(first)] == first:
             yield Violation(path, f"{'/'.join(first)[:80]!r} is both a file and a directory", "rename one of the two")

@@ -30,7 +30,7 @@ _PERMISSIONS: Final = re.compile(r"[rwm]{0,3}")
 
 
 def path_problem(path: str) -> str:
-    """Why this cannot be a path on a node; empty if it can."""
+    """Returns why this cannot be a path on a node; empty if it can."""
     if not path.startswith("/"):
         return "is not absolute"
     if len(path) > PATH_LENGTH_MAX:
@@ -41,41 +41,41 @@ def path_problem(path: str) -> str:
 
 
 def normalized(path: str) -> str:
-    """An absolute path without `.`, and without repeated or trailing slashes. Any other text is left as it is."""
+    """Removes `.` and repeated or trailing slashes from an absolute path. Any other text is returned as it is."""
     return "/" + "/".join(part for part in path.split("/") if part not in ("", ".")) if path.startswith("/") else path
 
 
 def host_access_violations(spec: WorkloadSpec) -> Iterator[Violation]:
     for index, volume in enumerate(spec.volumes):
         if volume.host_path is not None:
-            yield from _host_path(volume.host_path, f"spec.volumes[{index}].hostPath")
+            yield from _host_path_violations(volume.host_path, f"spec.volumes[{index}].hostPath")
     for path, container in containers_by_path(spec):
         if container.devices:
-            yield from _devices(container, f"{path}.devices")
+            yield from _device_list_violations(container, f"{path}.devices")
             if spec.security_context is not None and spec.security_context.host_users is False:
                 what = "devices do not work in a user namespace"
                 yield Violation(f"{path}.devices", what, "remove them, or hostUsers")
 
 
-def _host_path(source: HostPathVolume, path: str) -> Iterator[Violation]:
-    yield from _path(source.path, f"{path}.path", example="/srv/media")
+def _host_path_violations(source: HostPathVolume, path: str) -> Iterator[Violation]:
+    yield from _path_violations(source.path, f"{path}.path", example="/srv/media")
     if source.type and source.type not in HOST_PATH_TYPES:
         what = f"{source.type[:80]!r} is not a type of host path"
         yield Violation(f"{path}.type", what, f"use one of {', '.join(HOST_PATH_TYPES)}, or leave it out")
 
 
-def _path(text: str, path: str, *, example: str) -> Iterator[Violation]:
+def _path_violations(text: str, path: str, *, example: str) -> Iterator[Violation]:
     if problem := path_problem(text):
         what = f"{text[:80]!r} {problem}" if text else "a path is required"
         yield Violation(path, what, f"write a path such as {example}")
 
 
-def _devices(container: Container, path: str) -> Iterator[Violation]:
+def _device_list_violations(container: Container, path: str) -> Iterator[Violation]:
     yield from at_most(DEVICES_MAX, "devices", container.devices, path)
     targets: set[str] = set()
     for index, device in enumerate(container.devices):
         here = f"{path}[{index}]"
-        yield from _device(device, here)
+        yield from _device_violations(device, here)
         yield from _request(device, here)
         target = normalized(device.container_path or device.host_path or device.cdi)
         if target and target in targets:
@@ -84,6 +84,7 @@ def _devices(container: Container, path: str) -> Iterator[Violation]:
 
 
 def _request(device: Device, path: str) -> Iterator[Violation]:
+    """Checks `count`, `minMemory` and `shared`, which only a counted request may set."""
     if is_counted(device):
         yield from bounded(device.count, f"{path}.count", lowest=0, highest=DEVICES_MAX)
         yield from bounded(device.min_memory_bytes, f"{path}.minMemory", lowest=0, highest=2**50)
@@ -94,7 +95,7 @@ def _request(device: Device, path: str) -> Iterator[Violation]:
             yield Violation(f"{path}.{key}", "a named device is not selected, and is always shared", remedy)
 
 
-def _device(device: Device, path: str) -> Iterator[Violation]:
+def _device_violations(device: Device, path: str) -> Iterator[Violation]:
     if bool(device.host_path) == bool(device.cdi):
         remedy = "write hostPath: /dev/ttyUSB0, or cdi: nvidia.com/gpu=all"
         yield Violation(path, "exactly one of hostPath and cdi is required", remedy)
@@ -106,16 +107,16 @@ def _device(device: Device, path: str) -> Iterator[Violation]:
             if stated:
                 yield Violation(f"{path}.{key}", "the node's CDI file decides this for a CDI device", "remove it")
     else:
-        yield from _path(device.host_path, f"{path}.hostPath", example="/dev/ttyUSB0")
+        yield from _path_violations(device.host_path, f"{path}.hostPath", example="/dev/ttyUSB0")
         if device.container_path:
-            yield from _path(device.container_path, f"{path}.containerPath", example="/dev/ttyUSB0")
+            yield from _path_violations(device.container_path, f"{path}.containerPath", example="/dev/ttyUSB0")
         if _PERMISSIONS.fullmatch(device.permissions) is None:
             what = f"{device.permissions[:80]!r} are not permissions of a device"
             yield Violation(f"{path}.permissions", what, "use any of r, w and m, as in rw")
 
 
 def host_path_entries(entries: tuple[str, ...]) -> tuple[str, ...]:
-    """An owner's host paths, normalized and sorted. Raises ValueError for an invalid entry."""
+    """Returns an owner's host paths, normalized and sorted. Raises ValueError for an invalid entry."""
     _check_count("host_paths", entries)
     found = set()
     for entry in entries:
@@ -127,7 +128,7 @@ def host_path_entries(entries: tuple[str, ...]) -> tuple[str, ...]:
 
 
 def device_entries(entries: tuple[str, ...]) -> tuple[str, ...]:
-    """An owner's devices, normalized and sorted. Raises ValueError for an invalid entry."""
+    """Returns an owner's devices, normalized and sorted. Raises ValueError for an invalid entry."""
     _check_count("devices", entries)
     for entry in entries:
         if path_problem(entry) and _CDI_PATTERN.fullmatch(entry) is None:

@@ -33,12 +33,12 @@ def host_name_violations(spec: WorkloadSpec) -> Iterator[Violation]:
             yield Violation(f"spec.{key}", f"{name[:80]!r} is not a valid {key}", remedy)
     if spec.subdomain and not is_dns_label(spec.subdomain):
         yield Violation("spec.subdomain", f"{spec.subdomain[:80]!r} is not a service name", "name a headless service")
-    yield from _host_aliases(spec.host_aliases)
+    yield from _host_alias_violations(spec.host_aliases)
     if spec.dns is not None:
-        yield from _dns(spec.dns)
+        yield from _dns_violations(spec.dns)
 
 
-def _host_aliases(aliases: Sequence[HostAlias]) -> Iterator[Violation]:
+def _host_alias_violations(aliases: Sequence[HostAlias]) -> Iterator[Violation]:
     if sum(len(alias.hostnames) or 1 for alias in aliases) > HOST_ALIASES_MAX:
         yield Violation("spec.hostAliases", f"there are more than {HOST_ALIASES_MAX} names", "use fewer")
         return
@@ -54,7 +54,7 @@ def _host_aliases(aliases: Sequence[HostAlias]) -> Iterator[Violation]:
                 yield Violation(f"{path}.hostnames[{number}]", f"{name[:80]!r} is not a host name", HOST_NAME_REMEDY)
 
 
-def _dns(dns: DnsConfig) -> Iterator[Violation]:
+def _dns_violations(dns: DnsConfig) -> Iterator[Violation]:
     lists = (
         ("nameservers", dns.nameservers, NAMESERVERS_MAX, parse_address, "an IP address", "write it like 9.9.9.9"),
         ("searches", dns.searches, SEARCHES_MAX, _is_domain, "a domain", HOST_NAME_REMEDY),

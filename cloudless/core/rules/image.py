@@ -28,12 +28,12 @@ BUILT_REGISTRY: Final = "built.cloudless.invalid"
 
 
 def is_image_reference(text: str) -> bool:
-    """`[registry[:port]/]name[/name...][:tag][@sha256:digest]`, as the OCI distribution specification writes it."""
+    """Returns whether the text is an OCI reference: `[registry[:port]/]name[/name...][:tag][@sha256:digest]`."""
     return len(text) <= _IMAGE_LENGTH_MAX and _IMAGE.fullmatch(text) is not None
 
 
 def qualified_name(reference: str) -> str:
-    """REGISTRY/REPOSITORY, by Docker's rules: `redis:7` is docker.io/library/redis."""
+    """Returns REGISTRY/REPOSITORY, by Docker's rules: `redis:7` is docker.io/library/redis."""
     name = re.sub(r":[^:/]*$", "", reference.partition("@")[0])
     host, _, path = name.partition("/")
     if not path or not ("." in host or ":" in host or host == "localhost" or host != host.lower()):
@@ -71,8 +71,8 @@ def pull_secret_violations(references: tuple[SecretReference, ...], path: str) -
 
 
 def pull_policy(container: Container) -> ImagePullPolicy:
-    """The container's pull policy. The default is that of Kubernetes: Always for `:latest` or a reference without tag
-    and digest, else IfNotPresent."""
+    """Returns the container's pull policy. The default is that of Kubernetes: Always for `:latest` or a reference
+    without tag and digest, else IfNotPresent."""
     if container.image_pull_policy is not None:
         return container.image_pull_policy
     name, _, digest = (container.image or container.module).partition("@")
@@ -86,21 +86,24 @@ def is_digest(text: str) -> bool:
 
 
 def is_pinnable(container: Container) -> bool:
-    """Whether the container's image is a tag that is pinned to a digest. With `Never`, a node could not get one."""
+    """Returns whether the container's image is a tag that gets pinned to a digest. With `Never`, a node could not get
+    one."""
     return bool(container.image) and "@" not in container.image and pull_policy(container) is not ImagePullPolicy.NEVER
 
 
 def pinnable_tags(spec: WorkloadSpec) -> list[str]:
-    """The sorted image references of the spec that are pinned to digests, as written."""
-    return sorted({each.image for each in all_containers(spec) if is_pinnable(each)})
+    """Returns the spec's image references that get pinned to digests, as written and sorted."""
+    return sorted({container.image for container in all_containers(spec) if is_pinnable(container)})
 
 
 def references_of(spec: WorkloadSpec) -> set[str]:
-    """The images and modules of the spec, as written."""
-    return {name for each in all_containers(spec) for name in (each.image, each.module) if name}
+    """Returns the images and modules of the spec, as written."""
+    return {name for container in all_containers(spec) for name in (container.image, container.module) if name}
 
 
 def _module_violations(container: Container, path: str) -> Iterator[Violation]:
+    """Checks a module's reference, and rejects ports and probes: it gets only arguments, an environment and a
+    directory."""
     if not is_image_reference(container.module):
         yield Violation(
             f"{path}.module",

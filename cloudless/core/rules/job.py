@@ -34,14 +34,14 @@ RUN_TYPES: Final = (WorkloadType.JOB, WorkloadType.CRON)
 
 
 def job_violations(spec: WorkloadSpec) -> Iterator[Violation]:
-    """Violations of the fields that concern runs, for any workload type."""
+    """Yields the violations of the fields that concern runs, for any workload type."""
     if spec.schedule is not None and spec.type is not WorkloadType.CRON:
         yield Violation("spec.schedule", "only the type cron has a schedule", "remove it, or set type: cron")
     if spec.completion is not None and spec.type not in RUN_TYPES:
         remedy = "remove it, or set type: job or type: cron"
         yield Violation("spec.completion", "only the types job and cron have completion settings", remedy)
     if spec.restart_policy.keep_finished:
-        yield from _keep_finished(spec, "spec.restartPolicy.keepFinished")
+        yield from _keep_finished_violations(spec, "spec.restartPolicy.keepFinished")
     yield from dependency_violations(spec.depends_on, "spec.dependsOn")
     retries = "spec.restartPolicy.maxRetries"
     if spec.type not in RUN_TYPES:
@@ -64,10 +64,10 @@ def job_violations(spec: WorkloadSpec) -> Iterator[Violation]:
         yield from schedule_violations(spec.schedule, "spec.schedule")
     if spec.completion is not None:
         yield from _completion(spec.completion, spec.type, "spec.completion")
-        yield from _indexes(spec, spec.completion, "spec.completion")
+        yield from _indexed_job_violations(spec, spec.completion, "spec.completion")
 
 
-def _keep_finished(spec: WorkloadSpec, path: str) -> Iterator[Violation]:
+def _keep_finished_violations(spec: WorkloadSpec, path: str) -> Iterator[Violation]:
     if spec.type in RUN_TYPES:
         yield Violation(path, f"a {spec.type} retries by restartPolicy.maxRetries", "remove keepFinished")
     elif spec.restart_policy.policy in (None, RestartPolicyKind.ALWAYS):
@@ -90,14 +90,14 @@ def schedule_violations(schedule: Schedule | None, path: str) -> Iterator[Violat
         yield Violation(f"{path}.cron", problem.message, problem.remedy)
     if schedule.time_zone and schedule.time_zone not in cron.zone_names():
         what = f"{schedule.time_zone[:80]!r} is not a time zone"
-        yield Violation(f"{path}.timeZone", what, _zone_meant(schedule.time_zone[:80], cron.zone_names()))
+        yield Violation(f"{path}.timeZone", what, _time_zone_remedy(schedule.time_zone[:80], cron.zone_names()))
     if schedule.missed is MissedRuns.RUN_ALL and schedule.concurrency is ConcurrencyPolicy.REPLACE:
         what = "with the concurrency Replace, each catch-up run would terminate the previous one"
         yield Violation(f"{path}.missed", what, "use RunOnce or Skip, or the concurrency Forbid or Allow")
     yield from bounded(schedule.history, f"{path}.history", lowest=0, highest=HISTORY_MAX)
 
 
-def _zone_meant(name: str, known: frozenset[str]) -> str:
+def _time_zone_remedy(name: str, known: frozenset[str]) -> str:
     word = name.lower().replace(" ", "_")
     by_lower = {zone.lower(): zone for zone in sorted(known)}
     by_city = {zone.lower().rpartition("/")[2]: zone for zone in sorted(known, reverse=True) if "/" in zone}
@@ -109,6 +109,7 @@ def _zone_meant(name: str, known: frozenset[str]) -> str:
 
 
 def _completion(completion: Completion, kind: WorkloadType, path: str) -> Iterator[Violation]:
+    """Checks the bounds of a job's or cron's completion settings."""
     yield from bounded(completion.parallelism, f"{path}.parallelism", lowest=0, highest=PARALLELISM_MAX)
     yield from bounded(completion.completions, f"{path}.completions", lowest=0, highest=COMPLETIONS_MAX)
     yield from duration(completion.ttl_after_finished_ms, f"{path}.ttlAfterFinished")
@@ -118,7 +119,7 @@ def _completion(completion: Completion, kind: WorkloadType, path: str) -> Iterat
         yield Violation(f"{path}.ttlAfterFinished", what, "remove it; schedule.history sets how many runs are kept")
 
 
-def _indexes(spec: WorkloadSpec, completion: Completion, path: str) -> Iterator[Violation]:
+def _indexed_job_violations(spec: WorkloadSpec, completion: Completion, path: str) -> Iterator[Violation]:
     if completion.indexed and spec.hostname:
         yield Violation("spec.hostname", "each replica of an indexed job has the host name NAME-INDEX", "remove it")
     if (retries := completion.max_retries_per_index) is not None:

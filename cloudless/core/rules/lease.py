@@ -10,7 +10,7 @@ from cloudless.core.violations import Violation
 
 
 def lease_violations(disruption: Disruption, path: str = "spec.disruption.leaseDuration") -> Iterator[Violation]:
-    """Zero selects the default. Any other value must be long enough to be renewed in time, and at most 90 days."""
+    """Checks that the lease is long enough to be renewed in time, and at most 90 days. Zero selects the default."""
     stated_ms = disruption.lease_duration_ms
     if stated_ms and not LEASE_MS_MIN <= stated_ms <= LEASE_MS_MAX:
         what = "too short to be renewed in time" if stated_ms < LEASE_MS_MIN else "longer than 90 days"

@@ -47,6 +47,7 @@ def lifecycle_violations(spec: WorkloadSpec) -> Iterator[Violation]:
 
 
 def _runs_to_completion(container: Container, path: str) -> Iterator[Violation]:
+    """Yields a violation for each probe or hook of an init container that runs to completion."""
     for key, stated in (
         ("startupProbe", container.startup_probe),
         ("livenessProbe", container.liveness_probe),
@@ -61,17 +62,18 @@ def _runs_to_completion(container: Container, path: str) -> Iterator[Violation]:
 
 
 def _container(container: Container, path: str) -> Iterator[Violation]:
+    """Checks one container's lifecycle settings. `have` names its source other than an image; empty if it has none."""
     if container.health_check is not None:
         if container.readiness_probe is not None:
             what = "a container has a healthCheck or a readinessProbe, not both"
             yield Violation(f"{path}.healthCheck", what, "remove one of the two")
-        yield from _health_check(container.health_check, f"{path}.healthCheck")
-    yield from _hooks(container.post_start, container, f"{path}.postStart")
-    yield from _hooks(container.pre_stop, container, f"{path}.preStop")
+        yield from _health_check_violations(container.health_check, f"{path}.healthCheck")
+    yield from _hook_violations(container.post_start, container, f"{path}.postStart")
+    yield from _hook_violations(container.pre_stop, container, f"{path}.preStop")
     if container.stop_signal and not is_signal(container.stop_signal):
         what = f"{container.stop_signal[:80]!r} is not a signal"
         yield Violation(f"{path}.stopSignal", what, "write a name such as SIGINT, or a number from 1 to 64")
-    yield from _ulimits(container.ulimits, f"{path}.ulimits")
+    yield from _ulimit_violations(container.ulimits, f"{path}.ulimits")
     if container.security_context is not None:
         yield from _accounts(container.security_context, f"{path}.securityContext")
         if container.security_context.fs_group is not None:
@@ -79,7 +81,7 @@ def _container(container: Container, path: str) -> Iterator[Violation]:
             yield Violation(f"{path}.securityContext.fsGroup", what, "set it in spec.securityContext.fsGroup")
 
 
-def _health_check(check: HealthCheck, path: str) -> Iterator[Violation]:
+def _health_check_violations(check: HealthCheck, path: str) -> Iterator[Violation]:
     if check.command:
         yield from command_violations(ExecProbe(check.command), path)
     yield from duration(check.interval_ms, f"{path}.interval")
@@ -89,7 +91,7 @@ def _health_check(check: HealthCheck, path: str) -> Iterator[Violation]:
     yield from bounded(check.retries, f"{path}.retries", lowest=0, highest=RETRIES_MAX)
 
 
-def _hooks(hooks: Sequence[Hook], container: Container, path: str) -> Iterator[Violation]:
+def _hook_violations(hooks: Sequence[Hook], container: Container, path: str) -> Iterator[Violation]:
     yield from at_most(HOOKS_MAX, "hooks", hooks, path)
     for index, hook in enumerate(hooks):
         here = f"{path}[{index}]"
@@ -104,7 +106,7 @@ def _hooks(hooks: Sequence[Hook], container: Container, path: str) -> Iterator[V
         yield from duration(hook.sleep_ms, f"{here}.sleep")
 
 
-def _ulimits(ulimits: Sequence[Ulimit], path: str) -> Iterator[Violation]:
+def _ulimit_violations(ulimits: Sequence[Ulimit], path: str) -> Iterator[Violation]:
     seen: set[str] = set()
     for index, limit in enumerate(ulimits):
         here = f"{path}[{index}]"
@@ -121,6 +123,7 @@ def _ulimits(ulimits: Sequence[Ulimit], path: str) -> Iterator[Violation]:
 
 
 def _accounts(context: SecurityContext, path: str) -> Iterator[Violation]:
+    """Checks a context's user and groups. `have` names a source other than an image; empty if there is none."""
     for key, name, other, number in (
         ("user", context.user, "runAsUser", context.run_as_user),
         ("group", context.group, "runAsGroup", context.run_as_group),
@@ -128,14 +131,14 @@ def _accounts(context: SecurityContext, path: str) -> Iterator[Violation]:
         if name and number is not None:
             yield Violation(f"{path}.{key}", f"{key} and {other} are both set", "remove one of the two")
         if name:
-            yield from _account(name, f"{path}.{key}")
+            yield from _account_name_violations(name, f"{path}.{key}")
     groups = context.supplemental_groups
     yield from at_most(GROUPS_MAX, "groups", groups, f"{path}.supplementalGroups")
     for index, name in enumerate(groups):
-        yield from _account(name, f"{path}.supplementalGroups[{index}]")
+        yield from _account_name_violations(name, f"{path}.supplementalGroups[{index}]")
 
 
-def _account(name: str, path: str) -> Iterator[Violation]:
+def _account_name_violations(name: str, path: str) -> Iterator[Violation]:
     if _ACCOUNT.fullmatch(name) is None:
         remedy = "write a number, or a name of at most 64 letters, digits, _, . and -"
         yield Violation(path, f"{name[:80]!r} is not a valid user or group", remedy)

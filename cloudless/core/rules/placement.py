@@ -16,11 +16,11 @@ LABELS_MAX: Final = 16  # per term
 
 
 def neighbour_violations(placement: Placement, path: str) -> Iterator[Violation]:
-    """Violations within and between the terms. Their names and topology keys are not checked here."""
+    """Yields the violations within and between the terms. Their names and topology keys are not checked here."""
     for index, wish in enumerate(placement.affinity):
-        yield from _term(wish, f"{path}.affinity[{index}]")
+        yield from _affinity_term_violations(wish, f"{path}.affinity[{index}]")
     for index, term in enumerate(placement.anti_affinity):
-        yield from _term(term, f"{path}.antiAffinity[{index}]")
+        yield from _affinity_term_violations(term, f"{path}.antiAffinity[{index}]")
     yield from _node_affinity(placement.node_affinity, f"{path}.nodeAffinity")
     apart = {_target(term): index for index, term in enumerate(placement.anti_affinity) if term.required}
     for index, wish in enumerate(placement.affinity):
@@ -30,6 +30,7 @@ def neighbour_violations(placement: Placement, path: str) -> Iterator[Violation]
 
 
 def _node_affinity(terms: Sequence[NodeAffinity], path: str) -> Iterator[Violation]:
+    """Checks the number, expressions and weights of node affinity terms."""
     if len(terms) > NODE_TERMS_MAX:
         yield Violation(path, f"{len(terms)} terms are too many", f"use at most {NODE_TERMS_MAX}")
         return
@@ -41,7 +42,7 @@ def _node_affinity(terms: Sequence[NodeAffinity], path: str) -> Iterator[Violati
         yield from _weight(term, here)
 
 
-def _term(term: Affinity | AntiAffinity, path: str) -> Iterator[Violation]:
+def _affinity_term_violations(term: Affinity | AntiAffinity, path: str) -> Iterator[Violation]:
     if term.workload and term.match_labels:
         yield Violation(path, "a term names a workload or labels, not both", "remove workload or matchLabels")
     elif term.workload and term.match_expressions:
@@ -56,10 +57,12 @@ def _term(term: Affinity | AntiAffinity, path: str) -> Iterator[Violation]:
 
 
 def _weight(term: Affinity | AntiAffinity | NodeAffinity, path: str) -> Iterator[Violation]:
+    """Checks that a term's weight is within bounds, and unset if the term is required."""
     yield from bounded(term.weight, f"{path}.weight", lowest=0, highest=WEIGHT_MAX)
     if term.required and term.weight:
         yield Violation(f"{path}.weight", "a required term has no weight", "remove weight, or required")
 
 
 def _target(term: Affinity | AntiAffinity) -> tuple[object, ...]:
+    """Returns a key that is equal for terms that select the same workloads in the same topology."""
     return term.workload, tuple(sorted(term.match_labels.items())), term.match_expressions, term.topology_key or "node"

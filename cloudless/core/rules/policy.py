@@ -51,7 +51,7 @@ _RANGE_DIGITS_MAX: Final = 10
 
 
 def parse_range(text: str) -> tuple[int, int]:
-    """Lowest and highest number of `80` or `1-1023`. Raises ValueError."""
+    """Parses `80` or `1-1023` into its lowest and highest number. Raises ValueError."""
     low, dash, high = text.partition("-")
     for part in (low, high) if dash else (low,):
         if not (part.isascii() and part.isdigit()) or len(part) > _RANGE_DIGITS_MAX:
@@ -67,6 +67,7 @@ def validate_policy(metadata: Metadata, spec: PolicySpec) -> tuple[Violation, ..
 
 
 def _metadata(metadata: Metadata) -> Iterator[Violation]:
+    """Checks a policy's name, namespace, labels and annotations."""
     yield from validate_name(metadata.name, "metadata.name")
     if metadata.namespace:
         yield from validate_name(metadata.namespace, "metadata.namespace")
@@ -79,6 +80,7 @@ def _metadata(metadata: Metadata) -> Iterator[Violation]:
 
 
 def _spec(spec: PolicySpec, namespace: str) -> Iterator[Violation]:
+    """Checks a policy's description, priority, match and rules, and that the rules suit its namespace."""
     yield from _text(spec.description, "spec.description")
     yield from bounded(spec.priority, "spec.priority", lowest=0, highest=PRIORITY_MAX)
     yield from _match(spec.match, "spec.match")
@@ -97,7 +99,7 @@ def _spec(spec: PolicySpec, namespace: str) -> Iterator[Violation]:
             first = f"spec.rules[{names[rule.name]}]"
             yield Violation(f"{path}.name", f"the name {rule.name!r} is already used by {first}", "rename one")
         names.setdefault(rule.name, index)
-        yield from _rule(rule, path)
+        yield from _rule_violations(rule, path)
         if rule.cel and namespace:
             remedy = "leave metadata.namespace out, and name the namespace in spec.match.namespaces"
             yield Violation(f"{path}.cel", "a namespaced policy cannot use expressions", remedy)
@@ -111,6 +113,7 @@ def _spec(spec: PolicySpec, namespace: str) -> Iterator[Violation]:
 
 
 def _match(match: PolicyMatch, path: str) -> Iterator[Violation]:
+    """Checks the labels, types, roles and actors by which a policy selects workloads."""
     yield from _lists(match, path)
     for key in sorted(match.labels):
         if not is_label_key(key):
@@ -123,7 +126,7 @@ def _match(match: PolicyMatch, path: str) -> Iterator[Violation]:
             yield Violation(f"{path}.actors[{index}]", f"{actor[:80]!r} is not a valid actor", remedy)
 
 
-def _rule(rule: PolicyRule, path: str) -> Iterator[Violation]:
+def _rule_violations(rule: PolicyRule, path: str) -> Iterator[Violation]:
     if not is_dns_label(rule.name):
         what = f"{rule.name[:80]!r} is not a valid name" if rule.name else "a name is required"
         yield Violation(f"{path}.name", what, "use at most 63 of a-z, 0-9 and -; the name appears in denial messages")
@@ -140,10 +143,10 @@ def _rule(rule: PolicyRule, path: str) -> Iterator[Violation]:
         if not isinstance(condition, str):
             here = f"{path}.{_camel(name)}"
             yield from _lists(condition, here)
-            yield from _condition(condition, here)
+            yield from _condition_violations(condition, here)
 
 
-def _condition(condition: object, path: str) -> Iterator[Violation]:
+def _condition_violations(condition: object, path: str) -> Iterator[Violation]:
     match condition:
         case CapabilityCondition():
             yield from _words(condition.add, sorted(CAPABILITIES), f"{path}.add")
@@ -151,7 +154,7 @@ def _condition(condition: object, path: str) -> Iterator[Violation]:
                 condition.require_drop, ["ALL", *sorted(CAPABILITIES)], f"{path}.requireDrop", starred=False
             )
         case HostPortCondition():
-            yield from _ranges(condition.ports, f"{path}.ports")
+            yield from _range_violations(condition.ports, f"{path}.ports")
             yield from _words(condition.protocols, tuple(Protocol), f"{path}.protocols", starred=False)
         case IngressHostCondition():
             if not condition.domains:
@@ -167,7 +170,7 @@ def _condition(condition: object, path: str) -> Iterator[Violation]:
         case ResourceCondition():
             yield from _resources(condition, path)
         case EgressCondition():
-            yield from _ranges(condition.ports, f"{path}.ports")
+            yield from _range_violations(condition.ports, f"{path}.ports")
             for index, word in enumerate(condition.destinations):
                 if word != "*" and not is_host(word) and how_to_write(word):
                     remedy = "write a value such as 192.0.2.0/24, api.example.com, *.example.com, or * for all"
@@ -183,13 +186,14 @@ def _condition(condition: object, path: str) -> Iterator[Violation]:
 
 
 def _requires_nothing(condition: object) -> bool:
-    """Whether the condition lacks the requirements that it needs to have any effect."""
+    """Returns whether the condition lacks the requirements that it needs to have any effect."""
     if isinstance(condition, ResourceCondition | SecurityContextCondition):
         return condition == type(condition)(containers=condition.containers)
     return condition == NodeSelectorCondition()
 
 
 def _resources(condition: ResourceCondition, path: str) -> Iterator[Violation]:
+    """Checks the resource names and bounds of a resource condition."""
     yield from _words(condition.require_requests, RESOURCES, f"{path}.requireRequests", starred=False)
     yield from _words(condition.require_limits, RESOURCES, f"{path}.requireLimits", starred=False)
     for key in ("min_requests", "max_requests", "min_limits", "max_limits"):
@@ -203,24 +207,28 @@ def _resources(condition: ResourceCondition, path: str) -> Iterator[Violation]:
 
 
 def _context(condition: SecurityContextCondition, path: str) -> Iterator[Violation]:
-    yield from _ranges(condition.run_as_user, f"{path}.runAsUser")
-    yield from _ranges(condition.run_as_group, f"{path}.runAsGroup")
+    """Checks the ranges and names in a security context condition."""
+    yield from _range_violations(condition.run_as_user, f"{path}.runAsUser")
+    yield from _range_violations(condition.run_as_group, f"{path}.runAsGroup")
     yield from _words(condition.seccomp_types, SECCOMP_TYPES, f"{path}.seccompTypes")
     yield from _words(condition.app_armor_types, SECCOMP_TYPES, f"{path}.appArmorTypes")
     yield from _words(condition.runtime_classes, RUNTIME_CLASSES, f"{path}.runtimeClasses")
     if condition.se_linux is not None:
         yield from _lists(condition.se_linux, f"{path}.seLinux")
-        if not any(getattr(condition.se_linux, f.name) for f in dataclasses.fields(condition.se_linux)):
+        if not any(getattr(condition.se_linux, field.name) for field in dataclasses.fields(condition.se_linux)):
             yield Violation(f"{path}.seLinux", "the condition has no requirements", "set users, roles, types or levels")
 
 
 def _words(words: Sequence[str], known: Iterable[str], path: str, *, starred: bool = True) -> Iterator[Violation]:
-    """Each value must be known, or (with `starred`) be a pattern that matches at least one known value."""
+    """Yields a violation for each value that is neither known nor (with `starred`) a pattern that matches a known
+    one."""
     have = [str(word) for word in known]
     for index, word in enumerate(words):
         fits = word in have or (starred and "*" in word and (word == "*" or _could_match(word, have)))
         if not fits:
-            yield Violation(f"{path}[{index}]", f"{word[:80]!r} is not a known value", f"use {_or(have)}")
+            yield Violation(
+                f"{path}[{index}]", f"{word[:80]!r} is not a known value", f"use {_join_first_twelve(have)}"
+            )
 
 
 def _could_match(pattern: str, words: Iterable[str]) -> bool:
@@ -228,11 +236,11 @@ def _could_match(pattern: str, words: Iterable[str]) -> bool:
     return any(word.startswith(first) and word.endswith(last) for word in words)
 
 
-def _or(words: Sequence[str]) -> str:
+def _join_first_twelve(words: Sequence[str]) -> str:
     return ", ".join(words) if len(words) <= 12 else f"{', '.join(words[:12])}, ..."
 
 
-def _ranges(ranges: Iterable[str], path: str) -> Iterator[Violation]:
+def _range_violations(ranges: Iterable[str], path: str) -> Iterator[Violation]:
     for index, text in enumerate(ranges):
         try:
             parse_range(text)
@@ -246,7 +254,9 @@ def _lists(value: Any, path: str) -> Iterator[Violation]:
         items = getattr(value, field.name)
         here = f"{path}.{_camel(field.name)}"
         if isinstance(items, Mapping):
-            items = tuple(items.values()) if all(items.values()) else tuple(v or "*" for v in items.values())
+            items = (
+                tuple(items.values()) if all(items.values()) else tuple(pattern or "*" for pattern in items.values())
+            )
         if not isinstance(items, tuple):
             continue
         if len(items) > WORDS_MAX:
@@ -259,6 +269,7 @@ def _lists(value: Any, path: str) -> Iterator[Violation]:
 
 
 def _text(text: str, path: str) -> Iterator[Violation]:
+    """Yields a violation if the text is too long or contains NUL."""
     if len(text) > TEXT_MAX or "\0" in text:
         yield Violation(path, "the text is too long or contains a NUL character", f"use at most {TEXT_MAX} characters")
 

@@ -30,14 +30,14 @@ def rollout_violations(spec: WorkloadSpec) -> Iterator[Violation]:
     if rollout.on_delete and spec.ordinals is not None and spec.ordinals.partition:
         what = "every deleted replica gets the new version, so there is no partition"
         yield Violation(f"{path}.onDelete", what, "remove it, or ordinals.partition")
-    yield from _canary(rollout, path)
+    yield from _canary_violations(rollout, path)
     if rollout.restart_on_secret_change and spec.type in (WorkloadType.JOB, WorkloadType.CRON):
         what = "each run already starts with the current version of its secrets"
         yield Violation(f"{path}.restartOnSecretChange", what, "remove it")
 
 
 def too_few(spec: WorkloadSpec, replicas: int) -> str | None:
-    """Why the workload cannot have so few replicas, or None. Scaling to 0 is always allowed."""
+    """Returns why the workload cannot have so few replicas, or None. Scaling to 0 is always allowed."""
     least = spec.rollout.min_available
     if spec.type is WorkloadType.SYSTEM or not 0 < replicas < least:
         return None
@@ -45,6 +45,7 @@ def too_few(spec: WorkloadSpec, replicas: int) -> str | None:
 
 
 def _numbers(rollout: Rollout, path: str) -> Iterator[Violation]:
+    """Checks the bounds of a rollout's counts and durations."""
     for key, value in (
         ("maxSurge", rollout.max_surge),
         ("maxUnavailable", rollout.max_unavailable),
@@ -58,7 +59,7 @@ def _numbers(rollout: Rollout, path: str) -> Iterator[Violation]:
         yield Violation(f"{path}.progressDeadline", what, "raise progressDeadline or lower minReadySeconds")
 
 
-def _canary(rollout: Rollout, path: str) -> Iterator[Violation]:
+def _canary_violations(rollout: Rollout, path: str) -> Iterator[Violation]:
     steps = rollout.canary.steps if rollout.canary is not None else ()
     if rollout.strategy is RolloutStrategy.CANARY:
         if not steps:
@@ -75,6 +76,7 @@ def _canary(rollout: Rollout, path: str) -> Iterator[Violation]:
 
 
 def _step(step: CanaryStep, path: str, before: int) -> Iterator[Violation]:
+    """Checks a canary step's pause, and that its weight is a percentage greater than `before`."""
     if not 1 <= step.weight <= 100:
         remedy = "use a percentage from 1 to 100"
         yield Violation(f"{path}.weight", f"{step.weight} is out of range", remedy)

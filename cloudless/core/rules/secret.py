@@ -35,8 +35,8 @@ _HOW: Final = (
 def validate_secret(
     metadata: Metadata, type: str, data: Mapping[str, bytes], *, may_be_empty: bool = False
 ) -> tuple[Violation, ...]:
-    """All violations of a secret; empty if it is valid. `may_be_empty`: the caller knows that missing data is intended,
-    and not the result of writing back a secret that was read without its values."""
+    """Returns all violations of a secret; empty if it is valid. `may_be_empty`: the caller knows that missing data is
+    intended, and not the result of writing back a secret that was read without its values."""
     content = () if may_be_empty and type == OPAQUE and not data else _content(type, data)
     return (*validate_metadata(metadata, dotted=True), *_copies(metadata), *content)
 
@@ -52,12 +52,14 @@ def audience_violations(audiences: Sequence[str], path: str = "audiences") -> It
 
 
 def _copies(metadata: Metadata) -> Iterator[Violation]:
+    """Yields a violation for kubectl's last-applied annotation, which holds the values in plaintext."""
     if _KUBECTL_COPY in metadata.annotations:
         what = "this kubectl annotation contains the values in plaintext"
         yield Violation(f"metadata.annotations.{_KUBECTL_COPY}", what, "remove it")
 
 
 def _content(type: str, data: Mapping[str, bytes]) -> Iterator[Violation]:
+    """Checks a secret's type, size and keys."""
     if type != REGISTRY and type not in _KEYS_OF:
         what = f"the type {type[:80]!r} is not supported by this version" if type else "the type is missing"
         yield Violation("type", what, f"write one of {', '.join((*_KEYS_OF, REGISTRY))}")
@@ -81,6 +83,7 @@ def _content(type: str, data: Mapping[str, bytes]) -> Iterator[Violation]:
 
 
 def _registry(data: Mapping[str, bytes]) -> Iterator[Violation]:
+    """Checks that the data is a usable registry credential."""
     for key in sorted(_REGISTRY_KEYS & set(data)):
         if any(byte < 0x20 or byte == 0x7F for byte in data[key]):
             yield Violation(f"data.{key}", "it has a line break or another control character", "write it on one line")

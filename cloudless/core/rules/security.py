@@ -100,12 +100,12 @@ SYSCTLS: Final = {
 
 
 def is_profile_name(name: str) -> bool:
-    """Whether this is a valid profile name: a plain file name, without a directory."""
+    """Returns whether this is a valid profile name: a plain file name, without a directory."""
     return _PROFILE_NAME.fullmatch(name) is not None
 
 
 def sysctl_namespace(name: str) -> str | None:
-    """The sysctl's namespace, ipc or network; None if a workload may not change the sysctl. One that is not in
+    """Returns the sysctl's namespace, ipc or network; None if a workload may not change the sysctl. One that is not in
     `SYSCTLS` needs a host grant."""
     if name not in SYSCTLS and _GRANTED_SYSCTL.fullmatch(name):
         return "network" if name.startswith("net.") else "ipc"
@@ -113,9 +113,11 @@ def sysctl_namespace(name: str) -> str | None:
 
 
 def granted_sysctls(spec: WorkloadSpec) -> list[str]:
-    """The sysctls of the spec that need a host grant."""
-    contexts = filter(None, (spec.security_context, *(each.security_context for each in all_containers(spec))))
-    return [each.name for context in contexts for each in context.sysctls if each.name not in SYSCTLS]
+    """Returns the names of the spec's sysctls that need a host grant."""
+    contexts = filter(
+        None, (spec.security_context, *(container.security_context for container in all_containers(spec)))
+    )
+    return [sysctl.name for context in contexts for sysctl in context.sysctls if sysctl.name not in SYSCTLS]
 
 
 def merged(workload: SecurityContext | None, container: SecurityContext | None) -> SecurityContext:
@@ -129,8 +131,8 @@ def merged(workload: SecurityContext | None, container: SecurityContext | None) 
 
 
 def displaced_by(context: SecurityContext) -> dict[str, Any]:
-    """The workload's fields that a container's context unsets: a user or group name displaces the numeric id, and vice
-    versa."""
+    """Returns the workload's fields that a container's context unsets: a user or group name displaces the numeric id,
+    and vice versa."""
     found: dict[str, Any] = {}
     for name, number in (("user", "run_as_user"), ("group", "run_as_group")):
         if getattr(context, name):
@@ -141,8 +143,8 @@ def displaced_by(context: SecurityContext) -> dict[str, Any]:
 
 
 def reaches_out(spec: WorkloadSpec) -> str:
-    """The first setting that gives a replica access beyond its containers and so needs the device owner's consent, as
-    spelled in the manifest; empty if there is none. Capabilities within a user namespace do not count."""
+    """Returns the first setting that gives a replica access beyond its containers and so needs the node owner's
+    consent, as spelled in the manifest; empty if there is none. Capabilities within a user namespace do not count."""
     for container in all_containers(spec):
         if spec.security_context is None and container.security_context is None:
             continue  # the common case, on a hot path of the agent
@@ -165,12 +167,12 @@ def reaches_out(spec: WorkloadSpec) -> str:
 
 
 def replica_violations(spec: WorkloadSpec) -> Iterator[Violation]:
-    """Violations of the security settings that a replica's containers share: the network and the user namespace."""
+    """Checks the security settings that a replica's containers share: the network, process and user namespaces."""
     own = spec.security_context or SecurityContext()
     if own.host_users is False:
-        yield from _with_own_users(own, "spec.securityContext")
+        yield from _user_namespace_violations(own, "spec.securityContext")
     if spec.share_process_namespace:
-        yield from _with_shared_processes(spec)
+        yield from _shared_process_violations(spec)
     for path, container in containers_by_path(spec):
         if own.host_network:
             for number, port in enumerate(container.ports):
@@ -192,7 +194,7 @@ def replica_violations(spec: WorkloadSpec) -> Iterator[Violation]:
                 remedy = f"set it in spec.securityContext.{key}"
                 yield Violation(f"{here}.{key}", f"the containers of a replica share their {what}", remedy)
         if own.host_users is False:
-            yield from _with_own_users(context, here)
+            yield from _user_namespace_violations(context, here)
         if own.host_network:
             for number, sysctl in enumerate(context.sysctls):
                 if sysctl_namespace(sysctl.name) == "network":
@@ -200,20 +202,20 @@ def replica_violations(spec: WorkloadSpec) -> Iterator[Violation]:
                     yield Violation(f"{here}.sysctls[{number}].name", what, "remove it")
 
 
-def _with_shared_processes(spec: WorkloadSpec) -> Iterator[Violation]:
-    contexts = [merged(spec.security_context, each.security_context) for each in all_containers(spec)]
+def _shared_process_violations(spec: WorkloadSpec) -> Iterator[Violation]:
+    contexts = [merged(spec.security_context, container.security_context) for container in all_containers(spec)]
     for what, asked in (
-        ("a process or a module", any(each.process or each.module for each in all_containers(spec))),
-        ("hostPID", any(each.host_pid for each in contexts)),
-        ("hostUsers: false", any(each.host_users is False for each in contexts)),
-        ("its runtime class", any(each.runtime_class_name not in ("", "runc", "crun") for each in contexts)),
+        ("a process or a module", any(container.process or container.module for container in all_containers(spec))),
+        ("hostPID", any(context.host_pid for context in contexts)),
+        ("hostUsers: false", any(context.host_users is False for context in contexts)),
+        ("its runtime class", any(context.runtime_class_name not in ("", "runc", "crun") for context in contexts)),
     ):
         if asked:
             yield Violation("spec.shareProcessNamespace", f"it cannot be combined with {what}", "remove one of the two")
 
 
-def _with_own_users(context: SecurityContext, path: str) -> Iterator[Violation]:
-    """The settings that conflict with `hostUsers: false`."""
+def _user_namespace_violations(context: SecurityContext, path: str) -> Iterator[Violation]:
+    """Yields a violation for each setting that conflicts with `hostUsers: false`."""
     for key, asked in (
         ("privileged", context.privileged),
         ("hostNetwork", context.host_network),
@@ -232,11 +234,12 @@ def _with_own_users(context: SecurityContext, path: str) -> Iterator[Violation]:
 
 
 def runtime_class_feature(name: str) -> str:
-    """The feature by which a node reports support for a class of `CONTAINER_CLASSES`."""
+    """Returns the feature by which a node reports support for a class of `CONTAINER_CLASSES`."""
     return f"containerd.runtime-class-{name}"
 
 
 def confinement_violations(context: SecurityContext, path: str) -> Iterator[Violation]:
+    """Checks a context's seccomp and AppArmor profiles, SELinux options and sysctls."""
     for key, profile, types in (
         ("seccompProfile", context.seccomp_profile, SECCOMP_TYPES),
         ("appArmorProfile", context.app_armor_profile, APP_ARMOR_TYPES),
@@ -244,7 +247,7 @@ def confinement_violations(context: SecurityContext, path: str) -> Iterator[Viol
         if profile is not None:
             yield from _profile(profile, types, f"{path}.{key}")
     if context.se_linux_options is not None:
-        yield from _selinux(context.se_linux_options, f"{path}.seLinuxOptions")
+        yield from _selinux_violations(context.se_linux_options, f"{path}.seLinuxOptions")
     yield from at_most(SYSCTLS_MAX, "sysctls", context.sysctls, f"{path}.sysctls")
     seen: dict[str, int] = {}
     for index, sysctl in enumerate(context.sysctls):
@@ -253,15 +256,17 @@ def confinement_violations(context: SecurityContext, path: str) -> Iterator[Viol
             first = f"{path}.sysctls[{seen[sysctl.name]}]"
             yield Violation(f"{here}.name", f"{sysctl.name!r:.80} is already set by {first}", "remove one of the two")
         seen.setdefault(sysctl.name, index)
-        yield from _sysctl(sysctl, context, here)
+        yield from _sysctl_violations(sysctl, context, here)
 
 
 def outside_violations(container: Container, context: SecurityContext, path: str) -> Iterator[Violation]:
-    """Yields a violation for each setting of `context` that the container's process or module refuses."""
+    """Yields a violation for each setting of the context that a process or module does not support. Processes and
+    modules have their own confinement, and use the machine's kernel settings."""
     return runtime_violations(context, path, [container])
 
 
 def _profile(profile: SecurityProfile, types: tuple[str, ...], path: str) -> Iterator[Violation]:
+    """Checks a seccomp or AppArmor profile's type and path."""
     words = f"{', '.join(types[:-1])} or {types[-1]}"
     if not profile.type:
         yield Violation(f"{path}.type", "a profile needs a type", f"use {words}")
@@ -279,7 +284,7 @@ def _profile(profile: SecurityProfile, types: tuple[str, ...], path: str) -> Ite
         yield Violation(f"{path}.path", "a path requires the type Localhost", "remove it, or set the type")
 
 
-def _selinux(options: SELinuxOptions, path: str) -> Iterator[Violation]:
+def _selinux_violations(options: SELinuxOptions, path: str) -> Iterator[Violation]:
     for key in ("user", "role", "type"):
         value = getattr(options, key)
         if value and _SELINUX_PART.fullmatch(value) is None:
@@ -288,7 +293,7 @@ def _selinux(options: SELinuxOptions, path: str) -> Iterator[Violation]:
         yield Violation(f"{path}.level", f"{options.level[:80]!r} is not a level", "write a level such as s0:c1,c2")
 
 
-def _sysctl(sysctl: Sysctl, context: SecurityContext, path: str) -> Iterator[Violation]:
+def _sysctl_violations(sysctl: Sysctl, context: SecurityContext, path: str) -> Iterator[Violation]:
     space = sysctl_namespace(sysctl.name)
     if space is None:
         what = f"{sysctl.name[:80]!r} is not an allowed sysctl" if sysctl.name else "a name is required"

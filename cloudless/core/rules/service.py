@@ -38,7 +38,7 @@ _PORT_MAX: Final = 65_535
 
 
 def with_defaults(spec: ServiceSpec) -> ServiceSpec:
-    """The spec with its defaults: TCP, the same port at the replica, no affinity, a weight of 1."""
+    """Returns the spec with its defaults: TCP, the same port at the replica, no affinity, a weight of 1."""
     return replace(
         spec,
         ports=tuple(
@@ -46,7 +46,9 @@ def with_defaults(spec: ServiceSpec) -> ServiceSpec:
             for port in spec.ports
         ),
         session_affinity=spec.session_affinity or SessionAffinity.NONE,
-        backends=tuple(replace(each, weight=1 if each.weight is None else each.weight) for each in spec.backends),
+        backends=tuple(
+            replace(backend, weight=1 if backend.weight is None else backend.weight) for backend in spec.backends
+        ),
     )
 
 
@@ -55,13 +57,14 @@ def validate_service(metadata: Metadata, spec: ServiceSpec) -> tuple[Violation, 
 
 
 def _spec(spec: ServiceSpec) -> Iterator[Violation]:
+    """Yields all violations of a service's spec."""
     yield from _aliases(spec.aliases, "spec.aliases")
     if spec.in_app is not None:
-        yield from _in_app(spec.in_app)
+        yield from _in_app_violations(spec.in_app)
     if spec.external_name:
-        yield from _external_name(spec)
+        yield from _external_name_violations(spec)
     elif not spec.backends:
-        yield from _whose(ServiceBackend(spec.workload, spec.selector), "spec", "the service")
+        yield from _selection_violations(ServiceBackend(spec.workload, spec.selector), "spec", "the service")
     elif spec.selector or spec.workload:
         remedy = "move it into backends"
         yield Violation("spec.backends", "a service has backends, or a selector or workload, not both", remedy)
@@ -99,7 +102,7 @@ def _spec(spec: ServiceSpec) -> Iterator[Violation]:
         yield Violation("spec.ports", "a headless service cannot have node ports", remedy)
 
 
-def _in_app(in_app: ServiceInApp) -> Iterator[Violation]:
+def _in_app_violations(in_app: ServiceInApp) -> Iterator[Violation]:
     yield from _aliases(in_app.aliases, "spec.inApp.aliases")
     yield from _aliases(in_app.reserved, "spec.inApp.reserved", RESERVED_MAX)
     if (count := len(in_app.networks)) > NETWORKS_MAX:
@@ -115,6 +118,7 @@ def _in_app(in_app: ServiceInApp) -> Iterator[Violation]:
 
 
 def _aliases(aliases: tuple[str, ...], path: str, count_max: int = ALIASES_MAX) -> Iterator[Violation]:
+    """Checks the number and syntax of DNS aliases."""
     if len(aliases) > count_max:
         yield Violation(path, f"{len(aliases)} aliases are too many", f"use at most {count_max}")
         return
@@ -124,7 +128,7 @@ def _aliases(aliases: tuple[str, ...], path: str, count_max: int = ALIASES_MAX) 
             yield Violation(f"{path}[{index}]", f"{alias[:80]!r} is not a DNS name", remedy)
 
 
-def _external_name(spec: ServiceSpec) -> Iterator[Violation]:
+def _external_name_violations(spec: ServiceSpec) -> Iterator[Violation]:
     name = spec.external_name
     if parse_address(name) is not None:
         remedy = "write backends: [{addresses: [ADDRESS]}] instead"
@@ -148,7 +152,8 @@ def _external_name(spec: ServiceSpec) -> Iterator[Violation]:
         yield Violation(f"spec.{key}", "a service with an externalName is only a DNS alias", remedy)
 
 
-def _whose(backend: ServiceBackend, path: str, what: str) -> Iterator[Violation]:
+def _selection_violations(backend: ServiceBackend, path: str, what: str) -> Iterator[Violation]:
+    """Checks that a backend selects its endpoints in exactly one way. `what` names it in the messages."""
     if backend.addresses and (backend.selector or backend.workload):
         remedy = "use a separate backend for each"
         yield Violation(f"{path}.addresses", f"{what} has addresses or replicas, not both", remedy)
@@ -165,6 +170,7 @@ def _whose(backend: ServiceBackend, path: str, what: str) -> Iterator[Violation]
 
 
 def _backends(spec: ServiceSpec) -> Iterator[Violation]:
+    """Checks the number, selection, weights and addresses of a service's backends."""
     if len(spec.backends) > BACKENDS_MAX:
         yield Violation("spec.backends", f"{len(spec.backends)} are too many", f"use at most {BACKENDS_MAX}")
         return
@@ -173,14 +179,14 @@ def _backends(spec: ServiceSpec) -> Iterator[Violation]:
         yield Violation("spec.backends", "a headless service does no load balancing", remedy)
     for index, backend in enumerate(spec.backends):
         path = f"spec.backends[{index}]"
-        yield from _whose(backend, path, "the backend")
+        yield from _selection_violations(backend, path, "the backend")
         if backend.weight is not None:
             yield from bounded(backend.weight, f"{path}.weight", lowest=0, highest=WEIGHT_MAX)
     yield from _outside(spec)
 
 
 def _outside(spec: ServiceSpec) -> Iterator[Violation]:
-    """Violations that concern addresses outside the fabric."""
+    """Checks the backends' addresses outside the fabric, and that the ports suit them."""
     given = [
         (address, f"spec.backends[{at}].addresses[{number}]")
         for at, backend in enumerate(spec.backends)
@@ -206,12 +212,14 @@ def _outside(spec: ServiceSpec) -> Iterator[Violation]:
 
 
 def _allowed(spec: ServiceSpec) -> Iterator[Violation]:
+    """Checks `allowFrom`."""
     if spec.allow_from and not spec.ports:
         yield Violation("spec.allowFrom", "it has no effect without ports", "write ports: [{port: 80}]")
     yield from _namespaces(spec.allow_from, "spec.allowFrom")
 
 
 def _namespaces(namespaces: tuple[str, ...], path: str) -> Iterator[Violation]:
+    """Checks a list of namespace names, which may include the wildcard."""
     if len(namespaces) > ALLOWED_MAX:
         remedy = f"use at most {ALLOWED_MAX}, or {EVERYBODY!r}"
         yield Violation(path, f"{len(namespaces)} namespaces are too many", remedy)
@@ -222,6 +230,7 @@ def _namespaces(namespaces: tuple[str, ...], path: str) -> Iterator[Violation]:
 
 
 def _ports(ports: tuple[ServicePort, ...]) -> Iterator[Violation]:
+    """Checks the names, numbers, targets and node ports of a service's ports."""
     names: set[str] = set()
     numbers: set[tuple[Protocol, int]] = set()
     node_ports: dict[tuple[Protocol, int], list[str]] = {}
@@ -252,10 +261,10 @@ def _ports(ports: tuple[ServicePort, ...]) -> Iterator[Violation]:
                 what = f"{outer[0]} port {outer[1]} is already listed"
                 yield Violation(f"{path}.nodePort", what, "choose another one")
             others.append(port.node_address)
-        yield from _node_address(port, path)
+        yield from _node_address_violations(port, path)
 
 
-def _node_address(port: ServicePort, path: str) -> Iterator[Violation]:
+def _node_address_violations(port: ServicePort, path: str) -> Iterator[Violation]:
     for key, given in (("nodeAddress", port.node_address), ("nodeOnly", port.node_only)):
         if given and not port.is_published:
             yield Violation(f"{path}.{key}", f"{key} needs a node port", "add nodePort, or autoNodePort: true")
@@ -271,6 +280,7 @@ def _node_address(port: ServicePort, path: str) -> Iterator[Violation]:
 
 
 def _target(text: str, path: str) -> Iterator[Violation]:
+    """Checks that a target port is a valid number or name."""
     if text.isascii() and text.isdigit():
         # Skip the conversion of a number that is too long for a port.
         yield from bounded(int(text) if len(text) < 8 else -1, path, lowest=1, highest=_PORT_MAX)

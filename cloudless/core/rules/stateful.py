@@ -34,7 +34,9 @@ def ordinal_count_violations(spec: WorkloadSpec, replicas: int, path: str) -> It
 
 
 def stateful_violations(spec: WorkloadSpec) -> Iterator[Violation]:
-    persistent = {index: v.persistent for index, v in enumerate(spec.volumes) if v.persistent is not None}
+    persistent = {
+        index: volume.persistent for index, volume in enumerate(spec.volumes) if volume.persistent is not None
+    }
     for index, source in persistent.items():
         path = f"spec.volumes[{index}].persistent"
         if spec.type is WorkloadType.SYSTEM:
@@ -61,7 +63,7 @@ def stateful_violations(spec: WorkloadSpec) -> Iterator[Violation]:
 
 
 def ordinal_name_violations(name: str, spec: WorkloadSpec) -> Iterator[Violation]:
-    """WORKLOAD-ORDINAL must stay a valid host name at any number of replicas."""
+    """Checks that WORKLOAD-ORDINAL stays a valid host name at any number of replicas."""
     if has_ordinals(spec):
         count = spec.ordinals.start + REPLICAS_MAX if spec.ordinals is not None else COMPLETIONS_MAX
         longest = NAME_LENGTH_MAX - len(f"-{count - 1}")

@@ -12,11 +12,12 @@ from cloudless.core.violations import Violation, duration
 
 
 def termination_violations(termination: Termination, containers: Sequence[Container], path: str) -> Iterator[Violation]:
-    """A hook has exactly one kind. A sleep counts against the grace period, so it must leave time to exit."""
+    """Checks the grace period and the pre-stop hook, which has exactly one kind. A sleep counts against the grace
+    period, so it must leave time to exit."""
     yield from duration(termination.grace_period_ms, f"{path}.gracePeriod")
     hook = termination.pre_stop
     if hook is not None:
-        yield from _pre_stop(hook, containers, f"{path}.preStop")
+        yield from _pre_stop_violations(hook, containers, f"{path}.preStop")
         grace_ms = termination.grace_period_ms or TERMINATION.grace_period_ms
         if hook.sleep_ms >= grace_ms > 0:
             what = (
@@ -25,8 +26,8 @@ def termination_violations(termination: Termination, containers: Sequence[Contai
             yield Violation(f"{path}.preStop.sleep", what, "shorten it or raise termination.gracePeriod")
 
 
-def _pre_stop(hook: PreStop, containers: Sequence[Container], path: str) -> Iterator[Violation]:
-    kinds = [key for key in ("exec", "http") if getattr(hook, key) is not None] + ["sleep"] * bool(hook.sleep_ms)
+def _pre_stop_violations(hook: PreStop, containers: Sequence[Container], path: str) -> Iterator[Violation]:
+    kinds = [key for key in ("exec", "http") if getattr(hook, key) is not None] + (["sleep"] if hook.sleep_ms else [])
     if len(kinds) != 1:
         what = f"a hook has one kind, not {' and '.join(kinds)}" if kinds else "a hook needs a kind"
         yield Violation(path, what, "give exactly one of exec, http and sleep")

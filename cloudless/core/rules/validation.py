@@ -64,12 +64,12 @@ _VALUE_REMEDY: Final = "use at most 63 letters, digits, -, _ and ., with a lette
 
 
 def validate(metadata: Metadata, spec: WorkloadSpec) -> tuple[Violation, ...]:
-    """All violations of a workload, in manifest order; empty if it is valid."""
+    """Returns all violations of a workload, in manifest order; empty if it is valid."""
     return validate_metadata(metadata) + tuple(ordinal_name_violations(metadata.name, spec)) + validate_spec(spec)
 
 
 def validate_metadata(metadata: Metadata, *, dotted: bool = False) -> tuple[Violation, ...]:
-    """The part of `validate` that is about the metadata. `dotted`: the name may be a DNS name, not only a label."""
+    """Returns the violations of the metadata. `dotted`: the name may be a DNS name, not only a label."""
     found = () if dotted and is_dns_name(metadata.name) else validate_name(metadata.name, "metadata.name")
     if found and dotted:
         found = (Violation(found[0].path, found[0].message, _DOTTED_REMEDY),)
@@ -84,7 +84,7 @@ def validate_spec(spec: WorkloadSpec) -> tuple[Violation, ...]:
 
 
 def validate_name(text: str, path: str) -> tuple[Violation, ...]:
-    """Violations of a name that must be a DNS label: of workloads, namespaces, nodes and users."""
+    """Returns the violations of a name that must be a DNS label: of workloads, namespaces, nodes and users."""
     if is_dns_label(text):
         return ()
     what = f"{text[:80]!r} is not a valid name" if text else "a name is required"
@@ -92,7 +92,7 @@ def validate_name(text: str, path: str) -> tuple[Violation, ...]:
 
 
 def validate_labels(labels: Mapping[str, str], path: str) -> tuple[Violation, ...]:
-    """Violations of a map of labels: keys `[prefix/]name`, values of at most 63 characters."""
+    """Returns the violations of a map of labels: keys are `[prefix/]name`, values have at most 63 characters."""
     found = []
     if len(labels) > LABELS_MAX:
         found.append(Violation(path, f"{len(labels)} labels are too many", f"use at most {LABELS_MAX}"))
@@ -105,12 +105,12 @@ def validate_labels(labels: Mapping[str, str], path: str) -> tuple[Violation, ..
 
 
 def validate_replicas(replicas: int, path: str = "spec.replicas") -> tuple[Violation, ...]:
-    """Violations of a number of replicas, as in a scale request."""
+    """Returns the violations of a number of replicas, as in a scale request."""
     return tuple(bounded(replicas, path, lowest=0, highest=REPLICAS_MAX))
 
 
 def validate_scale(spec: WorkloadSpec, replicas: int) -> tuple[Violation, ...]:
-    """Violations of a scale request, after which the workload's spec must still be valid."""
+    """Returns the violations of a scale request, after which the workload's spec must still be valid."""
     if (what := too_few(spec, replicas)) is None:
         return tuple(ordinal_count_violations(spec, replicas, "replicas"))
     least = spec.rollout.min_available
@@ -120,6 +120,7 @@ def validate_scale(spec: WorkloadSpec, replicas: int) -> tuple[Violation, ...]:
 
 
 def _annotations(metadata: Metadata) -> Iterator[Violation]:
+    """Checks the keys and total length of the annotations, and the values of those that the fabric interprets."""
     for key in metadata.annotations:
         if not is_label_key(key):
             path = f"metadata.annotations.{key}"
@@ -131,6 +132,7 @@ def _annotations(metadata: Metadata) -> Iterator[Violation]:
 
 
 def _spec(spec: WorkloadSpec) -> Iterator[Violation]:
+    """Yields all violations of a workload's spec."""
     yield from job_violations(spec)
     yield from validate_replicas(spec.replicas)
     yield from bounded(spec.priority, "spec.priority", lowest=0, highest=PRIORITY_MAX)
@@ -155,7 +157,7 @@ def _spec(spec: WorkloadSpec) -> Iterator[Violation]:
     yield from downward_violations(spec)
     yield from pull_secret_violations(spec.image_pull_secrets, "spec.imagePullSecrets")
     yield from _placement(spec.placement)
-    yield from _restart_policy(spec.restart_policy)
+    yield from _restart_policy_violations(spec.restart_policy)
     yield from rollout_violations(spec)
     yield from stateful_violations(spec)
     if spec.disruption.offline_grace_ms != AUTO:
@@ -170,6 +172,7 @@ def _spec(spec: WorkloadSpec) -> Iterator[Violation]:
 
 
 def _placement(placement: Placement) -> Iterator[Violation]:
+    """Yields all violations of `spec.placement`."""
     path = "spec.placement"
     for field in ("regions", "zones"):
         yield from _names(getattr(placement, field), f"{path}.{field}")
@@ -183,7 +186,7 @@ def _placement(placement: Placement) -> Iterator[Violation]:
     for key, items in terms:
         yield from at_most(TERMS_MAX, "terms", items, f"{path}.{key}")
     for index, toleration in enumerate(placement.tolerations):
-        yield from _toleration(toleration, f"{path}.tolerations[{index}]")
+        yield from _toleration_violations(toleration, f"{path}.tolerations[{index}]")
     for index, wish in enumerate(placement.affinity):
         yield from _neighbours(wish, f"{path}.affinity[{index}]")
     for index, term in enumerate(placement.anti_affinity):
@@ -193,6 +196,7 @@ def _placement(placement: Placement) -> Iterator[Violation]:
 
 
 def _names(names: Sequence[str], path: str) -> Iterator[Violation]:
+    """Checks a list of region or zone names."""
     yield from at_most(TERMS_MAX, "names", names, path)
     seen: dict[str, int] = {}
     for index, name in enumerate(names):
@@ -203,7 +207,7 @@ def _names(names: Sequence[str], path: str) -> Iterator[Violation]:
         seen.setdefault(name, index)
 
 
-def _toleration(toleration: Toleration, path: str) -> Iterator[Violation]:
+def _toleration_violations(toleration: Toleration, path: str) -> Iterator[Violation]:
     if toleration.operator not in ("", "Equal", "Exists"):
         what = f"{toleration.operator[:80]!r} is not an operator"
         yield Violation(f"{path}.operator", what, "use Equal or Exists")
@@ -218,24 +222,26 @@ def _toleration(toleration: Toleration, path: str) -> Iterator[Violation]:
         yield Violation(f"{path}.value", f"{toleration.value[:80]!r} is not a valid taint value", _VALUE_REMEDY)
 
 
-def _topology_key(key: str, path: str) -> Iterator[Violation]:
+def _topology_key_violations(key: str, path: str) -> Iterator[Violation]:
     if key not in TOPOLOGY_WORDS and not is_label_key(key):
         what = f"{key[:80]!r} is not a topology key" if key else "a topology key is required"
         yield Violation(path, what, "use node, zone, region or a node label's key")
 
 
 def _neighbours(term: Affinity | AntiAffinity, path: str) -> Iterator[Violation]:
+    """Checks the workload name and topology key of an affinity or anti-affinity term."""
     if term.workload:
         yield from validate_name(term.workload, f"{path}.workload")
     if term.topology_key:
-        yield from _topology_key(term.topology_key, f"{path}.topologyKey")
+        yield from _topology_key_violations(term.topology_key, f"{path}.topologyKey")
 
 
 def _spread(spread: Sequence[SpreadConstraint], path: str) -> Iterator[Violation]:
+    """Checks the topology keys and skews of spread constraints."""
     seen: dict[str, int] = {}
     for index, term in enumerate(spread):
         here = f"{path}[{index}]"
-        yield from _topology_key(term.topology_key, f"{here}.topologyKey")
+        yield from _topology_key_violations(term.topology_key, f"{here}.topologyKey")
         if term.topology_key in seen:
             what = f"{term.topology_key!r} is already used by {path}[{seen[term.topology_key]}]"
             yield Violation(f"{here}.topologyKey", what, "remove one of the two")
@@ -244,7 +250,7 @@ def _spread(spread: Sequence[SpreadConstraint], path: str) -> Iterator[Violation
         yield from bounded(term.max_skew, f"{here}.maxSkew", lowest=0, highest=REPLICAS_MAX)
 
 
-def _restart_policy(policy: RestartPolicy) -> Iterator[Violation]:
+def _restart_policy_violations(policy: RestartPolicy) -> Iterator[Violation]:
     path = "spec.restartPolicy"
     yield from bounded(policy.max_retries, f"{path}.maxRetries", lowest=NO_RETRIES, highest=1_000_000)
     yield from duration(policy.backoff.initial_ms, f"{path}.backoff.initial")

@@ -48,12 +48,12 @@ _KINDS: Final = {
 
 
 def is_file_name(name: str) -> bool:
-    """Whether this is a valid name for a volume's file or a secret's key."""
+    """Returns whether this is a valid name for a volume's file or a secret's key."""
     return is_key(name)
 
 
 def mount_target(path: str) -> str:
-    """An absolute mount path without repeated or trailing slashes and `.`."""
+    """Normalizes an absolute mount path, removing `.` and repeated or trailing slashes."""
     return "/" + "/".join(path_parts(path))
 
 
@@ -63,8 +63,8 @@ def root_mount(container: Container) -> VolumeMount | None:
 
 
 def volume_mount_problem(path: str, *, is_host_path: bool = True) -> str:
-    """Why a manifest cannot mount a volume there; empty if it can. Unlike an image, a manifest may mount within /dev.
-    It may also mount a host path at /dev and in /sys."""
+    """Returns why a manifest cannot mount a volume there; empty if it can. Unlike an image, a manifest may mount within
+    /dev. It may also mount a host path at /dev and in /sys."""
     if not path.startswith("/"):
         return "is not absolute"
     target = mount_target(path)
@@ -74,7 +74,7 @@ def volume_mount_problem(path: str, *, is_host_path: bool = True) -> str:
 
 
 def mount_path_problem(path: str) -> str:
-    """Why nothing can be mounted there; empty if the path is allowed."""
+    """Returns why nothing can be mounted there; empty if the path is allowed."""
     if not path.startswith("/"):
         return "is not absolute"
     if len(path) > MOUNT_PATH_LENGTH_MAX or "\0" in path:
@@ -84,7 +84,7 @@ def mount_path_problem(path: str) -> str:
         return "is the root directory"
     if any(part in ("", ".", "..") for part in parts):
         return "is not normalized"
-    if any(path == own or path.startswith(own + "/") for own in _KERNEL):
+    if any(path == reserved or path.startswith(reserved + "/") for reserved in _KERNEL):
         return _RESERVED
     return ""
 
@@ -110,7 +110,7 @@ def volumes_violations(spec: WorkloadSpec, path: str) -> Iterator[Violation]:
         yield from _kind(volume, one)
         yield from file_volume_violations(volume, one, containers=containers)
         if volume.persistent is not None:
-            yield from _persistent(volume.persistent, spec, by_name, f"{one}.persistent")
+            yield from _persistent_violations(volume.persistent, spec, by_name, f"{one}.persistent")
     yield from _size(spec.shm_size_bytes, f"{path}.shmSize")
     if spec.shm_size_bytes and spec.security_context is not None and spec.security_context.host_ipc:
         yield Violation(f"{path}.shmSize", "with hostIPC, /dev/shm is the node's", "remove one of the two")
@@ -119,10 +119,12 @@ def volumes_violations(spec: WorkloadSpec, path: str) -> Iterator[Violation]:
             one = f"{path}{place.removeprefix('spec')}.volumeMounts[{index}]"
             yield from _mounted(mount, by_name, one, volumes=here)
             if (container.process or container.module) and mount.name in by_name:
-                yield from _without_image(container, mount, by_name[mount.name], one)
+                yield from _process_or_module_mount_violations(container, mount, by_name[mount.name], one)
 
 
-def _without_image(container: Container, mount: VolumeMount, volume: Volume, path: str) -> Iterator[Violation]:
+def _process_or_module_mount_violations(
+    container: Container, mount: VolumeMount, volume: Volume, path: str
+) -> Iterator[Violation]:
     have = "a process" if container.process else "a module"
     if container.module and volume.secret is None:
         yield Violation(path, "a module can mount only secret volumes", "leave it out, or use only an image")
@@ -141,6 +143,7 @@ def _without_image(container: Container, mount: VolumeMount, volume: Volume, pat
 
 
 def _beyond_a_process(mount: VolumeMount, volume: Volume) -> str:
+    """Describes the first feature of the mount that a process does not support; empty if there is none."""
     ephemeral = volume.ephemeral or EphemeralVolume()
     asked = {
         "a persistent volume": volume.persistent,
@@ -153,12 +156,14 @@ def _beyond_a_process(mount: VolumeMount, volume: Volume) -> str:
 
 
 def _overlaps(mount: VolumeMount, container: Container) -> bool:
+    """Returns whether the mount lies within another mount of the container, or contains one."""
     own = f"{mount_target(mount.mount_path)}/"
-    others = (f"{mount_target(each.mount_path)}/" for each in container.volume_mounts)
-    return any(each != own and (each.startswith(own) or own.startswith(each)) for each in others)
+    others = (f"{mount_target(other.mount_path)}/" for other in container.volume_mounts)
+    return any(other != own and (other.startswith(own) or own.startswith(other)) for other in others)
 
 
 def _mounted(mount: VolumeMount, by_name: Mapping[str, Volume], path: str, *, volumes: str) -> Iterator[Violation]:
+    """Checks a mount against the volume that it names, which must exist."""
     volume, target = by_name.get(mount.name), mount_target(mount.mount_path)
     if volume is None:
         if mount.name:
@@ -177,6 +182,7 @@ def _mounted(mount: VolumeMount, by_name: Mapping[str, Volume], path: str, *, vo
 
 
 def _kind(volume: Volume, path: str) -> Iterator[Violation]:
+    """Checks that a volume has exactly one kind, and the settings of an ephemeral one."""
     kinds = [key for key, attribute in _KINDS.items() if getattr(volume, attribute) is not None]
     if len(kinds) != 1:
         what = f"a volume has one kind, not {' and '.join(kinds)}" if kinds else "a volume needs a kind"
@@ -189,7 +195,7 @@ def _kind(volume: Volume, path: str) -> Iterator[Violation]:
             yield Violation(f"{path}.ephemeral.mode", what, "remove one of the two")
 
 
-def _persistent(
+def _persistent_violations(
     source: PersistentVolumeSource, spec: WorkloadSpec, by_name: Mapping[str, Volume], path: str
 ) -> Iterator[Violation]:
     if bool(source.name) == (source.per_replica is not None):
@@ -238,6 +244,7 @@ def mounts_violations(container: Container, path: str) -> Iterator[Violation]:
 
 
 def _size(size_bytes: int, path: str) -> Iterator[Violation]:
+    """Checks that a size limit is unset or within bounds."""
     if size_bytes < 0:
         yield Violation(path, "an amount cannot be negative", "leave it out or raise it")
     elif 0 < size_bytes < SIZE_LIMIT_BYTES_MIN:

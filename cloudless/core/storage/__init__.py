@@ -1,1 +1,1 @@
-"""Definitions that coordinators and nodes share for buckets, chunks and volume tasks."""
+"""Holds the definitions that coordinators and nodes share for buckets, chunks and volume tasks."""

@@ -1,4 +1,4 @@
-"""The names by which buckets are reached, and the rules for a workload's `spec.bucket`."""
+"""Defines the names by which buckets are reached, and validates a workload's `spec.bucket`."""
 
 from __future__ import annotations
 
@@ -30,12 +30,12 @@ _RESERVED_SUFFIXES: Final = ("-s3alias", "--ol-s3", ".mrap", "--x-s3", "--table-
 
 
 def is_internal(name: str) -> bool:
-    """Whether the name is reserved for a bucket that holds the snapshots of a volume."""
+    """Returns whether the name is reserved for a bucket that holds the snapshots of a volume."""
     return _INTERNAL.fullmatch(name) is not None
 
 
 def validate_bucket_name(name: str, path: str) -> Iterator[Violation]:
-    """The rules of Amazon S3."""
+    """Checks a bucket name against the rules of Amazon S3, and against the names reserved for volume snapshots."""
     if not 3 <= len(name) <= 63 or not _NAME.fullmatch(name) or _ADDRESS.fullmatch(name):
         yield Violation(
             path,

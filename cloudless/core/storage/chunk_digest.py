@@ -1,4 +1,4 @@
-"""The digest by which a holder and the coordinators compare their lists of chunks."""
+"""Computes the digest by which a holder and the coordinators compare their lists of chunks."""
 
 from __future__ import annotations
 
@@ -20,5 +20,5 @@ def digest(sorted_names: Iterable[bytes]) -> bytes:
 
 
 def prefix_range(prefix: int) -> tuple[bytes, bytes]:
-    """The first and the last name with this prefix."""
+    """Returns the first and the last possible chunk name with this first byte."""
     return bytes([prefix]).ljust(NAME_BYTES, b"\x00"), bytes([prefix]).ljust(NAME_BYTES, b"\xff")

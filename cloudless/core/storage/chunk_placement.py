@@ -39,29 +39,31 @@ class Holder:
 
 
 def wanted_copies(replication_factor: int, holders: Iterable[Holder]) -> int:
-    """The replication factor, or the number of holders if there are fewer. A sleeping or full holder counts: otherwise
-    its absence would silently lower the durability of new objects."""
+    """Returns the replication factor, or the number of holders if there are fewer. A sleeping or full holder counts:
+    otherwise its absence would silently lower the durability of new objects."""
     members = sum(not holder.gone and not holder.draining and holder.capacity_bytes > 0 for holder in holders)
     return max(1, min(replication_factor, members))
 
 
 def write_quorum(replication_factor: int, holders: Iterable[Holder]) -> int:
-    """The synced copies that a chunk needs before its object is acknowledged."""
+    """Returns how many synced copies a chunk needs before its object is acknowledged."""
     return wanted_copies(replication_factor, holders) // 2 + 1
 
 
 def ranked(chunk: bytes, candidates: Iterable[Holder], beside: Sequence[Holder] = ()) -> Iterator[Holder]:
-    """The candidates for a copy, best first. The holders in `beside` already have a copy.
+    """Yields the candidates for a copy, best first. The holders in `beside` already have a copy.
 
     Each next candidate is on the least used machine, then in the least used zone, and unmetered if possible. Weighted
     rendezvous hashing breaks ties, so equal chunks go to the same nodes and are stored once.
     """
     taken = {holder.node_id for holder in beside}
-    rest = sorted((each for each in candidates if each.node_id not in taken), key=lambda each: _rank(chunk, each))
+    rest = sorted(
+        (holder for holder in candidates if holder.node_id not in taken), key=lambda holder: _rank(chunk, holder)
+    )
     machines = Counter(holder.machine or holder.node_id for holder in beside)
     zones = Counter(holder.zone for holder in beside)
     while rest:
-        best = min(rest, key=lambda each: (machines[each.machine or each.node_id], zones[each.zone], each.metered))
+        best = min(rest, key=lambda node: (machines[node.machine or node.node_id], zones[node.zone], node.metered))
         rest.remove(best)
         machines[best.machine or best.node_id] += 1
         zones[best.zone] += 1
@@ -69,6 +71,7 @@ def ranked(chunk: bytes, candidates: Iterable[Holder], beside: Sequence[Holder] 
 
 
 def _rank(chunk: bytes, holder: Holder) -> float:
+    """Returns the holder's rendezvous hash for a chunk, weighted by capacity and stability. Lower is better."""
     digest = hashlib.blake2b(chunk + holder.node_id.encode(), digest_size=6).digest()
     uniform = (int.from_bytes(digest) + 1) / (2**48 + 1)
     return -math.log(uniform) / (max(holder.capacity_bytes, 1) * (1 if holder.stable else _UNSTABLE_WEIGHT))

@@ -1,4 +1,4 @@
-"""The words by which agents, coordinators and clients name a node or a volume that has returned with older contents."""
+"""Defines the terms by which agents, coordinators and clients report a node or volume that returned with older data."""
 
 from typing import Final
 

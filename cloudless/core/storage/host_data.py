@@ -9,11 +9,11 @@ _SYSTEM_FILES: Final = ("/", "/etc/localtime", "/etc/timezone", "/etc/machine-id
 
 
 def written_host_paths(spec: Any) -> list[str]:
-    """Those that a container can write, sorted. Takes a WorkloadSpec or its message."""
+    """Returns the sorted host paths with data that a container can write. Takes a WorkloadSpec or its message."""
     containers = (*spec.init_containers, *spec.containers)
-    written = {mount.name for each in containers for mount in each.volume_mounts if not mount.read_only}
-    sources = (each.host_path for each in spec.volumes if each.name in written and each.host_path)
-    return sorted({each.path for each in sources if each.path and _holds_data(each.path, each.type)})
+    written = {mount.name for container in containers for mount in container.volume_mounts if not mount.read_only}
+    sources = (volume.host_path for volume in spec.volumes if volume.name in written and volume.host_path)
+    return sorted({source.path for source in sources if source.path and _holds_data(source.path, source.type)})
 
 
 def is_within(path: str, directory: str) -> bool:
@@ -23,4 +23,4 @@ def is_within(path: str, directory: str) -> bool:
 def _holds_data(path: str, kind: str) -> bool:
     if kind in ("Socket", "CharDevice", "BlockDevice") or path.endswith(".sock") or path in _SYSTEM_FILES:
         return False
-    return not any(is_within(path, each) for each in _SYSTEM)
+    return not any(is_within(path, directory) for directory in _SYSTEM)

@@ -1,4 +1,4 @@
-"""The replicated record of a node's storage process, and the names by which an agent offers storage."""
+"""Defines the replicated record of a node's storage process, and the features by which an agent offers storage."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ HOLDER_FEATURE: Final = "object-holder"  # the device's owner also lends disk sp
 
 @quick_frozen
 class StorageNode:
-    """`StorageNode` in storage.proto describes the fields."""
+    """Records a node's storage process. `StorageNode` in storage.proto describes the fields."""
 
     node_id: str = ""
     disk_id: str = ""

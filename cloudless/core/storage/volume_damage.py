@@ -1,4 +1,4 @@
-"""Scrubs, and the damage that they find. Each class has the fields of its message in volume_task.proto."""
+"""Defines scrubs and the damage that they find. Each class has the fields of its message in volume_task.proto."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The places for a volume outside its node's data directory. Each class has the fields of its message in types.proto.
+"""Defines the places for a volume outside its node's data directory. Each class mirrors its message in types.proto.
 
 A directory or share is *external*: its files are the user's, so Cloudless mounts them and never removes or moves them.
 A volume on another disk is Cloudless's own.

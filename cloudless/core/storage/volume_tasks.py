@@ -1,4 +1,4 @@
-"""The work that a node does for volume snapshots. Each class has the fields of its message in volume_task.proto."""
+"""Defines a node's tasks for volume snapshots. Each class has the fields of its message in volume_task.proto."""
 
 from __future__ import annotations
 
@@ -96,7 +96,7 @@ class ScrubTask:
 
 @quick_frozen
 class CheckScope:
-    """What a check reads, beside the file list of its snapshot."""
+    """Specifies what a check reads, beside the file list of its snapshot."""
 
     older: tuple[SnapshotRef, ...] = ()  # the repository's other snapshots
     part: int = 0  # of a large repository, it reads this part of so many
@@ -106,7 +106,7 @@ class CheckScope:
 
 @quick_frozen
 class VolumeTask:
-    """Exactly one of the kinds of task is set. A task that is no longer assigned is cancelled."""
+    """Describes a node's task on a volume. Exactly one kind is set. A task that is no longer assigned is cancelled."""
 
     id: str = ""  # stays the same while the task is listed, although `capture.epoch` and `prune.keep` may change
     repository: str = ""
@@ -122,18 +122,18 @@ class VolumeTask:
 
     @property
     def kind(self) -> str:
-        """Empty for a task of a newer release."""
+        """Returns the name of the kind of task that is set; empty for a task of a newer release."""
         kinds = ("capture", "restore", "prune", "check", "send", "receive", "scrub")
-        return next((each for each in kinds if getattr(self, each, None) is not None), "")
+        return next((kind for kind in kinds if getattr(self, kind, None) is not None), "")
 
     @property
     def fills(self) -> bool:
-        """Whether it overwrites the volume."""
+        """Returns whether the task overwrites the volume."""
         return self.restore is not None or self.receive is not None
 
     @property
     def ends_move(self) -> bool:
-        """Whether it reads the volume for the last time, so that a later write would be lost."""
+        """Returns whether the task reads the volume for the last time, so that a later write would be lost."""
         reading = self.capture or self.send
         return reading is not None and reading.stopped
 

@@ -1,1 +1,1 @@
-"""Parsers of the small formats in manifests: quantities, labels, selectors, host names and schedules."""
+"""Parses the small formats in manifests: quantities, labels, selectors, host names and schedules."""

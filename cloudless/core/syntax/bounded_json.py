@@ -25,7 +25,7 @@ class TooManyValues(ValueError):
 
 
 def loads(text: str | bytes, *, object_pairs_hook: Callable[[list[tuple[str, Any]]], Any] | None = None) -> Any:
-    """As `json.loads`. Raises ValueError, RecursionError."""
+    """Parses JSON as `json.loads` does, with a limit on the number of values. Raises ValueError, RecursionError."""
     allowance.spend(len(text) // CHARS_PER_UNIT)
     if not isinstance(text, str):
         text = text.decode(json.detect_encoding(text), "surrogatepass")
@@ -36,7 +36,7 @@ def loads(text: str | bytes, *, object_pairs_hook: Callable[[list[tuple[str, Any
 
 
 def dumps(encoder: json.JSONEncoder, value: object) -> str:
-    """As `encoder.encode`."""
+    """Encodes a value as `encoder.encode` does, and charges the work to the current allowance."""
     text = "".join(encoder.iterencode(value)) if allowance.is_background() else encoder.encode(value)
     allowance.spend(len(text) // CHARS_PER_UNIT)
     return text
@@ -54,6 +54,8 @@ class _CountingDecoder(json.JSONDecoder):
         self.scan_once = json.scanner.py_make_scanner(self)  # type: ignore[attr-defined]
 
     def _counting(self, scan: _Scan) -> _Scan:
+        """Wraps a scanner so that it counts values, and raises TooManyValues at the limit."""
+
         def counted(text: str, position: int) -> tuple[Any, int]:
             self._values += 1
             if self._values > VALUES_MAX:

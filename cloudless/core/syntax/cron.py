@@ -62,7 +62,7 @@ _FIELDS: Final = (
 
 @dataclass(frozen=True, slots=True)
 class Problem:
-    """Why a cron expression is invalid, and what to write instead."""
+    """Describes why a cron expression is invalid, and what to write instead."""
 
     message: str
     remedy: str
@@ -75,31 +75,31 @@ def zone_names() -> frozenset[str]:
 
 @lru_cache(128)
 def zone_of(name: str) -> ZoneInfo:
-    """The rules of a zone, as the `tzdata` package has them. Raises ValueError for a name that it does not have."""
+    """Returns a zone's rules from the `tzdata` package. Raises ValueError for a name that it does not have."""
     if name not in zone_names():
         raise ValueError(f"{name!r} is not a time zone")
     with resources.files("tzdata").joinpath("zoneinfo", *name.split("/")).open("rb") as file:
         return ZoneInfo.from_file(file, key=name)
 
 
-def _wall(seconds: int) -> datetime:
+def _naive_datetime(seconds: int) -> datetime:
     return _EPOCH + timedelta(seconds=seconds)
 
 
-def _seconds(wall: datetime) -> int:
+def _epoch_seconds(wall: datetime) -> int:
     return round((wall - _EPOCH).total_seconds())
 
 
 def _offset_s(zone: ZoneInfo, at_s: int) -> int:
-    """Local time minus UTC at an instant."""
-    local = _wall(at_s).replace(tzinfo=zone)
+    """Returns local time minus UTC at an instant."""
+    local = _naive_datetime(at_s).replace(tzinfo=zone)
     offset = zone.fromutc(local).utcoffset()
     assert offset is not None
     return round(offset.total_seconds())
 
 
 def _first_change(zone: ZoneInfo, from_s: int, to_s: int) -> int | None:
-    """The first instant in (from, to] whose offset differs from the offset at `from`; None if there is none."""
+    """Returns the first instant in (from, to] whose offset differs from the offset at `from`; None if there is none."""
     offset = _offset_s(zone, from_s)
     before = from_s
     while before < to_s:
@@ -117,7 +117,7 @@ def _first_change(zone: ZoneInfo, from_s: int, to_s: int) -> int | None:
 
 
 def problem(expression: str) -> Problem | None:
-    """The error in a cron expression, and its location; None if the expression is valid and recurs."""
+    """Returns the error in a cron expression, and its location; None if the expression is valid and recurs."""
     text = expanded(expression)
     if len(text) > EXPRESSION_LENGTH_MAX:
         return Problem(f"the expression has {len(text)} characters", f"use at most {EXPRESSION_LENGTH_MAX}")
@@ -150,6 +150,7 @@ def problem(expression: str) -> Problem | None:
 
 
 def _accepted(term: str, number: int) -> bool:
+    """Returns whether `cronsim` accepts the term in field `number`, counted from 1."""
     fields = ["*"] * len(_FIELDS)
     fields[number - 1] = term
     try:
@@ -160,7 +161,7 @@ def _accepted(term: str, number: int) -> bool:
 
 
 def next_due(schedule: Schedule, after_ms: int) -> int | None:
-    """The first due time after `after_ms`; None when there is none within fifty years.
+    """Returns the first due time after `after_ms`; None when there is none within fifty years.
 
     Raises ValueError for a schedule that does not validate. Ignores `suspend`.
     """
@@ -174,12 +175,12 @@ def _next_due(cron: str, time_zone: str, after_s: int) -> int | None:
 
 
 def expanded(expression: str) -> str:
-    """The five fields of a name such as `@daily`."""
+    """Expands a name such as `@daily` to its five fields. Any other expression is returned as it is."""
     return _MACROS.get(expression.strip().upper(), expression)
 
 
 def utc_offset_ms(time_zone: str, at_ms: int) -> int:
-    """How far a clock of the zone is ahead of UTC at that time."""
+    """Returns how far a clock of the zone is ahead of UTC at that time."""
     return _offset_s(zone_of(time_zone or "UTC"), at_ms // 1000) * 1000
 
 
@@ -187,11 +188,11 @@ def in_words(schedule: Schedule, at_ms: int) -> str:
     """Formats a time in the schedule's zone: `2026-03-29 03:00 Europe/Berlin`."""
     name = schedule.time_zone or "UTC"
     at_s = at_ms // 1000
-    return f"{_wall(at_s + _offset_s(zone_of(name), at_s)):%Y-%m-%d %H:%M} {name}"
+    return f"{_naive_datetime(at_s + _offset_s(zone_of(name), at_s)):%Y-%m-%d %H:%M} {name}"
 
 
 def due_between(schedule: Schedule, after_ms: int, until_ms: int, limit: int) -> tuple[int, ...]:
-    """The due times after `after_ms`, up to and including `until_ms`, in order: the newest `limit` of them.
+    """Returns the newest `limit` due times after `after_ms`, up to and including `until_ms`, in order.
 
     The cost depends on `limit`, not on the length of the interval. Raises ValueError as `next_due`.
     """
@@ -207,7 +208,7 @@ def due_between(schedule: Schedule, after_ms: int, until_ms: int, limit: int) ->
 
 
 def _dues(cron: str, time_zone: str, after_s: int) -> Iterator[int]:
-    """Due times after an instant, in seconds, in order."""
+    """Yields the due times after an instant, in seconds, in order."""
     zone = zone_of(time_zone or "UTC")
     expression = expanded(cron)
     if not 0 <= after_s < _YEAR_9000_S:
@@ -222,7 +223,7 @@ def _dues(cron: str, time_zone: str, after_s: int) -> Iterator[int]:
 
 def _by_clock_time(expression: str, zone: ZoneInfo, after_s: int) -> Iterator[int]:
     last_s = after_s
-    for wall in CronSim(expression, _wall(after_s + _offset_s(zone, after_s))):
+    for wall in CronSim(expression, _naive_datetime(after_s + _offset_s(zone, after_s))):
         at_s = _first_instant(zone, wall)
         if at_s > last_s:  # all times in one gap run once, and a repeated hour does not run again
             yield at_s
@@ -230,14 +231,14 @@ def _by_clock_time(expression: str, zone: ZoneInfo, after_s: int) -> Iterator[in
 
 
 def _first_instant(zone: ZoneInfo, wall: datetime) -> int:
-    """The first instant at which local time reaches `wall`, or skips past it."""
+    """Returns the first instant at which local time reaches `wall`, or skips past it."""
     before, after = (wall.replace(tzinfo=zone, fold=fold).utcoffset() for fold in (0, 1))
     assert before is not None
     assert after is not None
-    at_s = _seconds(wall - before)
+    at_s = _epoch_seconds(wall - before)
     if before >= after:
         return at_s  # the time exists; if it is ambiguous, this is its first occurrence
-    change_s = _first_change(zone, _seconds(wall - after), at_s)
+    change_s = _first_change(zone, _epoch_seconds(wall - after), at_s)
     assert change_s is not None
     return change_s
 
@@ -246,8 +247,8 @@ def _by_elapsed_time(expression: str, zone: ZoneInfo, after_s: int) -> Iterator[
     start_s = after_s + 1
     while True:  # once for each period with a constant offset
         offset_s = _offset_s(zone, start_s)
-        for wall in CronSim(expression, _wall(start_s + offset_s - 1)):
-            at_s = _seconds(wall) - offset_s
+        for wall in CronSim(expression, _naive_datetime(start_s + offset_s - 1)):
+            at_s = _epoch_seconds(wall) - offset_s
             change_s = _first_change(zone, start_s, at_s)
             if change_s is not None:
                 start_s = change_s

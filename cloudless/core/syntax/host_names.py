@@ -1,4 +1,4 @@
-"""The syntax of host names and IP addresses in manifests."""
+"""Validates and parses the host names and IP addresses in manifests."""
 
 from __future__ import annotations
 
@@ -14,12 +14,12 @@ _ADDRESS_LENGTH_MAX: Final = 45
 
 
 def is_host_name(text: str, length_max: int = HOST_NAME_LENGTH_MAX) -> bool:
-    """A name as Docker accepts it, which is wider than RFC 1123: upper case and `_` are allowed."""
+    """Returns whether Docker accepts this host name. Unlike RFC 1123, it allows upper case and `_`."""
     return len(text) <= length_max and _HOST_NAME.fullmatch(text) is not None
 
 
 def parse_address(text: str) -> IPv4Address | IPv6Address | None:
-    """None for anything but an IP address. A zone (`%eth0`) may hold any text, so it is refused."""
+    """Parses an IP address; returns None for anything else. A zone (`%eth0`) may hold any text, so it is refused."""
     try:
         return ip_address(text) if len(text) <= _ADDRESS_LENGTH_MAX and "%" not in text else None
     except ValueError:
@@ -27,7 +27,7 @@ def parse_address(text: str) -> IPv4Address | IPv6Address | None:
 
 
 def parse_network(text: str) -> IPv4Network | IPv6Network | None:
-    """A CIDR, whose host bits are ignored, or a single address. None for anything else."""
+    """Parses a CIDR, whose host bits are ignored, or a single address. Returns None for anything else."""
     try:
         return ip_network(text, strict=False) if len(text) <= _ADDRESS_LENGTH_MAX + 4 and "%" not in text else None
     except ValueError:

@@ -21,7 +21,8 @@ _EXPECTED: Final = "hours such as 22:00-06:00 or Mon-Fri 18:00-23:00"
 
 @dataclass(frozen=True, slots=True)
 class Window:
-    """`starts`: minutes of the week (Monday 00:00 is 0) at which it begins; it lasts `minutes`, 1 to 24 hours."""
+    """A window begins at each of `starts`, in minutes of the week (Monday 00:00 is 0), and lasts `minutes`, up to 24
+    hours."""
 
     starts: tuple[int, ...]
     minutes: int
@@ -31,8 +32,8 @@ class Window:
 
 
 def parse(text: str) -> Window:
-    """The window of `[DAY[-DAY] ]HH:MM-HH:MM`. An end before the start falls on the next day. The days name the
-    window's start. Raises ValueError."""
+    """Parses `[DAY[-DAY] ]HH:MM-HH:MM`. An end before the start falls on the next day. The days name the window's
+    start. Raises ValueError."""
     found = _TEXT.fullmatch(text.strip()) if len(text) <= 40 else None
     if found is None:
         raise ValueError(f"{text[:40]!r} is not {_EXPECTED}")
@@ -48,12 +49,12 @@ def parse(text: str) -> Window:
 
 
 def inside(windows: Sequence[Window], *, weekday: int, minute: int) -> bool:
-    """Whether any window contains that weekday (0: Monday) and minute of the day. True if there are no windows."""
+    """Returns whether any window contains that weekday (0: Monday) and minute of the day; True without windows."""
     return not windows or any(window.holds(weekday * DAY_MINUTES + minute) for window in windows)
 
 
 def next_change(windows: Sequence[Window], *, weekday: int, minute: int) -> tuple[int, int] | None:
-    """The next weekday and minute of the day at which the result of `inside` changes; None if it never does."""
+    """Returns the next weekday and minute of the day at which the result of `inside` changes; None if it never does."""
     now = weekday * DAY_MINUTES + minute
     here = inside(windows, weekday=weekday, minute=minute)
     edges = {
@@ -67,11 +68,12 @@ def next_change(windows: Sequence[Window], *, weekday: int, minute: int) -> tupl
 
 
 def show(weekday: int, minute: int) -> str:
-    """`Mon 22:00`."""
+    """Formats a weekday and a minute of the day, as in `Mon 22:00`."""
     return f"{DAYS[weekday]} {minute // 60:02}:{minute % 60:02}"
 
 
 def _days(first: str | None, last: str | None, text: str) -> list[int]:
+    """Returns the weekday numbers from `first` to `last`; all seven if `first` is None. Raises ValueError."""
     if first is None:
         return list(range(7))
     try:

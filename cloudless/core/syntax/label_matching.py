@@ -18,7 +18,7 @@ _INTEGER: Final = re.compile(r"-?[0-9]{1,18}")
 
 
 def replica_labels(metadata: Metadata, spec: WorkloadSpec) -> Mapping[str, str]:
-    """The labels by which the replicas that run `spec` are selected."""
+    """Returns the labels by which the replicas that run `spec` are selected."""
     return spec.replica_labels or metadata.labels
 
 
@@ -32,9 +32,9 @@ def meets_all(requirements: Iterable[LabelRequirement], labels: Mapping[str, str
 
 
 def describe_requirements(requirements: Iterable[LabelRequirement]) -> str:
-    """In the syntax of kubectl's --selector: `tier in (a,b),gpu,!spot,cores>4`."""
+    """Formats requirements in the syntax of kubectl's --selector: `tier in (a,b),gpu,!spot,cores>4`."""
     forms = {"In": "{} in ({})", "NotIn": "{} notin ({})", "DoesNotExist": "!{}", "Gt": "{}>{}", "Lt": "{}<{}"}
-    return ",".join(forms.get(each.operator, "{}").format(each.key, ",".join(each.values)) for each in requirements)
+    return ",".join(forms.get(term.operator, "{}").format(term.key, ",".join(term.values)) for term in requirements)
 
 
 def _meets(requirement: LabelRequirement, value: str | None) -> bool:
@@ -61,7 +61,7 @@ def validate_selector(selector: LabelSelector, path: str) -> Iterator[Violation]
 def validate_requirements(
     requirements: Sequence[LabelRequirement], path: str, *, of_nodes: bool = False
 ) -> Iterator[Violation]:
-    """Only the labels of nodes can be compared as numbers."""
+    """Checks the keys, operators and values of expressions. Only the labels of nodes can be compared as numbers."""
     if len(requirements) > REQUIREMENTS_MAX:
         yield Violation(path, f"there are more than {REQUIREMENTS_MAX} expressions", "use fewer")
         return

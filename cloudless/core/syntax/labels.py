@@ -1,4 +1,4 @@
-"""The syntax of names and labels: DNS labels (RFC 1123), label keys with an optional DNS prefix, label values."""
+"""Checks the syntax of names and labels: DNS labels (RFC 1123), label keys with an optional DNS prefix, and values."""
 
 from __future__ import annotations
 
@@ -50,17 +50,18 @@ _keys: Final[set[str]] = set()
 
 
 def is_dns_label(text: str) -> bool:
-    """At most 63 of a-z, 0-9 and `-`, with a letter or digit at both ends."""
+    """Returns whether the text is at most 63 of a-z, 0-9 and `-`, with a letter or digit at both ends."""
     return text in _names or (_DNS_LABEL.fullmatch(text) is not None and _keep(text, _names))
 
 
 def is_dns_name(text: str) -> bool:
-    """At most 253 of a-z, 0-9, `-` and `.`, as Kubernetes names config maps and secrets."""
+    """Returns whether the text is at most 253 of a-z, 0-9, `-` and `.`, as Kubernetes names config maps and secrets."""
     return len(text) <= DNS_NAME_LENGTH_MAX and _SUBDOMAIN.fullmatch(text) is not None
 
 
 def is_label_key(text: str) -> bool:
-    """`name` or `prefix/name`: the prefix a DNS name, the name 1 to 63 of A-Z, a-z, 0-9, `-`, `_`, `.`."""
+    """Returns whether the text is `[prefix/]name`: the prefix a DNS name, the name 1 to 63 of A-Z, a-z, 0-9, `-`, `_`,
+    `.`."""
     if text in _keys:
         return True
     prefix, slash, name = text.rpartition("/")
@@ -70,13 +71,15 @@ def is_label_key(text: str) -> bool:
 
 
 def is_label_value(text: str) -> bool:
-    """Empty, or 1 to 63 of A-Z, a-z, 0-9, `-`, `_`, `.` with a letter or digit at both ends."""
+    """Returns whether the text is empty, or 1 to 63 of A-Z, a-z, 0-9, `-`, `_`, `.` with a letter or digit at both
+    ends."""
     if text.isalnum() and text.isascii() and len(text) <= NAME_LENGTH_MAX:  # fast path for the common case
         return True
     return text == "" or _PART.fullmatch(text) is not None
 
 
 def _keep(text: str, known: set[str]) -> bool:
+    """Adds the text to a bounded cache of valid texts, and returns True."""
     if len(known) >= _KEPT:
         known.clear()
     known.add(text)

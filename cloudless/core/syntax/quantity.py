@@ -36,11 +36,12 @@ class QuantityError(ValueError):
     """The text is not a quantity of this kind; the message says what was expected."""
 
 
-def _times(number: str, unit: int) -> Decimal:
+def _multiply(number: str, unit: int) -> Decimal:
     return _CONTEXT.multiply(Decimal(number), Decimal(unit))
 
 
 def _exact(value: Decimal, *, text: str, unit: str) -> int:
+    """Converts to an integer. Raises QuantityError if the value has a fraction or is too large."""
     if value != value.to_integral_value(context=_CONTEXT):
         raise QuantityError(f"{text!r} is finer than one {unit}")
     if value > _MAX:
@@ -49,6 +50,7 @@ def _exact(value: Decimal, *, text: str, unit: str) -> int:
 
 
 def _match(pattern: str, text: str, expected: str) -> re.Match[str]:
+    """Returns the full match of `pattern`. Raises QuantityError if there is none, or the text is too long."""
     # Longer text would be rounded to the 28 digits of decimal's context instead of being refused.
     found = re.fullmatch(pattern, text, re.ASCII) if len(text) <= _LENGTH_MAX else None
     if found is None:
@@ -58,40 +60,40 @@ def _match(pattern: str, text: str, expected: str) -> re.Match[str]:
 
 
 def parse_cpu(text: str) -> int:
-    """Milli-CPUs of `2`, `0.5` or `250m`."""
+    """Parses `2`, `0.5` or `250m` into milli-CPUs."""
     found = _match(_NUMBER + "(m?)", text, "a CPU quantity such as 250m, 0.5 or 2")
-    return _exact(_times(found[1], 1 if found[2] else 1000), text=text, unit="milli-CPU (1m)")
+    return _exact(_multiply(found[1], 1 if found[2] else 1000), text=text, unit="milli-CPU (1m)")
 
 
 def parse_bytes(text: str) -> int:
-    """Bytes of `1024`, `128Mi`, `1.5Gi` or `1G`."""
+    """Parses `1024`, `128Mi`, `1.5Gi` or `1G` into bytes."""
     found = _match(_NUMBER + "([kKMGTP]i?)?", text, "a size such as 128Mi, 2Gi or 500M")
     unit = found[2] or ""
     if unit == "ki":
         raise QuantityError(f"{text!r} is not a size such as 128Mi, 2Gi or 500M; write Ki")
-    return _exact(_times(found[1], _BYTE_UNITS[unit]), text=text, unit="byte")
+    return _exact(_multiply(found[1], _BYTE_UNITS[unit]), text=text, unit="byte")
 
 
 def parse_bitrate(text: str) -> int:
-    """Bits per second of `5Mbps`, `500kbps` or a plain number."""
+    """Parses `5Mbps`, `500kbps` or a plain number into bits per second."""
     found = _match(_NUMBER + "((?:[kKMG])?bps)?", text, "a bit rate such as 5Mbps or 500kbps")
-    return _exact(_times(found[1], _RATE_UNITS[found[2] or "bps"]), text=text, unit="bit per second")
+    return _exact(_multiply(found[1], _RATE_UNITS[found[2] or "bps"]), text=text, unit="bit per second")
 
 
 def parse_duration(text: str) -> int:
-    """Milliseconds of a Go-style duration: `1m30s`, `250ms`, `1.5h`, `0`."""
+    """Parses a Go-style duration into milliseconds: `1m30s`, `250ms`, `1.5h`, `0`."""
     if text == "0":
         return 0
     expected = "a duration such as 30s, 1m30s or 250ms"
     _match(f"(?:{_NUMBER}(?:ns|us|ms|s|m|h))+", text, expected)
     total_ns = Decimal(0)
     for number, unit in re.findall(_NUMBER + "(ns|us|ms|s|m|h)", text):
-        total_ns = _CONTEXT.add(total_ns, _times(number, _DURATION_UNITS_NS[unit]))
+        total_ns = _CONTEXT.add(total_ns, _multiply(number, _DURATION_UNITS_NS[unit]))
     return _exact(_CONTEXT.divide(total_ns, Decimal(10**6)), text=text, unit="millisecond (1ms)")
 
 
 def parse_age(text: str) -> int:
-    """Milliseconds of a duration that may start with whole days: `30d`, `1d12h`, `90m`."""
+    """Parses a duration that may start with whole days into milliseconds: `30d`, `1d12h`, `90m`."""
     found = re.fullmatch(r"([0-9]{1,6})d(.*)", text)
     try:
         return parse_duration(text) if found is None else int(found[1]) * _DAY_MS + parse_duration(found[2] or "0")
@@ -105,7 +107,7 @@ def format_age(ms: int) -> str:
 
 
 def parse_pause(text: str) -> int:
-    """Milliseconds of a duration, -1 for `manual`."""
+    """Parses a duration into milliseconds; `manual` gives -1."""
     if text == "manual":
         return -1
     try:
@@ -119,7 +121,7 @@ def format_pause(ms: int) -> str:
 
 
 def parse_grace(text: str) -> int:
-    """Milliseconds of a duration, -1 for `auto`."""
+    """Parses a duration into milliseconds; `auto` gives -1."""
     return -1 if text == "auto" else parse_duration(text)
 
 

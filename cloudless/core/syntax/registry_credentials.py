@@ -32,7 +32,7 @@ class Credential:
 
 
 def find(known: Mapping[str, Credential], registry: str, repository: str) -> Credential | None:
-    """The credential with the longest matching prefix of `registry/repository`, or None."""
+    """Returns the credential with the longest matching prefix of `registry/repository`, or None."""
     name = f"{canonical(registry)}/{repository}"
     fitting = [key for key in known if name == key or name.startswith(f"{key}/")]
     return known[max(fitting, key=len)] if fitting else None
@@ -59,7 +59,7 @@ def parse(data: bytes) -> Mapping[str, Credential] | None:
 
 
 def of_secret(data: Mapping[str, bytes]) -> Mapping[str, Credential] | None:
-    """The credentials in a secret's data; None if it is not a registry secret."""
+    """Returns the credentials in a secret's data; None if it is not a registry secret."""
     if set(data) == {CONFIG}:
         return parse(data[CONFIG])
     if set(data) != {SERVER, USERNAME, PASSWORD}:
@@ -72,8 +72,8 @@ def of_secret(data: Mapping[str, bytes]) -> Mapping[str, Credential] | None:
 
 
 def canonical(key: str) -> str:
-    """The registry or registry path that a key names. `https://index.docker.io/v1/`, as Docker writes it, is docker.io;
-    the API's prefix in a URL (`https://quay.io/v2/`) is not part of a repository's name."""
+    """Returns the registry or registry path that a key names. `https://index.docker.io/v1/`, as Docker writes it, is
+    docker.io; the API's prefix in a URL (`https://quay.io/v2/`) is not part of a repository's name."""
     host, _, path = key.removeprefix("https://").removeprefix("http://").rstrip("/").partition("/")
     first, _, rest = path.partition("/")
     # Elsewhere, `v2` may be the name of a namespace.
@@ -85,15 +85,17 @@ def canonical(key: str) -> str:
 
 
 def _by_scope(by_key: Mapping[str, Credential]) -> dict[str, Credential]:
-    """A key that is spelled canonically wins over other spellings. As in Docker and Podman, a URL with any path also
-    stands for its whole host, unless another key names that host."""
-    hosts = {canonical(key).partition("/")[0]: found for key, found in by_key.items() if key.startswith(_SCHEMES)}
-    scopes = {canonical(key): found for key, found in by_key.items()}
-    exact = {key: found for key, found in by_key.items() if key == canonical(key)}
-    return {scope: found for scope, found in (hosts | scopes | exact).items() if scope}
+    """Returns the credentials by canonical registry or path. A key that is spelled canonically wins over other
+    spellings. As in Docker and Podman, a URL with any path also stands for its whole host, unless another key names
+    that host."""
+    hosts = {canonical(key).partition("/")[0]: login for key, login in by_key.items() if key.startswith(_SCHEMES)}
+    scopes = {canonical(key): login for key, login in by_key.items()}
+    exact = {key: login for key, login in by_key.items() if key == canonical(key)}
+    return {scope: login for scope, login in (hosts | scopes | exact).items() if scope}
 
 
 def _credential(entry: object) -> Credential | None:
+    """Parses one entry of `auths`; returns None if it is malformed."""
     if not isinstance(entry, dict):
         return None
     values = [entry.get(key, "") for key in ("username", "password", "identitytoken", "auth")]
@@ -109,5 +111,5 @@ def _credential(entry: object) -> Credential | None:
 
 
 def _is_text(value: object) -> bool:
-    """Rejects lone surrogates, which JSON allows but which cannot be encoded for sending."""
+    """Returns whether this is a string without lone surrogates, which JSON allows but which cannot be encoded."""
     return isinstance(value, str) and not any("\ud800" <= character <= "\udfff" for character in value)

@@ -1,4 +1,4 @@
-"""Label selectors: `app=web,tier!=cache,zone in (a,b),arch notin (arm),gpu,!battery`.
+"""Parses and evaluates label selectors: `app=web,tier!=cache,zone in (a,b),arch notin (arm),gpu,!battery`.
 
 Terms are separated by commas, and all must match. As in Kubernetes, `!=` and `notin` also match objects without the
 label.
@@ -57,7 +57,7 @@ class Requirement:
 
 @dataclass(frozen=True, slots=True)
 class Selector:
-    """All requirements must hold; without any it selects everything."""
+    """Matches labels that meet all requirements; without any it selects everything."""
 
     requirements: tuple[Requirement, ...] = ()
 
@@ -77,7 +77,7 @@ def parse(text: str) -> Selector:
     Raises InvalidArgument (reason BadSelector) that names the term which is not understood.
     """
     if len(text) > _LENGTH_MAX:
-        raise _refused(f"a label selector has at most {_LENGTH_MAX} characters")
+        raise _bad_selector_error(f"a label selector has at most {_LENGTH_MAX} characters")
     if not text.strip():
         return EVERYTHING
     requirements: list[Requirement] = []
@@ -85,16 +85,17 @@ def parse(text: str) -> Selector:
     while True:
         found = _TERM.match(text, position)
         if found is None or (found.end() < len(text) and text[found.end()] != ","):
-            raise _refused(f"cannot parse the label selector {text!r} at {text[position:].strip()[:40]!r}")
+            raise _bad_selector_error(f"cannot parse the label selector {text!r} at {text[position:].strip()[:40]!r}")
         requirements.append(_requirement(found))
         if len(requirements) > _TERMS_MAX:
-            raise _refused(f"a label selector has at most {_TERMS_MAX} terms")
+            raise _bad_selector_error(f"a label selector has at most {_TERMS_MAX} terms")
         if found.end() == len(text):
             return Selector(tuple(requirements))
         position = found.end() + 1
 
 
 def _requirement(found: re.Match[str]) -> Requirement:
+    """Converts a matched term into a Requirement. Raises InvalidArgument for an invalid key or value."""
     operator: Operator
     if found["set"]:
         key, operator = found["set"], "in" if found["op"] == "in" else "notin"
@@ -106,14 +107,14 @@ def _requirement(found: re.Match[str]) -> Requirement:
         key, operator = found["absent"] or found["exists"], "absent" if found["absent"] else "exists"
         values = ()
     if not is_label_key(key):
-        raise _refused(f"{key!r} in the label selector is not a label key")
+        raise _bad_selector_error(f"{key!r} in the label selector is not a label key")
     if len(values) > _VALUES_MAX:
-        raise _refused(f"a term of a label selector has at most {_VALUES_MAX} values")
+        raise _bad_selector_error(f"a term of a label selector has at most {_VALUES_MAX} values")
     for value in values:
         if not is_label_value(value):
-            raise _refused(f"{value!r} in the label selector is not a label value")
+            raise _bad_selector_error(f"{value!r} in the label selector is not a label value")
     return Requirement(key, operator, values)
 
 
-def _refused(message: str) -> InvalidArgument:
+def _bad_selector_error(message: str) -> InvalidArgument:
     return InvalidArgument(message, reason="BadSelector", remedy=_EXPECTED)

@@ -1,4 +1,4 @@
-"""The names of Linux's signals, for manifests that are validated on any system."""
+"""Lists the names of Linux's signals, for manifests that are validated on any system."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ _REAL_TIME: Final = re.compile(r"(RTMIN\+|RTMAX-)([12]?[0-9]|30)")
 
 
 def is_signal(text: str) -> bool:
-    """Whether this is a signal's number, or its name with or without SIG."""
+    """Returns whether this is a signal's number, or its name with or without SIG."""
     if text.isascii() and text.isdecimal():
         return len(text) <= 2 and 0 < int(text) <= SIGNAL_MAX
     name = text.upper().removeprefix("SIG")

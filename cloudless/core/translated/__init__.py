@@ -1,1 +1,1 @@
-"""Rules for workloads that were translated from Compose files and Kubernetes manifests."""
+"""Holds the rules for workloads that were translated from Compose files and Kubernetes manifests."""

@@ -1,4 +1,4 @@
-"""The names of the resources that a Compose project becomes. They identify existing volumes, so they never change."""
+"""Names the resources that a Compose project becomes. The names identify existing volumes, so they never change."""
 
 from __future__ import annotations
 
@@ -17,8 +17,8 @@ def digest(text: str, length: int = 6) -> str:
 
 
 def dns_label(text: str, *, unique_by: str = "", length_max: int = NAME_LENGTH_MAX) -> str:
-    """A valid resource name. It ends with a hash if `unique_by` is given, or if the text is too long or has no
-    letters."""
+    """Converts text to a valid resource name. It ends with a hash if `unique_by` is given, or if the text is too long
+    or has no letters."""
     name = re.sub("[^a-z0-9-]+", "-", text.lower()).strip("-")
     if name and len(name) <= length_max and not unique_by:
         return name
@@ -30,7 +30,7 @@ def label_value(text: str) -> str:
 
 
 def short_names(services: list[str]) -> dict[str, str]:
-    """A distinct DNS label for each service. A service whose name is valid keeps it."""
+    """Returns a distinct DNS label for each service. A service whose name is valid keeps it."""
     taken = {name for name in services if dns_label(name) == name}
     labels = {}
     for name in services:
@@ -41,11 +41,12 @@ def short_names(services: list[str]) -> dict[str, str]:
 
 
 def anonymous_volume_name(*, project: str, service: str, workload: str, path: str) -> str:
-    """The name does not depend on whether the file or the image declares the path, so the data survives a switch."""
+    """Names an anonymous volume. The name is the same whether the file or the image declares the path, so the data
+    survives a switch."""
     length_max = NAME_LENGTH_MAX - _ORDINAL_LENGTH - len(workload)
     return dns_label(posixpath.basename(path), unique_by=f"{project} {service} {path}", length_max=length_max)
 
 
 def repository(image: str) -> str:
-    """The last part of an image's name, which a new version or a mirror keeps."""
+    """Returns the last part of an image's name, without tag or digest, which a new version or a mirror keeps."""
     return image.partition("@")[0].rpartition("/")[2].partition(":")[0]

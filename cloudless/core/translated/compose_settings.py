@@ -1,4 +1,4 @@
-"""The flags of a Compose project. The CLI imports this without the manifest parser, which is slow to load."""
+"""Defines the flags of a Compose project. The CLI imports this without the manifest parser, which is slow to load."""
 
 from __future__ import annotations
 

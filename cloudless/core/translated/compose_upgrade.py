@@ -35,19 +35,22 @@ DOCKER_RESOLVER: Final = "127.0.0.11"
 
 _CHECK_MS: Final = 30_000
 _UNSTATED_ROLLOUTS: Final = tuple(
-    defaults.spec_of(WorkloadSpec(rollout=each)).rollout
-    for each in (Rollout(strategy=RolloutStrategy.RECREATE), Rollout(max_unavailable=1))
+    defaults.spec_of(WorkloadSpec(rollout=rollout)).rollout
+    for rollout in (Rollout(strategy=RolloutStrategy.RECREATE), Rollout(max_unavailable=1))
 )
 
 
 def is_first_translation(spec: WorkloadSpec) -> bool:
-    """Applies only to the spec of a Compose service."""
+    """Returns whether the spec, which must be that of a Compose service, comes from the first translation."""
     return len(spec.containers) == 1 and spec.containers[0].substitution is None
 
 
 def as_first_translated(filled: WorkloadSpec, stored: WorkloadSpec) -> WorkloadSpec | None:
-    """`stored`, with the settings of `filled` that change in place, if both describe the same service; else None."""
-    if not is_first_translation(stored) or [each.substitution for each in filled.containers] != [Substitution.NONE]:
+    """Returns `stored`, with the settings of `filled` that change in place, if both describe the same service; else
+    None."""
+    if not is_first_translation(stored) or [container.substitution for container in filled.containers] != [
+        Substitution.NONE
+    ]:
         return None
     rollout = stored.rollout if filled.rollout in _UNSTATED_ROLLOUTS else filled.rollout
     kept = replace(stored, replicas=filled.replicas, rollout=rollout, disruption=filled.disruption)
@@ -75,12 +78,14 @@ def as_first_translated(filled: WorkloadSpec, stored: WorkloadSpec) -> WorkloadS
 
 
 def _without_false(context: SecurityContext | None) -> SecurityContext:
+    """Returns the context with `readOnlyRootFilesystem` and `privileged` unset where they are false."""
     context = context or SecurityContext()
     read_only, privileged = context.read_only_root_filesystem or None, context.privileged or None
     return replace(context, read_only_root_filesystem=read_only, privileged=privileged)
 
 
 def _volumes(filled: WorkloadSpec, stored: WorkloadSpec) -> tuple[Volume, ...] | None:
+    """Returns the volumes as the first translation wrote them; None if it cannot have produced them."""
     if len(filled.volumes) != len(stored.volumes):
         return None
     found = []
@@ -98,6 +103,7 @@ def _volumes(filled: WorkloadSpec, stored: WorkloadSpec) -> tuple[Volume, ...] |
 
 
 def _container(container: Container, stored: Container) -> Container:
+    """Returns the container as the first translation wrote it, following `stored` where that is ambiguous."""
     check, probe = container.health_check, None
     if check is not None and check.command:
         probe = replace(
@@ -125,14 +131,16 @@ def _container(container: Container, stored: Container) -> Container:
 
 
 def _resources(resources: Resources) -> list[Resources]:
-    """The resources that the first translation may have produced. A request equal to the default may have been
+    """Returns the resources that the first translation may have produced. A request equal to the default may have been
     explicit."""
     requests, limits = resources.requests, resources.limits
     cpu, memory = [requests.cpu_millis], [requests.memory_bytes]
-    cpu += [0] * (cpu[0] == min(CPU_REQUEST_MILLIS, limits.cpu_millis or CPU_REQUEST_MILLIS))
-    memory += [0] * (memory[0] == min(MEMORY_REQUEST_BYTES, limits.memory_bytes or MEMORY_REQUEST_BYTES))
+    if cpu[0] == min(CPU_REQUEST_MILLIS, limits.cpu_millis or CPU_REQUEST_MILLIS):
+        cpu.append(0)
+    if memory[0] == min(MEMORY_REQUEST_BYTES, limits.memory_bytes or MEMORY_REQUEST_BYTES):
+        memory.append(0)
     containers = tuple(
         Container(resources=Resources(replace(requests, cpu_millis=millis, memory_bytes=size), limits))
         for millis, size in product(cpu, memory)
     )
-    return [each.resources for each in defaults.spec_of(WorkloadSpec(containers=containers)).containers]
+    return [container.resources for container in defaults.spec_of(WorkloadSpec(containers=containers)).containers]

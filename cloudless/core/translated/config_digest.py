@@ -1,4 +1,4 @@
-"""The replica annotations of a workload that was translated from Kubernetes, and the digest of its configuration.
+"""Defines the replica annotations of a workload translated from Kubernetes, and the digest of its configuration.
 
 The digest covers the values that the workload takes from ConfigMaps applied together with it. It is part of the
 template, so a changed value replaces the replicas.
@@ -18,5 +18,6 @@ FILE: Final = "file"  # keys a value as (FILE, volume, path)
 
 
 def config_digest(values: Mapping[tuple[str, str, str], str]) -> str:
-    """Empty if there are no values. Stored workloads hold digests, so the encoding must not change."""
+    """Returns the digest of the values; empty without any. Stored workloads hold digests, so the encoding must not
+    change."""
     return hashlib.sha256(json.dumps(sorted(values.items())).encode()).hexdigest()[:32] if values else ""

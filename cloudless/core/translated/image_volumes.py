@@ -34,20 +34,23 @@ _GUEST: Final = "with-"  # prefixes the container name of a service that shares 
 
 
 def keeps(spec: WorkloadSpec) -> bool:
+    """Returns whether the spec asks for its image's volumes to be kept."""
     return KEEP in spec.replica_annotations
 
 
 def with_keeping(spec: WorkloadSpec, *, keep: bool) -> WorkloadSpec:
+    """Returns the spec with the `KEEP` annotation set or removed."""
     others = {key: text for key, text in spec.replica_annotations.items() if key != KEEP}
     return replace(spec, replica_annotations=(others | {KEEP: "true"}) if keep else others)
 
 
 def added(spec: WorkloadSpec) -> list[str]:
+    """Returns the names of the volumes that the coordinator added to the spec."""
     return spec.replica_annotations.get(ADDED, "").split()
 
 
 def with_volumes(metadata: Metadata, spec: WorkloadSpec, paths: Mapping[str, Collection[str]]) -> WorkloadSpec:
-    """`spec` with a volume at each of `paths`, which is keyed by container."""
+    """Returns `spec` with a volume at each of `paths`, which is keyed by container."""
     project, service = metadata.labels.get(COMPOSE_PROJECT, ""), metadata.labels.get(COMPOSE_SERVICE, "")
 
     def mount(container: str, path: str) -> VolumeMount:
@@ -56,30 +59,38 @@ def with_volumes(metadata: Metadata, spec: WorkloadSpec, paths: Mapping[str, Col
             anonymous_volume_name(project=project, service=owner, workload=metadata.name, path=path), path
         )
 
-    return _with_mounts(spec, {name: [mount(name, path) for path in sorted(own)] for name, own in paths.items()})
+    return _with_mounts(
+        spec, {name: [mount(name, path) for path in sorted(targets)] for name, targets in paths.items()}
+    )
 
 
 def inherited(spec: WorkloadSpec, earlier: WorkloadSpec) -> WorkloadSpec:
-    """`spec` with the volumes that the coordinator added to `earlier`, except where `spec` has its own mounts."""
+    """Returns `spec` with the volumes that the coordinator added to `earlier`, except where `spec` has its own
+    mounts."""
     if keeps(earlier):
         spec = with_keeping(spec, keep=True)
     names = added(earlier)
     if not names or spec.type is not earlier.type:
         return spec
-    mounts = {each.name: [m for m in each.volume_mounts if m.name in names] for each in all_containers(earlier)}
+    mounts = {
+        container.name: [mount for mount in container.volume_mounts if mount.name in names]
+        for container in all_containers(earlier)
+    }
     return _with_mounts(spec, mounts)
 
 
 def _with_mounts(spec: WorkloadSpec, mounts: Mapping[str, list[VolumeMount]]) -> WorkloadSpec:
+    """Returns `spec` with `mounts` added by container, and a per-replica persistent volume for each."""
     names = set(added(spec))
     own = [volume for volume in spec.volumes if volume.name not in names]
 
     def extended(container: Container) -> Container:
-        stated = [each for each in container.volume_mounts if each.name not in names]
+        """Returns the container with the added mounts that do not lie within its own mounts."""
+        stated = [mount for mount in container.volume_mounts if mount.name not in names]
         more = {
-            each.mount_path: each
-            for each in (*mounts.get(container.name, ()), *container.volume_mounts)
-            if not any(_is_within(each.mount_path, other.mount_path) for other in stated)
+            mount.mount_path: mount
+            for mount in (*mounts.get(container.name, ()), *container.volume_mounts)
+            if not any(_is_within(mount.mount_path, other.mount_path) for other in stated)
         }
         return replace(container, volume_mounts=(*stated, *(more[path] for path in sorted(more))))
 

@@ -40,7 +40,8 @@ Consumed = dict[tuple[str, str, str], str]
 
 
 def with_stored_digest(filled: WorkloadSpec, stored: WorkloadSpec) -> WorkloadSpec:
-    """A workload that is applied without its ConfigMaps has no digest, which is no reason to replace its replicas."""
+    """Returns `filled` with the stored config digest if it has none. A workload that is applied without its ConfigMaps
+    has no digest, which is no reason to replace its replicas."""
     digest = stored.replica_annotations.get(CONFIG_DIGEST)
     if digest is None or CONFIG_DIGEST in filled.replica_annotations:
         return filled
@@ -50,11 +51,13 @@ def with_stored_digest(filled: WorkloadSpec, stored: WorkloadSpec) -> WorkloadSp
 def as_first_translated(
     metadata: Metadata, filled: WorkloadSpec, stored: WorkloadSpec, stored_metadata: Metadata
 ) -> WorkloadSpec | None:
-    """`stored`, with the settings of `filled` that change in place, if both describe the same object; else None.
+    """Returns `stored`, with the settings of `filled` that change in place, if both describe the same object; else
+    None.
 
     The first translation misread objects with `$$`, a file mode, or labels that their Pods lack. Those objects never
-    match."""
-    if stored.replica_annotations or any(each.substitution for each in stored.containers):
+    match.
+    """
+    if stored.replica_annotations or any(container.substitution for container in stored.containers):
         return None
     annotations = {
         key: text for key, text in filled.replica_annotations.items() if key not in (KUBERNETES_KIND, CONFIG_DIGEST)
@@ -90,7 +93,7 @@ def as_first_translated(
 
 
 def _rollout(filled: WorkloadSpec, stored: Rollout) -> Rollout:
-    """The first translation did not fill in Kubernetes' default bounds."""
+    """Returns the rollout as first translated. That translation did not fill in Kubernetes' default bounds."""
     rollout, replicas = filled.rollout, filled.replicas
     unstated = (0, 1) if filled.type is WorkloadType.SYSTEM else (-(-replicas // 4), replicas // 4)
     if (rollout.max_surge, rollout.max_unavailable) == unstated and (stored.max_surge, stored.max_unavailable) == (
@@ -102,12 +105,14 @@ def _rollout(filled: WorkloadSpec, stored: Rollout) -> Rollout:
 
 
 def _completion(filled: Completion | None, stored: Completion | None) -> Completion | None:
-    """The first translation gave a Job without completions one completion, instead of one per parallel Pod."""
+    """Returns the completion as first translated: a Job without completions got one, instead of one per parallel
+    Pod."""
     is_work_queue = filled is not None and filled.completions == filled.parallelism
     return stored if filled and is_work_queue and replace(filled, completions=1) == stored else filled
 
 
 def _volume(volume: Volume, stored: Volume, consumed: Consumed) -> Volume:
+    """Returns the volume as first translated, and records the ConfigMap files that were inlined in `consumed`."""
     config, secret, directory = volume.config_map, volume.secret, volume.ephemeral
     if config is not None and stored.config is not None:
         if config.default_mode != _FILE_MODE or any(item.mode not in (0, _FILE_MODE) for item in config.items):
@@ -124,12 +129,13 @@ def _volume(volume: Volume, stored: Volume, consumed: Consumed) -> Volume:
 
 
 def _container(container: Container, stored: Container, consumed: Consumed) -> Container:
-    """The container as first translated. If that translation was wrong, returns it unchanged, unlike `stored`."""
-    before = {each.name: each for each in stored.env}
-    own = {each.name: each for each in container.env if not (each.value_from and each.value_from.config_map_key_ref)}
-    known = {name: each.value for name, each in before.items() if name not in own and each.value_from is None}
+    """Returns the container as first translated, and records its ConfigMap variables in `consumed`. If that translation
+    was wrong, returns it unchanged, unlike `stored`."""
+    before = {var.name: var for var in stored.env}
+    own = {var.name: var for var in container.env if not (var.value_from and var.value_from.config_map_key_ref)}
+    known = {name: var.value for name, var in before.items() if name not in own and var.value_from is None}
     from_config = dict(known)
-    if any(each.secret_ref for each in container.env_from) or before.keys() != own.keys() | known.keys():
+    if any(source.secret_ref for source in container.env_from) or before.keys() != own.keys() | known.keys():
         return container
     for name, variable in own.items():
         if not _is_same_variable(variable, before[name], known):
@@ -161,12 +167,16 @@ def _is_same_variable(variable: EnvVar, stored: EnvVar, known: Mapping[str, str]
 
 
 def _expands_to(text: str, wanted: str, known: Mapping[str, str]) -> bool:
-    """Whether Kubernetes would expand `text` to `wanted`. The expansion is not built, because it can be huge."""
+    """Returns whether Kubernetes would expand `text` to `wanted`. The expansion is not built, because it can be
+    huge."""
     read = matched = 0
-    for found in _REFERENCE.finditer(text):
-        for part in (text[read : found.start()], "$" if found[1] is None else known.get(found[1], found[0])):
+    for reference in _REFERENCE.finditer(text):
+        for part in (
+            text[read : reference.start()],
+            "$" if reference[1] is None else known.get(reference[1], reference[0]),
+        ):
             if not wanted.startswith(part, matched):
                 return False
             matched += len(part)
-        read = found.end()
+        read = reference.end()
     return wanted[matched:] == text[read:]

@@ -1,4 +1,4 @@
-"""The registry logins that a user has sent for a Compose project.
+"""Finds the registry logins that a user has sent for a Compose project.
 
 They are secrets outside the project's source, so every later deployment finds them, whoever makes it, and no rollback
 brings back a revoked password.
@@ -20,15 +20,16 @@ def secret_name(*, project: str, registry: str) -> str:
 
 
 def registries_of(spec: WorkloadSpec) -> list[str]:
-    """Docker's official images are public, and a login must not restart a database that uses one."""
-    names = {qualified_name(each.image) for each in all_containers(spec) if each.image}
+    """Returns the registries of the spec's images, ignoring Docker's official images: they are public, and a login must
+    not restart a database that uses one."""
+    names = {qualified_name(container.image) for container in all_containers(spec) if container.image}
     return sorted({name.partition("/")[0] for name in names if not name.startswith("docker.io/library/")})
 
 
 def with_logins(metadata: Metadata, spec: WorkloadSpec, exists: Callable[[str], bool]) -> WorkloadSpec:
-    """The source's own secrets come first, and so take precedence."""
+    """Returns the spec with the project's logins appended to its pull secrets; the source's own take precedence."""
     if not (project := metadata.labels.get(COMPOSE_PROJECT)):
         return spec
-    names = (secret_name(project=project, registry=each) for each in registries_of(spec))
-    more = [each for each in map(SecretReference, filter(exists, names)) if each not in spec.image_pull_secrets]
+    names = (secret_name(project=project, registry=registry) for registry in registries_of(spec))
+    more = [login for login in map(SecretReference, filter(exists, names)) if login not in spec.image_pull_secrets]
     return replace(spec, image_pull_secrets=(*spec.image_pull_secrets, *more)[:PULL_SECRETS_MAX]) if more else spec

@@ -78,7 +78,7 @@ def install(
             reason="BuildFailed",
             remedy="check the requirements; each that is not pure Python needs a wheel for that platform",
         )
-    is_local = any(b"file:" in each.read_bytes() for each in target.glob("*.dist-info/direct_url.json"))
+    is_local = any(b"file:" in origin.read_bytes() for origin in target.glob("*.dist-info/direct_url.json"))
     _make_portable(target)
     return is_local
 
@@ -93,7 +93,8 @@ class _Refused(Exception):
 
 
 class _Uv:
-    """`built` has the packages that may be built from source. With `builds_any`, all may."""
+    """Runs uv for one requirements file. `built` has the packages that may be built from source. With `builds_any`, all
+    may."""
 
     def __init__(self, requirements: Path, directory: Path, scratch: Path, python: Interpreter) -> None:
         self._requirements, self._directory, self._scratch, self._python = requirements, directory, scratch, python
@@ -104,7 +105,7 @@ class _Uv:
         # A compiler here would build for the wrong platform, and take minutes to do so.
         self._environment |= {"CC": "false", "CXX": "false", "CARGO": "false", "PYTHONDONTWRITEBYTECODE": "1"}
         self._environment.setdefault("UV_CACHE_DIR", str(package_tools.cache_directory("uv")))
-        self._options = ["--no-index"] * settings.is_on("no-index")
+        self._options = ["--no-index"] if settings.is_on("no-index") else []
         if requirements.name not in ("pyproject.toml", "uv.lock"):  # it means what it means to pip
             self._options.append("--no-config")
             self._environment.setdefault("UV_INDEX_STRATEGY", "unsafe-best-match")
@@ -112,7 +113,7 @@ class _Uv:
         self.builds_any = re.search(rb"(?m)^\s*(-e|--editable)\b", content) is not None
 
     def install(self, target: Path, provided: Collection[str], never_built: Collection[str]) -> str:
-        """Returns why it failed, or nothing."""
+        """Runs one attempt to install the requirements into `target`. Returns why it failed, or an empty string."""
         python, listed = self._python, self._requirements
         (excludes := self._scratch / "excludes.txt").write_text("\n".join(provided))
         options = [f"--python-version={python.version}", *(f"--no-binary={name}" for name in sorted(self.built))]
@@ -120,7 +121,7 @@ class _Uv:
             options += ["--no-cache", *(f"--only-binary={name}" for name in sorted(never_built))]
         else:
             options.append("--only-binary=:all:")
-        resolving = [f"--excludes={excludes}"] * bool(provided)
+        resolving = [f"--excludes={excludes}"] if provided else []
         try:
             if (lock := self._lock([*options, *resolving])) is not None:
                 listed, resolving = self._scratch / "pylock.toml", []
@@ -132,7 +133,7 @@ class _Uv:
         return ""
 
     def _lock(self, options: Sequence[str]) -> str | None:
-        """Returns None if uv can select the files itself."""
+        """Returns the requirements as the text of a pylock.toml, or None if uv can select the files itself."""
         listed = self._requirements
         if listed.name == "uv.lock":
             return self._run(["export", "--frozen", "--format=pylock.toml", "--no-default-groups", "--no-emit-project"])

@@ -11,7 +11,8 @@ _UV_GLIBC_MINORS: Final = (17, 28, *range(31, 41))
 
 
 class Interpreter(NamedTuple):
-    """`version` is such as 3.12 or 3.12.4. With a `library` other than gnu and musl, only pure Python runs."""
+    """Describes the Python of a Linux machine. `version` is such as 3.12 or 3.12.4. With a `library` other than gnu and
+    musl, only pure Python runs."""
 
     version: str
     machine: str
@@ -19,17 +20,20 @@ class Interpreter(NamedTuple):
     glibc_minor: int = GLIBC_MINOR
 
     def __str__(self) -> str:
-        return f"Python {self.version} on {self.machine}" + f" ({self.library})" * (self.library != "gnu")
+        return f"Python {self.version} on {self.machine}" + (f" ({self.library})" if self.library != "gnu" else "")
 
     @property
     def series(self) -> str:
+        """Returns the major and minor version, such as 3.12."""
         return ".".join(self.version.split(".")[:2])
 
     def uv_platform(self) -> str:
         """Returns the value of `--python-platform`, or nothing if uv has none that takes the right wheels."""
         if self.machine not in ("x86_64", "aarch64"):
             return ""
-        minor = max((each for each in _UV_GLIBC_MINORS if each <= self.glibc_minor), default=_UV_GLIBC_MINORS[0])
+        minor = max(
+            (offered for offered in _UV_GLIBC_MINORS if offered <= self.glibc_minor), default=_UV_GLIBC_MINORS[0]
+        )
         known = {"gnu": f"{self.machine}-manylinux_2_{minor}", "musl": f"{self.machine}-unknown-linux-musl"}
         return known.get(self.library, "")
 

@@ -41,7 +41,7 @@ def selected(text: str, directory: Path, python: Interpreter) -> str:
 def _inline(value: object) -> str:
     """Returns TOML for texts, and for lists and tables of them. Empty fields are left out."""
     if isinstance(value, dict):
-        return "{" + ", ".join(f"{_inline(key)} = {_inline(each)}" for key, each in value.items() if each) + "}"
+        return "{" + ", ".join(f"{_inline(key)} = {_inline(field)}" for key, field in value.items() if field) + "}"
     if isinstance(value, list):
         return "[" + ", ".join(map(_inline, value)) + "]"
     return json.dumps(value, ensure_ascii=False)

@@ -23,7 +23,7 @@ _VARIABLES: Final = {
 
 
 class PipSettings:
-    """The settings of pip's files and variables, as pip reports them."""
+    """Holds the settings of pip's files and variables, as pip reports them."""
 
     def __init__(self) -> None:
         command = [sys.executable, "-I", "-m", "pip", "config", "list"]
@@ -48,15 +48,15 @@ class PipSettings:
             del found["UV_DEFAULT_INDEX"]
         links = values.get("find-links", "").split()
         # pip skips a directory that does not exist, and uv fails.
-        found["UV_FIND_LINKS"] = ",".join(each for each in links if "://" in each or (directory / each).exists())
+        found["UV_FIND_LINKS"] = ",".join(link for link in links if "://" in link or (directory / link).exists())
         found["UV_HTTP_TIMEOUT"] = values.get("timeout", values.get("default-timeout", "")).partition(".")[0]
-        found["UV_PRERELEASE"] = "allow" * self.is_on("pre")
-        found["UV_KEYRING_PROVIDER"] = "subprocess" * (values.get("keyring-provider") == "subprocess")
+        found["UV_PRERELEASE"] = "allow" if self.is_on("pre") else ""
+        found["UV_KEYRING_PROVIDER"] = "subprocess" if values.get("keyring-provider") == "subprocess" else ""
         bundle = values.get("cert") or os.environ.get("REQUESTS_CA_BUNDLE") or os.environ.get("CURL_CA_BUNDLE", "")
         stated = {"SSL_CERT_DIR" if os.path.isdir(bundle) else "SSL_CERT_FILE": bundle}
         stated |= dict.fromkeys(("HTTP_PROXY", "HTTPS_PROXY"), values.get("proxy", ""))
-        return _given(found) | dict(os.environ) | _given(stated)
+        return _non_empty(found) | dict(os.environ) | _non_empty(stated)
 
 
-def _given(variables: dict[str, str]) -> dict[str, str]:
+def _non_empty(variables: dict[str, str]) -> dict[str, str]:
     return {name: value for name, value in variables.items() if value}

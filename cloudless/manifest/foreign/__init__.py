@@ -45,7 +45,7 @@ class LocalWork:
 
 @dataclass(slots=True)
 class _Project:
-    """The Compose documents of one project, each with its file's name."""
+    """Collects the Compose documents of one project, each with its file's name."""
 
     documents: list[tuple[str, Mapping]] = field(default_factory=list)
     name: str = ""
@@ -61,8 +61,9 @@ def translated(
     projects: Sequence[str] = (),
     work: LocalWork | None = None,
 ) -> Files:
-    """The same files as native manifests. `namespace` is that of documents which state none, and `projects` has each
-    file's `Source.project`. A Compose project's documents are in its first file. Adds to `warnings` and `work`."""
+    """Returns the same files as native manifests, and adds to `warnings` and `work`. `namespace` is that of documents
+    which state none, and `projects` has each file's `Source.project`. A Compose project's documents are in its first
+    file."""
     files = [(name, [*kubernetes.documents(roots)], problems) for name, roots, problems in files]
     configs = kubernetes.config_maps([(name, root) for name, roots, _ in files for root in roots], namespace)
     starting = _projects(files, projects)
@@ -77,15 +78,17 @@ def translated(
                     here += kubernetes.translate(translation, root, configs, namespace)
                 elif not compose.is_one(root):
                     here.append(root)
-            for each in starting.get(index, ()):
-                project, tree = load_project(translation, each.documents, workstation)
+            for group in starting.get(index, ()):
+                project, tree = load_project(translation, group.documents, workstation)
                 if workstation is not None and project.is_loaded:
-                    model = model_of(project, tree, each.documents)
+                    model = model_of(project, tree, group.documents)
                     if workstation.app_names and (names := workstation.app_names(model)) is not None:
                         settings = replace(workstation.settings, app=True, adopted=names)
                         project.workstation = replace(workstation, settings=settings)
                     work.projects.append(replace(model, is_app=bool(project.app)))
-                here += [each for each in compose.documents_of(project, tree) if not _is_superseded(each, services)]
+                here += [
+                    native for native in compose.documents_of(project, tree) if not _is_superseded(native, services)
+                ]
                 work.builds += project.builds
                 work.uploads += [replace(upload, namespace=namespace) for upload in project.uploads]
         except ExpansionExceeded as exceeded:
@@ -94,7 +97,11 @@ def translated(
             # A fabric knows its grants, and refuses a project that lacks one with the command that gives it.
             has_fabric = workstation is not None and workstation.app_names is not None
             warnings += sorted(
-                {located(e) for e in translation.warnings if not (has_fabric and e.reason == NEEDS_GRANT)}
+                {
+                    located(warning)
+                    for warning in translation.warnings
+                    if not (has_fabric and warning.reason == NEEDS_GRANT)
+                }
             )
         made.append((name, here, problems + list(dict.fromkeys(map(located, translation.problems)))))
     return made
@@ -105,7 +112,7 @@ def _name(document: Node) -> str:
 
 
 def _is_superseded(document: Mapping, services: set[str]) -> bool:
-    """Whether this is the Service of a Compose service without ports, for which the user has written their own."""
+    """Returns whether this is the Service of a Compose service without ports, for which the user wrote their own."""
     ports = items_below(document, "spec", "ports")
     is_bare = word(document, "kind") == "Service" and all(
         word(p, "name").startswith((compose.ROUTED_PORT, IMAGE_PORT)) for p in ports
@@ -114,8 +121,8 @@ def _is_superseded(document: Mapping, services: set[str]) -> bool:
 
 
 def _projects(files: Files, keys: Sequence[str]) -> dict[int, list[_Project]]:
-    """The projects, by their first file. A Compose document overrides the previous one with the same key, unless the
-    two have different names and no service in common."""
+    """Groups the Compose documents into projects, by their first file. A document overrides the previous one with the
+    same key, unless the two have different names and no service in common."""
     latest: dict[str, _Project] = {}
     found: dict[int, list[_Project]] = {}
     for index, (file, roots, _) in enumerate(files):
@@ -136,7 +143,7 @@ def _projects(files: Files, keys: Sequence[str]) -> dict[int, list[_Project]]:
 
 
 def file_of(document: Node) -> str:
-    """The file in which a document of a Compose project was written; empty for other documents."""
+    """Returns the file in which a document of a Compose project was written, or "" for other documents."""
     return scope_of((document.line, document.column)).file
 
 
@@ -145,5 +152,5 @@ def is_translated(document: Node) -> bool:
 
 
 def as_written(document: Node, problems: Iterable[Problem]) -> list[Problem]:
-    """The problems of a native document, in terms of its source document."""
+    """Returns the problems of a native document in terms of its source document."""
     return [located(problem) for problem in in_source_terms(document, problems)]

@@ -1,4 +1,4 @@
-"""Types for the tables that define how each Compose or Kubernetes field is treated.
+"""Defines the types of the tables that specify how each Compose or Kubernetes field is treated.
 
 `Reader.close` applies a table to the fields that a translator did not take, and the reference pages are generated from
 the same tables.
@@ -22,8 +22,8 @@ class Treatment(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Field:
-    """`text` is a note, the consequence of ignoring the field, or the reason for refusing it. It is a clause without a
-    capital or a full stop, as in messages."""
+    """Describes how one field is treated. `text` is a note, the consequence of ignoring the field, or the reason for
+    refusing it. It is a clause without a capital or a full stop, as in messages."""
 
     treatment: Treatment
     text: str = ""
@@ -35,7 +35,8 @@ class Field:
 
 @dataclass(frozen=True, slots=True, eq=False)
 class Table:
-    """All fields of one type of mapping. `name` is unique within a format, and is its heading in the reference."""
+    """Lists all fields of one type of mapping. `name` is unique within a format, and is its heading in the
+    reference."""
 
     name: str
     fields: Mapping[str, Field]
@@ -44,27 +45,28 @@ class Table:
 
 
 def honoured(note: str = "", *, of: Table | None = None, unless: tuple[str, ...] = ()) -> Field:
-    """The translator takes the field. `note` states any difference, and values that are refused."""
+    """Declares a field that the translator converts. `note` states any difference, and values that are refused."""
     return Field(Treatment.HONOURED, note, unless=unless, of=of)
 
 
 def satisfied(note: str) -> Field:
-    """Honoured without translation, because the fabric already satisfies any value. `note` explains why."""
+    """Declares a field that needs no translation, because the fabric satisfies any value. `note` explains why."""
     return Field(Treatment.HONOURED, note, unless=(ANYTHING,))
 
 
 def ignored(consequence: str, remedy: str = "", *, unless: tuple[str, ...] = (), is_harmless: bool = False) -> Field:
-    """Accepted with a warning, together with everything below it. A terminal shows a harmless one only with -v."""
+    """Declares a field that is ignored with a warning, together with everything below it. A terminal shows a harmless
+    one only with -v."""
     return Field(Treatment.IGNORED, consequence, remedy, unless, is_harmless=is_harmless)
 
 
 def refused(reason: str, remedy: str = "leave it out", *, unless: tuple[str, ...] = ()) -> Field:
-    """An error, because ignoring it would change safety, data or behaviour."""
+    """Declares a field that is an error, because ignoring it would change safety, data or behaviour."""
     return Field(Treatment.REFUSED, reason, remedy, unless)
 
 
 def reachable(roots: Iterable[Table]) -> Iterator[Table]:
-    """These tables and all below them, depth first and each once."""
+    """Yields these tables and all tables below them, depth first and each once."""
     seen: set[Table] = set()
     stack = list(roots)[::-1]
     while stack:

@@ -38,7 +38,7 @@ class Release:
 
 @dataclass(slots=True)
 class _Value:
-    """A scalar of a resource. The values of a Secret's `data` are read and written decoded."""
+    """Wraps a scalar of a resource. The values of a Secret's `data` are read and written decoded."""
 
     node: ScalarNode
     is_encoded: bool
@@ -55,11 +55,16 @@ class _Value:
 
 
 def stable_release(first: str, second: str, previous: str, *, without: frozenset[Name] = frozenset()) -> Release:
-    """`first` and `second` are two renderings of the same input. `previous` is the `text` of the current revision's
-    release, or empty. The resources in `without` are left out. Raises InvalidArgument (BadManifest)."""
+    """Returns the rendered chart, with each generated value replaced by the one from the previous revision. `first` and
+    `second` are two renderings of the same input. `previous` is the `text` of the current revision's release, or empty.
+    The resources in `without` are left out. Raises InvalidArgument (BadManifest)."""
     wanted = {"pre-install", "post-install", *(("pre-upgrade", "post-upgrade") if previous else ())}
-    documents = [each for each in _documents(first) if _runs(each, wanted)]
-    ours, theirs, before = _values(documents), _values(_documents(second)), _values(_documents(previous))
+    documents = [document for document in _parse_documents(first) if _is_included(document, wanted)]
+    ours, theirs, before = (
+        _index_scalars(documents),
+        _index_scalars(_parse_documents(second)),
+        _index_scalars(_parse_documents(previous)),
+    )
     differing = [key for key, value in ours.items() if key in theirs and theirs[key].text != value.text]
     # A checksum of the secrets in a Pod's annotations differs too, and must still change when they do.
     checksums = [key for key in differing if "annotations" in key[1]]
@@ -75,27 +80,32 @@ def stable_release(first: str, second: str, previous: str, *, without: frozenset
             new.update([] if key in before else [key[0]])
             replaced += [(*texts, one)] if min(map(len, texts)) >= _REPLACED_MIN else []
         ours[key].set(one)
-    settings = [(key, each.text) for key, each in ours.items() if key[0][0] in ("Secret", "ConfigMap")]
+    settings = [(key, value.text) for key, value in ours.items() if key[0][0] in ("Secret", "ConfigMap")]
     digest = hashlib.sha256(
-        repr([each for each in settings if each[0] not in checksums and each[0][0] not in without]).encode()
+        repr([entry for entry in settings if entry[0] not in checksums and entry[0][0] not in without]).encode()
     ).hexdigest()
     for key in checksums:
         ours[key].node.value, ours[key].node.tag = digest, _STRING
     for document in documents:
-        if _name(document) in kept and _name(document)[0] == "Secret":  # the volumes stay, and need their passwords
+        if (
+            _kind_and_name(document) in kept and _kind_and_name(document)[0] == "Secret"
+        ):  # the volumes stay, and need their passwords
             annotations = _mapping_at(_mapping_at(document, "metadata"), "annotations")
-            _set(annotations, "helm.sh/resource-policy", ScalarNode(_STRING, "keep"))
-    text = yaml.serialize_all([each for each in documents if _name(each) not in without], allow_unicode=True)
+            _set_entry(annotations, "helm.sh/resource-policy", ScalarNode(_STRING, "keep"))
+    text = yaml.serialize_all(
+        [document for document in documents if _kind_and_name(document) not in without], allow_unicode=True
+    )
     return Release(text or "", tuple(sorted(kept)), tuple(sorted(new)))
 
 
 def resource_names(text: str) -> set[Name]:
-    return set(map(_name, _documents(text)))
+    """Returns the kind and name of each resource in a rendered chart."""
+    return set(map(_kind_and_name, _parse_documents(text)))
 
 
-def _documents(text: str) -> list[MappingNode]:
+def _parse_documents(text: str) -> list[MappingNode]:
     try:
-        return [each for each in yaml.compose_all(text, _LOADER) if isinstance(each, MappingNode)]
+        return [root for root in yaml.compose_all(text, _LOADER) if isinstance(root, MappingNode)]
     except (yaml.YAMLError, RecursionError) as error:
         line = getattr(getattr(error, "problem_mark", None), "line", 0) + 1  # the error's text may quote a secret
         remedy = "look at the output of `helm template`"
@@ -104,7 +114,7 @@ def _documents(text: str) -> list[MappingNode]:
         ) from None
 
 
-def _at(node: Node | None, *path: str) -> Node | None:
+def _node_at(node: Node | None, *path: str) -> Node | None:
     for part in path:
         node = (
             next((value for key, value in node.value if key.value == part), None)
@@ -114,42 +124,45 @@ def _at(node: Node | None, *path: str) -> Node | None:
     return node
 
 
-def _text(node: Node | None, *path: str) -> str:
-    found = _at(node, *path)
+def _text_at(node: Node | None, *path: str) -> str:
+    found = _node_at(node, *path)
     return str(found.value) if isinstance(found, ScalarNode) else ""
 
 
-def _set(mapping: MappingNode, name: str, value: Node) -> None:
-    mapping.value = [*(each for each in mapping.value if each[0].value != name), (ScalarNode(_STRING, name), value)]
+def _set_entry(mapping: MappingNode, name: str, value: Node) -> None:
+    mapping.value = [*(entry for entry in mapping.value if entry[0].value != name), (ScalarNode(_STRING, name), value)]
 
 
 def _mapping_at(mapping: MappingNode, name: str) -> MappingNode:
-    found = _at(mapping, name)
+    """Returns the mapping under `name`, and creates it if there is none."""
+    found = _node_at(mapping, name)
     if not isinstance(found, MappingNode):
-        _set(mapping, name, found := MappingNode("tag:yaml.org,2002:map", []))
+        _set_entry(mapping, name, found := MappingNode("tag:yaml.org,2002:map", []))
     return found
 
 
-def _name(document: MappingNode) -> Name:
-    return _text(document, "kind"), _text(document, "metadata", "name")
+def _kind_and_name(document: MappingNode) -> Name:
+    return _text_at(document, "kind"), _text_at(document, "metadata", "name")
 
 
-def _runs(document: MappingNode, wanted: set[str]) -> bool:
-    """A hook of a deletion, a rollback or a test is not part of the app."""
-    hooks = _text(document, *_HOOK)
-    return not hooks or not wanted.isdisjoint(each.strip() for each in hooks.split(","))
+def _is_included(document: MappingNode, wanted: set[str]) -> bool:
+    """Returns whether a document is no hook or a wanted one. Deletion, rollback and test hooks are not part of the
+    app."""
+    hooks = _text_at(document, *_HOOK)
+    return not hooks or not wanted.isdisjoint(hook.strip() for hook in hooks.split(","))
 
 
-def _values(documents: list[MappingNode]) -> dict[tuple[Name, Path], _Value]:
+def _index_scalars(documents: list[MappingNode]) -> dict[tuple[Name, Path], _Value]:
     return {
         (name, path): _Value(node, is_encoded=name[0] == "Secret" and path[0] == "data")
-        for name, document in ((_name(each), each) for each in documents)
+        for name, document in ((_kind_and_name(root), root) for root in documents)
         for path, node in _scalars(document, (), set())
     }
 
 
 def _scalars(node: Node, path: Path, seen: set[int]) -> Iterator[tuple[Path, ScalarNode]]:
-    """An item of a list is known by its name if it has one, so that an added variable does not shift the others."""
+    """Yields each scalar below `node` with its path. A list item is keyed by its name if it has one, so that an added
+    variable does not shift the others."""
     if id(node) in seen or len(path) > _DEPTH_MAX:  # an alias
         return
     seen.add(id(node))
@@ -157,7 +170,7 @@ def _scalars(node: Node, path: Path, seen: set[int]) -> Iterator[tuple[Path, Sca
         yield path, node
     elif isinstance(node, SequenceNode):
         for number, item in enumerate(node.value):
-            yield from _scalars(item, (*path, _text(item, "name") or str(number)), seen)
+            yield from _scalars(item, (*path, _text_at(item, "name") or str(number)), seen)
     else:
         for key, value in node.value:
             yield from _scalars(value, (*path, str(key.value)), seen)

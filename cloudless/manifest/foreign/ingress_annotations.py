@@ -69,6 +69,8 @@ _SIZE: Final = re.compile(r"([0-9]{1,12})([kmg]?)", re.IGNORECASE)
 
 @dataclass(slots=True)
 class Annotations:
+    """Holds the routing settings that the annotations of one Ingress ask for."""
+
     at: tuple[int, int]
     effects: Effects = field(default_factory=Effects)
     states_privacy: bool = False
@@ -91,7 +93,7 @@ class Annotations:
 
 
 def check_class(source: Reader, key: str, name: str, *, is_stated: bool = False) -> None:
-    """`is_stated`: an annotation says whether the routes are private."""
+    """Refuses an ingress class that may be private, unless an annotation states the routes' privacy (`is_stated`)."""
     if not is_stated and name not in _STOCK_CLASSES:
         what = f"the class {name[:60]!r} may be private, but every ingress node would serve the routes"
         source.refuse(key, what, f'add the annotation {PRIVATE}: "true" for private devices, or "false" for anyone')
@@ -120,7 +122,7 @@ def read_annotations(source: Reader, namespace: str, ingress_class: str = "") ->
         elif domain in NGINX and name in ("auth-type", "auth-secret", "auth-realm", "auth-secret-type"):
             auth[name] = key, value
         elif not _CONTROLLERS.search(domain or name):
-            _unknown(source, key, domain)
+            _report_unknown(source, key, domain)
         elif not _honour(source, key, value, found):
             if (_TUNING.fullmatch(name) and domain in NGINX) or _HARMLESS.fullmatch(name):
                 source.warn(key, "ignored: the routes are served without it")
@@ -137,7 +139,7 @@ def read_annotations(source: Reader, namespace: str, ingress_class: str = "") ->
 
 
 def _defaults(source: Reader, ingress_class: str) -> dict[str, object]:
-    """Those of the controller that the class names, or else the annotations."""
+    """Returns the default route options of the controller that the class names, or else the annotations."""
     for hint in (ingress_class, " ".join(source.names())):
         if "traefik" in hint:
             return {"timeout": LONG_TIMEOUT}
@@ -146,7 +148,8 @@ def _defaults(source: Reader, ingress_class: str) -> dict[str, object]:
     return {}
 
 
-def _unknown(source: Reader, key: str, domain: str) -> None:
+def _report_unknown(source: Reader, key: str, domain: str) -> None:
+    """Refuses an unknown annotation that suggests access control, and warns of others except bookkeeping ones."""
     if _BOOKKEEPING.fullmatch(domain):
         return
     if _PROTECTING.search(key) and domain not in _CERT_MANAGER:
@@ -159,7 +162,7 @@ def _honour(source: Reader, key: str, value: str, found: Annotations) -> bool:
     """Converts the annotation if it has a native counterpart. Returns whether it does."""
     match key.rpartition("/")[2]:
         case "allowlist-source-range" | "whitelist-source-range" | "inbound-cidrs":
-            networks = [each.strip() for each in value.split(",")]
+            networks = [network.strip() for network in value.split(",")]
             if found.options.setdefault("allowFrom", networks) != networks:
                 source.refuse(key, "another annotation has a different allow list", "keep one of them")
         case "ssl-redirect" if key.startswith(NGINX):
@@ -169,7 +172,7 @@ def _honour(source: Reader, key: str, value: str, found: Annotations) -> bool:
         case "router.tls.certresolver":
             found.https_only = found.issued = True
         case "router.entrypoints":
-            kinds = {entry_point(each) for each in value.split(",")}
+            kinds = {entry_point(name) for name in value.split(",")}
             found.https_only |= kinds == {"https"}
             return None not in kinds or found.states_privacy
         case "scheme":
@@ -201,6 +204,7 @@ def _honour(source: Reader, key: str, value: str, found: Annotations) -> bool:
 
 
 def _basic_auth(source: Reader, stated: dict[str, tuple[str, str]], namespace: str, found: Annotations) -> None:
+    """Converts nginx's auth annotations to the `basicAuth` option in `found`, and refuses unsupported ones."""
     first = next(iter(stated.values()))[0]
     key, kind = stated.get("auth-type", (first, ""))
     secret_key, reference = stated.get("auth-secret", (first, ""))

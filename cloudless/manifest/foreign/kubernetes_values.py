@@ -36,7 +36,8 @@ _SUFFIX_LENGTH: Final = 5
 
 
 def below(node: Node | None, *keys: str) -> Node | None:
-    """The node at a path, without reporting problems. For inspecting objects other than the one being translated."""
+    """Returns the YAML node at a path without reporting problems, to inspect objects other than the one being
+    translated."""
     for key in keys:
         node = node.items.get(key) if isinstance(node, MappingNode) else None
     return node
@@ -66,6 +67,7 @@ def is_off(text: str) -> bool:
 
 
 def switch(source: Reader, key: str) -> bool | None:
+    """Reads a YAML 1.1 boolean. Returns None if it is unset or invalid, and reports an invalid one."""
     node = source.take(key)
     if node is None:
         return None
@@ -76,7 +78,7 @@ def switch(source: Reader, key: str) -> bool | None:
 
 
 def integer(source: Reader, key: str) -> int | None:
-    """In YAML 1.1, a leading zero means octal."""
+    """Reads a YAML 1.1 integer, in which a leading zero means octal. Returns None if it is unset or invalid."""
     text = source.peek(key)
     if not (_OTHER_BASE.fullmatch(text) or _DECIMAL.fullmatch(text)):
         return source.number(key)
@@ -88,7 +90,7 @@ def integer(source: Reader, key: str) -> int | None:
 
 
 def amount(source: Reader, key: str, *, per_unit: int = 1) -> int:
-    """A quantity in 1/`per_unit` of its unit, rounded up as in Kubernetes; 0 if it is missing."""
+    """Reads a quantity in 1/`per_unit` of its unit, rounded up as in Kubernetes. Returns 0 if it is missing."""
     text = source.word(key)
     if not text:
         return 0
@@ -114,7 +116,7 @@ def put_switch(target: Writer, path: str, source: Reader, key: str) -> None:
 
 
 def put_number(target: Writer, path: str, source: Reader, key: str) -> None:
-    """For a field in which 0 means that it is not set, as in most of Kubernetes' API."""
+    """Copies an integer field unless it is 0, which means unset in most of Kubernetes' API."""
     target.number(path, integer(source, key) or None, source.place(key))
 
 
@@ -124,12 +126,12 @@ def put_seconds(target: Writer, path: str, source: Reader, key: str) -> None:
 
 
 def put_word(target: Writer, path: str, source: Reader, key: str) -> None:
-    """For a field in which an empty string means unset."""
+    """Copies a string field unless it is empty."""
     target.text(path, source.word(key), source.place(key))
 
 
 def text_fields(source: Reader, *keys: str) -> Writer:
-    """A native mapping with these text fields, under the same keys."""
+    """Returns a native mapping with these text fields of `source`, under the same keys."""
     written = Writer(source.at)
     for key in keys:
         put_word(written, key, source, key)
@@ -137,45 +139,46 @@ def text_fields(source: Reader, *keys: str) -> Writer:
 
 
 def put_texts(target: Writer, path: str, texts: Mapping[str, Scalar], at: tuple[int, int]) -> None:
-    """A mapping whose keys may contain dots; nothing if it is empty."""
+    """Writes a mapping whose keys may contain dots, unless it is empty."""
     if texts:
         places = {key: (text.line, text.column) for key, text in texts.items()}
         target.put(path, MappingNode(*at, dict(texts), places), at)
 
 
 def text_map(source: Reader, key: str) -> dict[str, Scalar]:
-    """Labels, annotations or data. A missing value is the empty text."""
+    """Reads a string mapping such as labels, annotations or data. A missing value is the empty string."""
     return {name: Scalar(*at, "str", text) for name, text, at in source.entries(key)}
 
 
 def words(source: Reader, key: str) -> list[Node]:
-    """The items of a list as texts, even if they look like numbers."""
+    """Reads the items of a list as strings, even if they look like numbers."""
     return [Scalar(node.line, node.column, "str", source.text_of(node, key)) for node in source.nodes(key)]
 
 
 def suffix(text: str) -> str:
+    """Returns a short hash of the text, for use at the end of a name."""
     return hashlib.sha256(text.encode()).hexdigest()[:_SUFFIX_LENGTH]
 
 
 def native_name(name: str) -> str:
-    """A DNS label for a name with dots or up to 253 characters. The hash keeps a.b and a-b apart."""
+    """Converts a name with dots or up to 253 characters to a DNS label. A hash keeps a.b and a-b apart."""
     if is_dns_label(name) or not is_dns_name(name):
         return name
     return f"{name.replace('.', '-')[: NAME_LENGTH_MAX - _SUFFIX_LENGTH - 1]}-{suffix(name)}"
 
 
 def label_selector(source: Reader) -> Writer:
-    """Closes `source`."""
+    """Converts a label selector, and closes `source`."""
     written = Writer(source.at)
     put_texts(written, "matchLabels", text_map(source, "matchLabels"), source.place("matchLabels"))
-    rows = [requirement(each).node for each in source.items("matchExpressions")]
+    rows = [requirement(item).node for item in source.items("matchExpressions")]
     written.list("matchExpressions", rows, source.place("matchExpressions"))
     source.close()
     return written
 
 
 def requirement(source: Reader, renamed: Mapping[str, str] | None = None) -> Writer:
-    """One of matchExpressions. `renamed` translates label keys."""
+    """Converts one entry of matchExpressions. `renamed` translates label keys."""
     written, key = Writer(source.at), source.word("key")
     written.text("key", (renamed or {}).get(key, key), source.place("key"))
     put_word(written, "operator", source, "operator")
@@ -185,11 +188,11 @@ def requirement(source: Reader, renamed: Mapping[str, str] | None = None) -> Wri
 
 
 def as_selector(written: Node) -> LabelSelector:
-    """The result of `label_selector`, ready to be evaluated."""
+    """Converts the result of `label_selector` to a selector that can be evaluated."""
     expressions = tuple(
         LabelRequirement(
-            text_below(each, "key"), text_below(each, "operator"), tuple(map(text_below, items_below(each, "values")))
+            text_below(row, "key"), text_below(row, "operator"), tuple(map(text_below, items_below(row, "values")))
         )
-        for each in items_below(written, "matchExpressions")
+        for row in items_below(written, "matchExpressions")
     )
     return LabelSelector(texts_below(written, "matchLabels"), expressions)

@@ -59,7 +59,8 @@ class _Taker:
 
 
 def take_effects(source: Reader) -> Effects:
-    """The steps are in the order of nginx's phases: a redirect or a preflight request needs no credentials."""
+    """Takes the annotations and returns their effects, in the order of nginx's phases: a redirect or a preflight
+    request needs no credentials."""
     effects, take = Effects(), _Taker(source)
     for read in (_snippet, _cors, _redirects, _limits, _authentication, _upstream):
         try:
@@ -70,10 +71,12 @@ def take_effects(source: Reader) -> Effects:
 
 
 def _statements(snippet: str) -> list[str]:
+    """Returns the lines of a snippet, without comments, blank lines and directives that the proxy satisfies anyway."""
     return [line for line in map(str.strip, snippet.splitlines()) if not _SENT_ANYWAY.fullmatch(line)]
 
 
 def _snippet(take: _Taker, effects: Effects) -> None:
+    """Converts a configuration-snippet that only sets fixed headers. Raises Refused for any other."""
     headers: dict[str, dict[str, str]] = {}
     for line in _statements(take("configuration-snippet")):
         for kind, pattern in _HEADER_LINES:
@@ -90,11 +93,11 @@ def _cors(take: _Taker, effects: Effects) -> None:
     if not is_on(take("enable-cors")):
         return
     origins = listed(take("cors-allow-origin")) or ("*",)
-    patterns = [re.escape(each).replace(r"\*", "[A-Za-z0-9-]+") for each in origins if "*." in each]
+    patterns = [re.escape(origin).replace(r"\*", "[A-Za-z0-9-]+") for origin in origins if "*." in origin]
     effects.add(
         "cors",
-        allowOrigins=[each for each in origins if "*." not in each],
-        allowOriginRegexes=[f"^{each}$" for each in patterns],
+        allowOrigins=[origin for origin in origins if "*." not in origin],
+        allowOriginRegexes=[f"^{pattern}$" for pattern in patterns],
         allowMethods=listed(take("cors-allow-methods", _CORS_METHODS)),
         allowHeaders=listed(take("cors-allow-headers", _CORS_HEADERS)),
         exposeHeaders=listed(take("cors-expose-headers")),
@@ -116,6 +119,7 @@ def _redirects(take: _Taker, effects: Effects) -> None:
 
 
 def _limits(take: _Taker, effects: Effects) -> None:
+    """Converts the rate limits, the connection limit and the deny list."""
     multiplier = number(take("limit-burst-multiplier"), 5)
     for name, period in (("limit-rps", "1s"), ("limit-rpm", "1m")):
         if requests := number(take(name)):
@@ -141,6 +145,7 @@ def _authentication(take: _Taker, effects: Effects) -> None:
 
 
 def _upstream(take: _Taker, effects: Effects) -> None:
+    """Converts the annotations for the Host and X-Forwarded-Prefix headers, and for sticky cookies."""
     for name, header in (("upstream-vhost", "Host"), ("x-forwarded-prefix", "X-Forwarded-Prefix")):
         if "$" in (value := take(name)):
             take.ignore()

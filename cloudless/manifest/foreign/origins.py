@@ -15,7 +15,7 @@ _PATH: Final = re.compile(r"(?<= )spec(?:\.[A-Za-z]+|\[[0-9]+\])+")  # as in "is
 
 
 class Place(tuple[int, int]):
-    """A line and column that also knows the user's field path, and the file if that is not the document's own."""
+    """Holds a line and column, the user's field path, and the file if that is not the document's own."""
 
     path: str
     file: str
@@ -32,13 +32,13 @@ def file_of(at: tuple[int, int]) -> str:
 
 @dataclass(slots=True)
 class PlacedMapping(Mapping):
-    """A mapping with a place of its own, because a list item or a document has no key that could carry one."""
+    """A PlacedMapping has a position of its own, because a list item or a document has no key that could carry one."""
 
     place: tuple[int, int] = (0, 0)
 
 
 def in_source_terms(root: Node, problems: Iterable[Problem]) -> list[Problem]:
-    """The problems of the native document `root`, with the paths, lines and files of what it was translated from.
+    """Returns the problems of the native document `root` with the paths, lines and files of its source.
 
     The problems of a document that was not translated are unchanged.
     """
@@ -52,7 +52,8 @@ def in_source_terms(root: Node, problems: Iterable[Problem]) -> list[Problem]:
 
 
 def _collect(node: Node, path: str, place: Place, origins: dict[str, Place], items: set[str]) -> None:
-    """A key or item without a Place was carried over as it was, so it has the same name in the source."""
+    """Records the source position of each path in `origins`, and the paths of list items in `items`. A key or item
+    without a Place was carried over as it was, so it has the same name in the source."""
     origins[path] = place
     if isinstance(node, Mapping):
         for key, value in node.items.items():
@@ -79,6 +80,7 @@ def _relocated(problem: Problem, origins: dict[str, Place], items: set[str]) -> 
     path = place.path + missing if is_named else place.path
 
     def renamed(text: str) -> str:
+        """Replaces the native field paths in a message with those of the source."""
         return _PATH.sub(lambda found: origins[found[0]].path if found[0] in origins else found[0], text)
 
     message, remedy = renamed(problem.message), renamed(problem.remedy)

@@ -28,7 +28,7 @@ class ExpansionExceeded(Exception):
 
 
 class Translation:
-    """One file's problems, and how far it has expanded."""
+    """Holds one file's problems and warnings, and counts how far it has expanded."""
 
     def __init__(self, file: str) -> None:
         self.file = file
@@ -38,8 +38,8 @@ class Translation:
         self._values = self._bytes = 0
 
     def count(self, at: tuple[int, int], *texts: str, values: int = 0) -> None:
-        """Call before repeating texts or adding values. A ConfigMap or a variable can be referenced as often as an
-        anchor, so the limits for aliases apply. Raises ExpansionExceeded."""
+        """Counts texts and values that are about to be added, and raises ExpansionExceeded above the limits for
+        aliases. They apply because a ConfigMap or a variable can be referenced as often as an anchor."""
         self._values += values
         self._bytes += sum(map(utf8_length, texts))
         if self._values > NODES_MAX or self._bytes > EXPANDED_BYTES_MAX:
@@ -62,7 +62,7 @@ class Translation:
         level: Level = Level.WARNING,
         joint: Joint | None = None,
     ) -> None:
-        """For a field that is accepted but ignored or changed. The message states the consequence."""
+        """Records a warning for a field that is accepted but ignored or changed. The message states the consequence."""
         self.count(at, path, message, remedy)
         self.warnings.append(Problem(file_of(at) or self.file, *at, path, message, remedy, reason, level, joint))
 
@@ -103,10 +103,11 @@ class Reader:
         return key in self._left
 
     def below(self, key: str) -> str:
+        """Returns the field path of `key`, for messages."""
         return child(self.path, key)
 
     def names(self) -> list[str]:
-        """The keys that have not been taken yet."""
+        """Returns the keys that have not been taken yet."""
         return list(self._left)
 
     def is_null(self, key: str) -> bool:
@@ -114,17 +115,17 @@ class Reader:
         return isinstance(node, Scalar) and node.kind == "null"
 
     def peek(self, key: str) -> str:
-        """The text of a scalar, without taking it; empty if there is none."""
+        """Returns the text of a scalar without taking it; empty if there is none."""
         node = self._left.get(key)
         return node.text if isinstance(node, Scalar) and node.kind != "null" else ""
 
     def place(self, key: str) -> tuple[int, int]:
-        """The position of a key, or of the mapping if the key is absent."""
+        """Returns the position of a key, or of the mapping if the key is absent."""
         at = self.node.keys.get(key) if self.node is not None else None
         return self.at if at is None else Place(at, self.below(key), file_of(at) or file_of(self.at))
 
     def item_place(self, key: str, index: int, node: Node) -> tuple[int, int]:
-        """The position of an item of the list under `key`."""
+        """Returns the position of an item of the list under `key`."""
         at = node.place if isinstance(node, PlacedMapping) else (node.line, node.column)
         return Place(at, f"{self.below(key)}[{index}]", file_of(at) or file_of(self.place(key)))
 
@@ -157,12 +158,13 @@ class Reader:
         return None
 
     def inner(self, key: str, table: Table | None = None) -> Reader:
-        """The mapping under `key`. Its table is the one that this mapping's table names, unless one is given."""
+        """Takes the mapping under `key` and returns its Reader, with the table that this mapping's table names by
+        default."""
         self._children.append(self.detached(key, table))
         return self._children[-1]
 
     def detached(self, key: str, table: Table | None = None) -> Reader:
-        """Like `inner`, but the result is not closed together with this reader."""
+        """Returns a Reader as `inner` does, but one that is not closed together with this reader."""
         return Reader(self.translation, self.take(key), self.below(key), table or self.table_of(key), self.place(key))
 
     def table_of(self, key: str) -> Table | None:
@@ -170,16 +172,18 @@ class Reader:
         return field.of if field is not None else None
 
     def items(self, key: str) -> Iterator[Reader]:
+        """Takes the list under `key` and yields a Reader for each item."""
         for number, node in enumerate(self.nodes(key)):
             self._children.append(self.item(key, number, node))
             yield self._children[-1]
 
     def item(self, key: str, index: int, node: Node) -> Reader:
-        """One of `nodes(key)`, as a mapping. It is not closed together with this reader."""
+        """Returns a Reader for one of `nodes(key)`. It is not closed together with this reader."""
         path, at = f"{self.below(key)}[{index}]", self.item_place(key, index, node)
         return Reader(self.translation, node, path, self.table_of(key), at)
 
     def nodes(self, key: str) -> list[Node]:
+        """Takes the list under `key` and returns its items. Reports a value that is not a list."""
         node = self.take(key)
         if node is None or isinstance(node, SequenceNode):
             return node.items if node is not None else []
@@ -187,7 +191,7 @@ class Reader:
         return []
 
     def entries(self, key: str) -> Iterator[tuple[str, str, tuple[int, int]]]:
-        """The key, text and position of each entry of a string mapping."""
+        """Yields the key, text and position of each entry of a string mapping."""
         inner = self.inner(key)
         for name in list(inner._left):
             yield name, inner.word(name), inner.place(name)
@@ -221,12 +225,12 @@ class Reader:
     def warn(
         self, key: str, consequence: str, remedy: str = "", *, level: Level = Level.WARNING, joint: Joint | None = None
     ) -> None:
-        """For a value of an honoured field that is ignored or changed."""
+        """Takes a field, and warns that its value is ignored or changed."""
         self._left.pop(key, None)
         self.translation.warn(self.place(key), self.below(key), consequence, remedy, level=level, joint=joint)
 
     def warn_of_zero(self, *keys: str, outcome: str = "the default applies") -> None:
-        """Call before reading fields in which 0 cannot be honoured."""
+        """Takes each of these fields that is 0, and warns that 0 counts as unset. Call it before reading them."""
         for key in keys:
             if _ZERO.fullmatch(self.peek(key)):
                 self.warn(key, f"0 counts as not set, so {outcome}", "leave it out, or change it")
@@ -244,6 +248,7 @@ class Reader:
                 self.refuse(key, "this is not supported", self._remedies.get(key, LEAVE_OUT))
 
     def _apply(self, table: Table, key: str) -> None:
+        """Accepts, warns of or refuses a key that was not taken, as the table specifies."""
         field = table.fields.get(key)
         if field is None:
             if table.extensions and key.startswith("x-"):
@@ -319,14 +324,16 @@ class Writer:
 
 
 def word(root: Node, key: str) -> str:
+    """Returns the text of the scalar under `key`, or "" if there is none."""
     node = root.items.get(key) if isinstance(root, MappingNode) else None
     return node.text if isinstance(node, Scalar) else ""
 
 
 def plain(text: str, at: tuple[int, int]) -> Scalar:
-    """A scalar typed like unquoted YAML: a number if it looks like one."""
+    """Returns a scalar typed like unquoted YAML: a number if it looks like one."""
     return Scalar(*at, plain_kind(text), text)
 
 
 def texts(words: list[str], at: tuple[int, int]) -> list[Node]:
+    """Returns the words as string scalars at one position."""
     return [Scalar(*at, "str", word) for word in words]

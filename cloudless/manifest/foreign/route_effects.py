@@ -1,4 +1,4 @@
-"""What another proxy does with the requests of a route, as fields of a native Ingress manifest."""
+"""Describes what another proxy does with the requests of a route, as fields of a native Ingress manifest."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ _PROTECTIONS: Final = ("allowFrom", "denyFrom", "basicAuth", "forwardAuth", "log
 
 
 class Refused(ValueError):
-    """The arguments are a message and a remedy."""
+    """Signals a setting that cannot be converted. The arguments are a message and a remedy."""
 
 
 @dataclass(slots=True)
@@ -50,7 +50,7 @@ class Effects:
 
     @property
     def may_protect(self) -> bool:
-        """Also through a middleware of another project."""
+        """Returns whether the route is protected, or uses a middleware of another project that may protect it."""
         return self.protects or self.has("use")
 
     def has(self, kind: str) -> bool:
@@ -63,18 +63,20 @@ class Effects:
         self.steps.append({kind: stated(**fields)})
 
     def set_headers(self, kind: str, values: Mapping[str, str], *, https_only: bool = False) -> None:
-        """An empty value removes the header."""
+        """Adds a step that sets these headers, and removes those with an empty value."""
         if values:
             removed = [name for name, value in values.items() if not value]
             kept = {name: re.sub(r"[\r\n]", " ", value) for name, value in values.items() if value}
             self.add(kind, remove=removed, set=kept, httpsOnly=https_only)
 
     def check(self, what: str) -> None:
-        """Places a check after the steps so far, unless it has a place."""
+        """Adds a step for this check after the steps so far, unless there is one already."""
         if {"check": what} not in self.steps:
             self.steps.append({"check": what})
 
     def ask_password(self, lines: Iterable[str], realm: str) -> None:
+        """Requires basic authentication with these htpasswd lines. Raises Refused if they are invalid or a second
+        list."""
         users = "".join(f"{line}\n" for line in lines)
         if self.users not in ("", users):
             raise Refused("the route asks for a password twice", "keep one list of users")
@@ -87,16 +89,17 @@ class Effects:
         self.check(CREDENTIALS)
 
     def ask_checker(self, **fields: object) -> None:
+        """Requires forward authentication with these fields. Raises Refused if the route has a different one."""
         if self.options.setdefault("forwardAuth", stated(**fields)) != stated(**fields):
             raise Refused("the route has forward authentication twice", "keep one of the two")
         self.check(CREDENTIALS)
 
     def allow_only(self, networks: tuple[str, ...]) -> None:
-        """A client must pass every allow list of its route."""
+        """Intersects the route's allow list with these networks, because a client must pass every list."""
         if not networks:
             raise Refused("the allow list is empty", "list addresses or networks")
         earlier = self.options.get("allowFrom", networks)
-        if not all(spans((each,)) for each in (*earlier, *networks)):
+        if not all(spans((network,)) for network in (*earlier, *networks)):
             self.options["allowFrom"] = tuple(dict.fromkeys((*earlier, *networks)))  # validation names the wrong one
         elif both := common(tuple(earlier), networks):
             self.options["allowFrom"] = both
@@ -105,7 +108,8 @@ class Effects:
         self.check(ADDRESSES)
 
     def limit_devices(self) -> None:
-        """A manifest's `private` admits the networks of `allowFrom` too. Beside the label, a client must pass both."""
+        """Moves `allowFrom` to `devicesFrom` on a private route, so that a client must pass both checks. A manifest's
+        `private` would admit the networks of `allowFrom` too."""
         if self.options.get("private") and "allowFrom" in self.options:
             self.options["devicesFrom"] = self.options.pop("allowFrom")
 
@@ -114,30 +118,33 @@ class Effects:
             self.options["maxBodySize"] = min(self.options.get("maxBodySize", size_bytes), size_bytes)
 
     def middlewares(self) -> list[dict[str, Any]]:
-        """The steps, without the checks that are at their default place."""
+        """Returns the steps without the leading checks, which are at their default place."""
         return list(dropwhile(lambda step: "check" in step, self.steps))
 
 
 def lacks_devices(effects: Effects) -> bool:
+    """Returns whether the route's device allow list excludes the default network of private devices."""
     allowed = tuple(effects.options.get("devicesFrom", ()))
     return bool(allowed) and not common(allowed, (_DEVICE_NETWORK,))
 
 
 def denial() -> Effects:
-    """Answers 403. A rule without a service needs a redirect, which no request reaches."""
+    """Returns effects that answer 403. A rule without a service needs a redirect, which no request reaches."""
     return Effects(steps=[{"redirect": {"to": "/"}}], options={"denyFrom": _EVERYONE})
 
 
 def stated(**fields: object) -> dict[str, object]:
+    """Returns the fields that are not empty, zero or false."""
     return {key: value for key, value in fields.items() if value}
 
 
 def listed(text: str) -> tuple[str, ...]:
-    return tuple(each.strip() for each in text.split(",") if each.strip())
+    """Splits a comma-separated list into its stripped, non-empty items."""
+    return tuple(item.strip() for item in text.split(",") if item.strip())
 
 
 def asks_privacy(value: str) -> bool:
-    """For the value of PRIVATE. A misspelt one must not publish a route."""
+    """Returns whether a value of PRIVATE is anything but "false", so that a misspelt one does not publish a route."""
     return value.strip().lower() != "false"
 
 
@@ -146,6 +153,7 @@ def misspells_private(key: str) -> bool:
 
 
 def realm_of(text: str) -> str:
+    """Returns the text as a realm: at most 128 printable ASCII characters, without double quotes or backslashes."""
     return re.sub(r"[^ !#-\[\]-~]", "", text)[:128]
 
 
@@ -156,5 +164,5 @@ def number(text: str, default: int = 0) -> int:
 
 
 def seconds(text: str) -> str:
-    """A number of seconds as a duration; empty unless it is positive."""
+    """Converts a number of seconds to a duration; empty unless it is positive."""
     return f"{number(text)}s" if number(text) > 0 else ""

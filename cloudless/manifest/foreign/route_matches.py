@@ -1,4 +1,4 @@
-"""Sets of requests, as the rules of other proxies describe them."""
+"""Represents and combines sets of requests, as the rules of other proxies describe them."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ _SUBDOMAINS: Final = re.compile(rf"[a-z0-9-]*(?:\((?:\?:)?)?(?:\.|\\w|\[[^]]+\])
 
 
 class Match(NamedTuple):
-    """One alternative of a rule."""
+    """Describes the requests that one alternative of a rule matches."""
 
     name: str | None = None  # of the host; None: any
     path: str = "/"
@@ -33,11 +33,13 @@ class Match(NamedTuple):
 
 
 def where(kind: str, *values: str, name: str = "", regex: str = "") -> Match:
+    """Returns a match that has a single condition."""
     return Match(when=(IngressCondition(kind, name, values, regex),))
 
 
 def both(one: Match, other: Match) -> Match | None:
-    """The intersection of two alternatives. Conditions that exclude each other in a subtle way are not noticed."""
+    """Returns the intersection of two alternatives, or None if it is empty. Conditions that exclude each other in a
+    subtle way are not noticed."""
     if one.name in (None, other.name) or (one.name and one.name == wildcard_of(other.host)):
         name = other.name
     elif other.name is None or (other.name and other.name == wildcard_of(one.host)):
@@ -47,7 +49,7 @@ def both(one: Match, other: Match) -> Match | None:
     when = one.when or other.when
     if one.when and other.when:
         when = tuple(sorted({*one.when, *other.when}, key=attrgetter(*_KEYS)))
-    if name and any(each.type == "host" and each.values and not each.negate for each in when):
+    if name and any(test.type == "host" and test.values and not test.negate for test in when):
         return None  # an address; see `of_host`
     for wide, narrow in ((one, other), (other, one)):
         if path_matches(wide, narrow.path) and (wide.path_type != EXACT or narrow.path_type == EXACT):
@@ -56,11 +58,13 @@ def both(one: Match, other: Match) -> Match | None:
 
 
 def covers(wide: Match, narrow: Match) -> bool:
-    return all(each in narrow.when for each in wide.when) and both(wide._replace(when=()), narrow) == narrow
+    """Returns whether `wide` matches every request that `narrow` does."""
+    return all(test in narrow.when for test in wide.when) and both(wide._replace(when=()), narrow) == narrow
 
 
 def negated(match: Match) -> list[Match]:
-    """The alternatives for all other requests. `match` is a single test, so its condition implies its host and path."""
+    """Returns the alternatives for all other requests. `match` is a single test, so its condition implies its host and
+    path."""
     if match.when:
         test = match.when[0]
     elif match.host.startswith("*."):
@@ -77,17 +81,21 @@ def path_regex(match: Match) -> str:
 
 
 def of_host(name: str) -> Match:
-    """The host of a native rule cannot be an address."""
+    """Returns the match for a host. An IP address becomes a condition, because a native rule's host cannot be one."""
     return where("host", name) if re.fullmatch(r"[0-9]+(\.[0-9]+){3}", name) else Match(name.lower().removesuffix("."))
 
 
 def of_host_regex(regex: str) -> list[Match]:
-    """Names the hosts where it can, because certificates and the ownership of hosts need names."""
+    """Returns the matches for a host regex, with host names where possible: certificates and host ownership need
+    names."""
     bare, match = regex.removeprefix("(?i)").removeprefix("^").removesuffix("$"), where("host", regex=regex)
     if re.fullmatch(r"(\((\?:)?)?(\.|\[a-z-\.\])[*+]\)?", bare):
         return [Match()]
     if few := _FEW_HOSTS.fullmatch(bare):
-        names = [(each + few[3]).replace("\\", "") for each in [*(few[1] or "").split("|"), *[""] * bool(few[2])]]
+        prefixes = (few[1] or "").split("|")
+        if few[2]:
+            prefixes.append("")
+        names = [(prefix + few[3]).replace("\\", "") for prefix in prefixes]
         if not any(map(host_problem, names)):
             return [Match(name) for name in names]
     if (below := _SUBDOMAINS.fullmatch(bare)) and not host_problem(name := "*." + below[1].replace("\\", "")):
@@ -96,7 +104,7 @@ def of_host_regex(regex: str) -> list[Match]:
 
 
 def of_path_regex(regex: str) -> Match:
-    """Its path is the text with which every match starts."""
+    """Returns the match for a path regex. Its path is the text with which every matching path starts."""
     start = re.match(r"\^(/(?![*?{])(?:[A-Za-z0-9/_-](?![*?{]))*)", regex)
     is_sure = start and not path_problem(start[1]) and not _has_alternatives(regex)
     return where("path", regex=regex)._replace(path=start[1] if start and is_sure else "/")
@@ -112,5 +120,5 @@ def _has_alternatives(regex: str) -> bool:
 
 
 def conditions_of(match: Match) -> list[dict[str, object]] | None:
-    """As the `when` of a manifest."""
-    return [{key: getattr(each, key) or None for key in _KEYS} for each in match.when] or None
+    """Returns the conditions of a match as the `when` of a manifest."""
+    return [{key: getattr(test, key) or None for key in _KEYS} for test in match.when] or None

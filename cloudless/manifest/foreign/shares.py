@@ -32,13 +32,13 @@ class Share:
     login: dict[str, str] = field(default_factory=dict, repr=False)  # the values for a Secret
 
     def spec(self) -> dict[str, Any]:
-        """The `share` of a Volume manifest."""
+        """Returns the `share` field of a Volume manifest."""
         stated = {"options": self.options, "secret": self.secret, "readOnly": self.read_only}
         return {"type": self.type, "server": self.server, "path": self.path} | {k: v for k, v in stated.items() if v}
 
 
 def at_address(kind: str, text: str) -> Share:
-    """`text` is SERVER:/EXPORT or //SERVER/SHARE. The server may be left to the option `addr`."""
+    """Parses SERVER:/EXPORT or //SERVER/SHARE into a share. The server may be left to the option `addr`."""
     if kind == SMB:
         server, _, path = text.replace("\\040", " ").replace("\\", "/").lstrip("/").partition("/")
     else:
@@ -47,9 +47,10 @@ def at_address(kind: str, text: str) -> Share:
 
 
 def add_options(share: Share, texts: Iterable[str], source: Reader, key: str) -> None:
-    """Reports the problems at `key`. No message quotes an option beside a password, of which it may be a part."""
-    options = [each if each.startswith("pass") else each.strip() for text in texts for each in _OPTION.findall(text)]
-    is_secret = any(each.lstrip().startswith("pass") or "%" in each for each in options)
+    """Adds mount options to a share, and reports their problems at `key`. No message quotes an option beside a
+    password, of which it may be a part."""
+    options = [part if part.startswith("pass") else part.strip() for text in texts for part in _OPTION.findall(text)]
+    is_secret = any(option.lstrip().startswith("pass") or "%" in option for option in options)
     for option in options:
         name, equals, value = option.partition("=")
         name = _ALIASES.get(name, name) if equals else name

@@ -24,12 +24,13 @@ class BadRule(ValueError):
 
 
 def entry_point(name: str) -> str | None:
-    """http or https for the usual names of public entry points. Any other may listen on a private address."""
+    """Returns http or https for the usual names of public entry points, and None for any other, which may be
+    private."""
     return USUAL_ENTRY_POINTS.get(name.strip().lower())
 
 
 def parse_rule(text: str) -> list[Match]:
-    """The alternatives that a rule matches. Raises BadRule."""
+    """Parses a rule into the alternatives that it matches. Raises BadRule."""
     if len(text) > LENGTH_MAX:
         raise BadRule(f"the rule is longer than {LENGTH_MAX} characters")
     tokens, at, text = [], 0, text.rstrip()
@@ -49,6 +50,7 @@ class _Parser:
         self._left = tokens[::-1]
 
     def _takes(self, token: str) -> bool:
+        """Consumes the next token if it is `token`, and returns whether it was."""
         if found := bool(self._left) and self._left[-1] == token:
             self._left.pop()
         return found
@@ -61,18 +63,21 @@ class _Parser:
             raise BadRule(f"the rule has {found[:20] or 'its end'} where {token or 'its end'} belongs")
 
     def any_of(self, depth: int, *, negate: bool) -> list[Match]:
+        """Parses terms joined by `||` and returns their alternatives, or those of the complement with `negate`."""
         matches = self._all_of(depth, negate=negate)
         while self._takes("||"):
             matches = (_and if negate else _or)(matches, self._all_of(depth, negate=negate))
         return matches
 
     def _all_of(self, depth: int, *, negate: bool) -> list[Match]:
+        """Parses terms joined by `&&` and returns their alternatives, or those of the complement with `negate`."""
         matches = self._one(depth, negate=negate)
         while self._takes("&&"):
             matches = (_or if negate else _and)(matches, self._one(depth, negate=negate))
         return matches
 
     def _one(self, depth: int, *, negate: bool) -> list[Match]:
+        """Parses one operand: a negation, a rule in parentheses, or a matcher with its arguments."""
         if depth > DEPTH_MAX:
             raise BadRule(f"the rule is nested more than {DEPTH_MAX} deep")
         if self._takes("!"):
@@ -91,18 +96,20 @@ class _Parser:
         return reduce(_and, map(negated, matches)) if negate else matches
 
     def _text(self) -> str:
+        """Consumes a quoted argument, and returns it without its quotes."""
         if not (token := self._next()).startswith(("`", '"')):
             raise BadRule("the arguments of a matcher must be in backticks")
         return token[1:-1]
 
 
 def _matcher(matcher: str, values: list[str]) -> list[Match]:
+    """Returns the alternatives for one matcher with its arguments. Raises BadRule if it is not supported."""
     match matcher.lower(), values:
         case (("host" | "hostheader" | "hostsni"), _):
             return [Match() if value == "*" else of_host(value) for value in values]
         case "hostregexp", _:
             regexes = [f"{_template(value, '[^.]+')}$" if _VARIABLE.search(value) else value for value in values]
-            return [each for regex in regexes for each in of_host_regex(regex)]
+            return [alternative for regex in regexes for alternative in of_host_regex(regex)]
         case (("path" | "pathprefix"), _):
             return [_path(value, is_exact=matcher.lower() == "path") for value in values]
         case "pathregexp", [regex]:
@@ -126,12 +133,12 @@ def _matcher(matcher: str, values: list[str]) -> list[Match]:
 
 def _path(text: str, *, is_exact: bool) -> Match:
     if _VARIABLE.search(text):
-        return of_path_regex(_template(text, "[^/]+") + "$" * is_exact)
+        return of_path_regex(_template(text, "[^/]+") + ("$" if is_exact else ""))
     return Match(None, text, EXACT if is_exact else STRING_PREFIX)
 
 
 def _template(text: str, default: str) -> str:
-    """The regular expression for a text of Traefik 2 with {name} or {name:pattern} in it."""
+    """Converts a Traefik 2 text with {name} or {name:pattern} in it to a regular expression."""
     parts = enumerate(_VARIABLE.split(text))
     return "^" + "".join(
         f"(?:{part or default})" if n % 2 else re.escape(part).replace(r"\-", "-") for n, part in parts
@@ -147,8 +154,9 @@ def _and(some: list[Match], others: list[Match]) -> list[Match]:
 
 
 def _bounded(matches: list[Match]) -> list[Match]:
+    """Returns the matches without duplicates. Raises BadRule if there are too many alternatives or conditions."""
     if len(matches := list(dict.fromkeys(matches))) > MATCHES_MAX:
         raise BadRule(f"the rule has more than {MATCHES_MAX} alternatives")
-    if any(len(each.when) > CONDITIONS_MAX for each in matches):
+    if any(len(match.when) > CONDITIONS_MAX for match in matches):
         raise BadRule(f"the rule has more than {CONDITIONS_MAX} conditions")
     return matches

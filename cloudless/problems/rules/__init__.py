@@ -1,1 +1,1 @@
-"""The rules of `find_problems`, one module for each subject."""
+"""Holds the rules of `find_problems`, one module for each subject."""

@@ -1,4 +1,4 @@
-"""Problems of backups. A backup is good if it is recent, holds the present fabric, and has a copy on another machine.
+"""Finds problems of backups. A good one is recent, holds the present fabric, and has a copy on another machine.
 
 All are warnings: a fabric with one coordinator and default settings works, and `doctor` exits with status 0 for it.
 """
@@ -31,7 +31,7 @@ _TAKE_ONE: Final = "cloudlessctl backup save-fabric FILE"
 
 @dataclass(frozen=True, slots=True)
 class Copy:
-    """The newest backup of one coordinator in one place."""
+    """Describes the newest backup of one coordinator in one place."""
 
     place: str
     machine: str  # of the coordinator
@@ -65,13 +65,17 @@ def problems(facts: Facts) -> Iterator[Problem]:
         yield _warning("", "Outdated", cause, step)
         return
     if not copies:
-        cause = "no backup exists yet" if any(s.backup_interval_ms for s in statuses) else "scheduled backups are off"
+        cause = (
+            "no backup exists yet"
+            if any(status.backup_interval_ms for status in statuses)
+            else "scheduled backups are off"
+        )
     elif _survivor(copies):
         cause = "the copy on another machine is too old"
     else:
         whose = "the coordinator's" if len(statuses) == 1 else "the coordinators'"
         cause = f"every backup is on {whose} own machine"
-    if facts.offsite is not None and any(each.failure and not each.name for each in facts.offsite.copies):
+    if facts.offsite is not None and any(saved.failure and not saved.name for saved in facts.offsite.copies):
         cause = "the off-site target cannot confirm its copy of the control plane, and no other machine has one"
         yield _warning("", "NoRemoteCopy", cause, "see `cloudlessctl backup target`")
         return
@@ -84,23 +88,24 @@ def problems(facts: Facts) -> Iterator[Problem]:
 
 
 def good_backup(statuses: Sequence[control_pb2.GetStatusResponse]) -> GoodBackup | None:
-    """The backup that outlives any one machine, is recent and holds the present fabric."""
+    """Returns the backup that outlives any one machine, is recent and holds the present fabric, or None."""
     return _survivor([copy for copy in _copies(statuses) if copy.recent and copy.complete])
 
 
 def remote_backup(statuses: Sequence[control_pb2.GetStatusResponse]) -> GoodBackup | None:
-    """The newest backup that outlives any one machine, however old."""
+    """Returns the newest backup that outlives any one machine, however old, or None."""
     return _survivor(_copies(statuses))
 
 
 def metadata_survives(statuses: Sequence[control_pb2.GetStatusResponse]) -> int | None:
-    """How many machines can fail without losing the replicated state. None if unknown, as with etcd."""
+    """Returns how many machines can fail without losing the replicated state; None if unknown, as with etcd."""
     if not statuses or statuses[0].store_engine == "etcd":
         return None
     return len({status.machine_id or status.coordinator_id for status in statuses}) - 1
 
 
 def _survivor(copies: Sequence[Copy]) -> GoodBackup | None:
+    """Returns the newest of these copies that outlives the loss of any one machine, or None."""
     found = [GoodBackup(copy.age_ms, _WHERE[copy.place]) for copy in copies if copy.place in _WHERE]
     by_machine: dict[str, int] = {}
     for copy in copies:
@@ -108,7 +113,7 @@ def _survivor(copies: Sequence[Copy]) -> GoodBackup | None:
             by_machine[copy.machine] = min(copy.age_ms, by_machine.get(copy.machine, copy.age_ms))
     if len(by_machine) > 1:  # the second newest survives the loss of any one machine
         found.append(GoodBackup(sorted(by_machine.values())[1], f"on {len(by_machine)} machines"))
-    return min(found, key=lambda each: each.age_ms, default=None)
+    return min(found, key=lambda backup: backup.age_ms, default=None)
 
 
 def _copies(statuses: Sequence[control_pb2.GetStatusResponse]) -> list[Copy]:

@@ -1,4 +1,4 @@
-"""Problems of notification channels."""
+"""Finds problems of notification channels."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Problems of coordinators: the leader, members, disks, the CA and the master key.
+"""Finds problems of coordinators: the leader, members, disks, the CA and the master key.
 
 A version that does not report a value causes no problem.
 """
@@ -51,7 +51,8 @@ def _leader(statuses: Sequence[control_pb2.GetStatusResponse]) -> Iterator[Probl
 
 
 def _members(statuses: Sequence[control_pb2.GetStatusResponse]) -> Iterator[Problem]:
-    """Only the leader knows when a member last answered, and how far a learner is."""
+    """Yields the silent voters and the members that never came to vote, from the status of the leader, which alone
+    knows."""
     said = max(statuses, key=lambda status: (status.term, status.leader_id == status.coordinator_id))
     if said.store_engine != "raft":
         return
@@ -78,9 +79,11 @@ def _address(status: control_pb2.GetStatusResponse) -> Iterator[Problem]:
     if not status.left_behind:
         return
     name, nodes = status.coordinator_id, sorted(status.left_behind)
-    now = next((each for view in status.coordinators if view.asked for each in view.coordinator.api_addresses), "")
+    now = next(
+        (address for view in status.coordinators if view.asked for address in view.coordinator.api_addresses), ""
+    )
     former = ", ".join(sorted(set(status.left_behind.values())))
-    named = ", ".join(nodes[:5]) + ", ..." * (len(nodes) > 5)
+    named = ", ".join(nodes[:5]) + (", ..." if len(nodes) > 5 else "")
     cause = (
         f"the address of {name} has changed from {former}, and it advertises {now}; "
         f"not connected since then: {counted(len(nodes), 'node')} ({named})"
@@ -112,7 +115,7 @@ def _master_key(status: control_pb2.GetStatusResponse) -> Iterator[Problem]:
 
 
 def _authority(statuses: Sequence[control_pb2.GetStatusResponse]) -> Iterator[Problem]:
-    """Each coordinator has a copy of the issuing certificate; the one that expires first counts."""
+    """Yields a problem if the first of the coordinators' issuing certificates to expire has expired or soon will."""
     telling = [status for status in statuses if status.authority_expires_at_ms]
     if not telling:
         return

@@ -1,4 +1,4 @@
-"""Problems of devices that have the identity of a node, and get no session: clones and restored disks."""
+"""Finds devices that have the identity of a node, and get no session: clones and restored disks."""
 
 from __future__ import annotations
 
@@ -37,8 +37,10 @@ def problems(facts: Facts) -> Iterator[Problem]:
 
 
 def _is_refusing(view: control_pb2.NodeView, views: Sequence[control_pb2.NodeView], *, now_ms: int) -> bool:
-    """Whether a refused device is still there, and has not become another node since."""
+    """Returns whether a refused device is still there, and has not become another node since."""
     refused = view.refused
     if not refused.at_ms or now_ms >= refused.at_ms + SHOWN_MS:
         return False
-    return not any(each.machine_id == refused.machine_id and each.node.enrolled_at_ms > refused.at_ms for each in views)
+    return not any(
+        other.machine_id == refused.machine_id and other.node.enrolled_at_ms > refused.at_ms for other in views
+    )

@@ -1,4 +1,4 @@
-"""Problems of the gateways for private devices."""
+"""Finds problems of the gateways for private devices."""
 
 from __future__ import annotations
 
@@ -13,16 +13,16 @@ def problems(facts: Facts) -> Iterator[Problem]:
     if facts.access is None or facts.nodes is None:
         return
     gateways = facts.access.gateways
-    private = [each for each in facts.ingresses if each.spec.private]
+    private = [ingress for ingress in facts.ingresses if ingress.spec.private]
     proxies = {view.node.id for view in facts.nodes if view.node.labels.get(INGRESS_LABEL) == "true"}
-    for each in gateways:
-        if each.problem not in ("", NODE_NOT_READY):  # the node has a problem of its own
+    for gateway in gateways:
+        if gateway.problem not in ("", NODE_NOT_READY):  # the node has a problem of its own
             step = "the gateway retries automatically; see `cloudlessctl access gateways`"
-            yield Problem(Severity.WARNING, "gateway", each.node_id, "GatewayNotServing", each.problem, step)
-        elif private and each.node_id not in proxies:
+            yield Problem(Severity.WARNING, "gateway", gateway.node_id, "GatewayNotServing", gateway.problem, step)
+        elif private and gateway.node_id not in proxies:
             cause = "it is not an ingress node, so its devices reach no private ingress"
-            step = f"run `cloudlessctl label node {each.node_id} {INGRESS_LABEL}=true`"
-            yield Problem(Severity.WARNING, "gateway", each.node_id, "GatewayWithoutIngress", cause, step)
-    if not gateways and any(not each.spec.allow_from for each in private):
+            step = f"run `cloudlessctl label node {gateway.node_id} {INGRESS_LABEL}=true`"
+            yield Problem(Severity.WARNING, "gateway", gateway.node_id, "GatewayWithoutIngress", cause, step)
+    if not gateways and any(not ingress.spec.allow_from for ingress in private):
         step = f"run `cloudlessctl label node NODE {GATEWAY_LABEL}=true`"
         yield Problem(Severity.WARNING, "gateway", "", "NoGateway", "no client can reach the private ingresses", step)

@@ -1,4 +1,4 @@
-"""Problems of apps that follow a repository."""
+"""Finds problems of apps that follow a repository."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ _EFFECTS_SHOWN_MS: Final = 24 * 3_600_000
 
 
 def problems(facts: Facts) -> Iterator[Problem]:
-    """The app itself keeps running, so each is a warning."""
+    """Yields the problems of following a repository. The app itself keeps running, so each is a warning."""
     for app in facts.apps:
         namespace, name = app.metadata.namespace, app.metadata.name
         for reason, cause, step in troubles(app.git, f"{name} -n {namespace}"):

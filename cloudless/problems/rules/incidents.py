@@ -1,4 +1,4 @@
-"""Problems of workflows: runs that wait at an open incident, or for users who were not notified."""
+"""Finds problems of workflows: runs that wait at an open incident, or for users who were not notified."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ def _incidents(facts: Facts) -> Iterator[Problem]:
     for incident in facts.incidents:
         by_workflow[incident.namespace, incident.workflow].append(incident)
     for (namespace, workflow), incidents in by_workflow.items():
-        first = min(incidents, key=lambda each: each.run_id)
+        first = min(incidents, key=lambda incident: incident.run_id)
         error = (first.error.message or first.error.code)[:_MESSAGE_CHARACTERS_MAX]
         cause = f"has {counted(len(incidents), 'open incident')}; run/{first.run_id} waits at {first.step}: {error}"
         step = f"`cloudlessctl describe run {first.run_id} -n {namespace}` shows how to resolve it"
@@ -38,7 +38,7 @@ def _undelivered(facts: Facts) -> Iterator[Problem]:
         if task.undelivered:  # an older coordinator ignores the filter
             by_workflow[task.namespace, task.workflow].append(task)
     for (namespace, workflow), tasks in by_workflow.items():
-        first = min(tasks, key=lambda each: each.run_id)
+        first = min(tasks, key=lambda task: task.run_id)
         cause = (
             f"has {counted(len(tasks), 'open task')} whose notification was not delivered; "
             f"run/{first.run_id} waits at {first.step}: {first.undelivered}"

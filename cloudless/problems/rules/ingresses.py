@@ -1,4 +1,4 @@
-"""Problems of ingresses and their certificates."""
+"""Finds problems of ingresses and their certificates."""
 
 from __future__ import annotations
 
@@ -21,33 +21,34 @@ def problems(facts: Facts) -> Iterator[Problem]:
         namespace, name, status = ingress.metadata.namespace, ingress.metadata.name, ingress.status
         yield from _expiring(ingress, facts.now_ms)
         seen: dict[tuple[str, str], int] = {}
-        for each in status.problems:
-            if each.reason == "BackendPending":  # every start of a replica has it
+        for problem in status.problems:
+            if problem.reason == "BackendPending":  # every start of a replica has it
                 continue
-            if each.reason in (NOT_ENABLED, APP_DOWN):  # that is what its labels or its user ask for
+            if problem.reason in (NOT_ENABLED, APP_DOWN):  # that is what its labels or its user ask for
                 continue
             # A fabric need not have an ingress node, although its Kubernetes manifests contain an Ingress.
-            mild = each.warning or not status.nodes or each.reason in ("NotApplied", REMOVED)
+            mild = problem.warning or not status.nodes or problem.reason in ("NotApplied", REMOVED)
             # Several services or nodes may have the same reason; their order is stable.
-            number = seen[each.reason, each.host] = seen.get((each.reason, each.host), 0) + 1
+            number = seen[problem.reason, problem.host] = seen.get((problem.reason, problem.host), 0) + 1
             yield Problem(
                 Severity.WARNING if mild else Severity.CRITICAL,
                 "ingress",
                 name,
-                each.reason,
-                each.message,
-                each.remedy or f"see `cloudlessctl describe ingress {name} -n {namespace}`",
+                problem.reason,
+                problem.message,
+                problem.remedy or f"see `cloudlessctl describe ingress {name} -n {namespace}`",
                 namespace,
-                part=each.host + (f"#{number}" if number > 1 else ""),
+                part=problem.host + (f"#{number}" if number > 1 else ""),
             )
 
 
 def _expiring(ingress: ingress_pb2.Ingress, now_ms: int) -> Iterator[Problem]:
-    """The fabric cannot renew a certificate from a secret. One with a short life counts only in its last fifth."""
+    """Yields a warning for each expiring certificate from a secret, which the fabric cannot renew. One with a short
+    life counts only in its last fifth."""
     namespace, name = ingress.metadata.namespace, ingress.metadata.name
-    for each in ingress.status.certificates:
-        left_ms, life_ms = each.expires_at_ms - now_ms, each.expires_at_ms - each.not_before_ms
-        if each.issuer == "secret" and 0 < left_ms < min(EXPIRING_MS, life_ms // 5):
-            cause = f"the certificate of {each.host or 'other hosts'} expires in {span(left_ms)}"
+    for cert in ingress.status.certificates:
+        left_ms, life_ms = cert.expires_at_ms - now_ms, cert.expires_at_ms - cert.not_before_ms
+        if cert.issuer == "secret" and 0 < left_ms < min(EXPIRING_MS, life_ms // 5):
+            cause = f"the certificate of {cert.host or 'other hosts'} expires in {span(left_ms)}"
             step = f"write a new one to the secret that `cloudlessctl describe ingress {name} -n {namespace}` names"
-            yield Problem(Severity.WARNING, "ingress", name, "CertificateExpiring", cause, step, namespace, each.host)
+            yield Problem(Severity.WARNING, "ingress", name, "CertificateExpiring", cause, step, namespace, cert.host)

@@ -1,4 +1,4 @@
-"""The old copy of a volume that has failed over, which has the writes that the failover lost."""
+"""Reports the old copy of a volume that has failed over, which has the writes that the failover lost."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from cloudless.problems.rules.nodes import is_ready
 
 def problems(facts: Facts) -> Iterator[Problem]:
     absent = {view.node.id for view in facts.nodes or () if not is_ready(view.node)}
-    by_name = {(each.metadata.namespace, each.metadata.name): each.status for each in facts.volumes}
+    by_name = {(volume.metadata.namespace, volume.metadata.name): volume.status for volume in facts.volumes}
     for copy in facts.volumes:
         namespace, kept, status = copy.metadata.namespace, copy.metadata.name, copy.status
         used = by_name.get((namespace, status.kept_from))

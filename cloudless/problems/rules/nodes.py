@@ -1,4 +1,4 @@
-"""Problems of nodes, from their status reports and from what the coordinators observed."""
+"""Finds problems of nodes, from their status reports and from what the coordinators observed."""
 
 from __future__ import annotations
 
@@ -38,17 +38,17 @@ def problems(facts: Facts) -> Iterator[Problem]:
     window_ms = max((status.node_readmission_window_ms for status in facts.coordinators), default=0)
     with_snapshots = volumes_with_snapshots(facts)
     with_copies = {
-        each.status.node_id
-        for each in facts.volumes
-        if each.status.standby.synced_at_ms or (each.metadata.namespace, each.metadata.name) in with_snapshots
+        volume.status.node_id
+        for volume in facts.volumes
+        if volume.status.standby.synced_at_ms or (volume.metadata.namespace, volume.metadata.name) in with_snapshots
     }
     for view in facts.nodes:
         name = view.node.id
-        for each in _of_node(view, now_ms=facts.now_ms, window_ms=window_ms, left_behind=name in left):
+        for problem in _of_node(view, now_ms=facts.now_ms, window_ms=window_ms, left_behind=name in left):
             # A notification has only this step for everything that the node's absence affects.
             failover = f"; if it is gone, its apps continue elsewhere with: cloudlessctl volume failover --node {name}"
-            is_needed = each.reason == "NotReady" and name in with_copies
-            yield replace(each, next_step=each.next_step + failover) if is_needed else each
+            is_needed = problem.reason == "NotReady" and name in with_copies
+            yield replace(problem, next_step=problem.next_step + failover) if is_needed else problem
 
 
 def is_ready(node: types_pb2.Node) -> bool:
@@ -87,13 +87,13 @@ def _of_node(view: control_pb2.NodeView, *, now_ms: int, window_ms: int, left_be
         is_full = "disk" in view.usage.pressure  # every write on the node may fail soon, and no eviction may help
         step = f"free disk space on it, or `cloudlessctl drain {name}`; {step}" if is_full else step
         yield Problem(Severity.CRITICAL if is_full else Severity.WARNING, "node", name, "Pressure", cause, step)
-    if connected and (failing := [each for each in ("loki", "otlp") if each in view.usage.failing_log_pushes]):
-        settings = " and ".join(f"log_shipping.{each}_url" for each in failing)
+    if connected and (failing := [sink for sink in ("loki", "otlp") if sink in view.usage.failing_log_pushes]):
+        settings = " and ".join(f"log_shipping.{sink}_url" for sink in failing)
         cause = f"cannot push logs to {settings}; the oldest lines are dropped once its buffer is full"
         yield Problem(Severity.WARNING, "node", name, "LogPushFailing", cause, "run on it: cloudless-agent doctor")
-    for each in node.device.features:
-        if each.name == offline_boot.FEATURE and each.detail.startswith(offline_boot.FAILED):
-            cause = f"{each.detail}; after a reboot its apps wait for a coordinator"
+    for feature in node.device.features:
+        if feature.name == offline_boot.FEATURE and feature.detail.startswith(offline_boot.FAILED):
+            cause = f"{feature.detail}; after a reboot its apps wait for a coordinator"
             step = "fix that cause, or run on it: sudo cloudless-agent owner set --keep-secrets never"
             yield Problem(Severity.WARNING, "node", name, "SealingFailed", cause, step)
     for lack in missed([*node.device.runtimes, *node.device.features]):

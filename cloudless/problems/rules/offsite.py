@@ -1,4 +1,4 @@
-"""Problems of off-site copies: apps that are not copied, changed passwords, kept versions, partial restores."""
+"""Finds problems of off-site copies: apps that are not copied, changed passwords, kept versions, partial restores."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ def problems(facts: Facts) -> Iterator[Problem]:
         if status.location_warning:
             notices[namespace, status.location.rpartition("/")[0]] = status.location_warning
     for (namespace, name), snapshots in stranded.items():
-        names = listed([each.metadata.name for each in snapshots], 5)
+        names = listed([snapshot.metadata.name for snapshot in snapshots], 5)
         cause = f"the off-site password has changed after {counted(len(snapshots), 'snapshot')} ({names}): "
         step = (
             "keep the earlier password until they have expired, or delete them; if the change was a mistake, put it "
@@ -53,8 +53,8 @@ def problems(facts: Facts) -> Iterator[Problem]:
 def _of_apps(facts: Facts) -> Iterator[Problem]:
     if facts.offsite is None or not facts.offsite.HasField("target"):
         return
-    saved = {(each.namespace, each.name, each.created_at_ms): each for each in facts.offsite.apps}
-    for app in (each for each in facts.apps if each.history):
+    saved = {(copy.namespace, copy.name, copy.created_at_ms): copy for copy in facts.offsite.apps}
+    for app in (app for app in facts.apps if app.history):
         namespace, name, current = app.metadata.namespace, app.metadata.name, app.history[-1]
         last = saved.get((namespace, name, app.created_at_ms))
         age = (

@@ -1,4 +1,4 @@
-"""Problems of the off-site target itself: failed copies of the control plane and of images, and a suspension."""
+"""Finds problems of the off-site target itself: failed copies of the control plane and of images, and a suspension."""
 
 from __future__ import annotations
 
@@ -23,14 +23,19 @@ def problems(facts: Facts) -> Iterator[Problem]:
         cause = "this fabric was restored from its off-site target, and makes no off-site copies"
         step = "if the original fabric is gone, run `cloudlessctl backup target --take-over`"
         yield Problem(Severity.WARNING, "backup", "", "OffsiteSuspended", cause, step)
-    if failed := next((each for each in facts.offsite.copies if each.failure), None):
+    if failed := next((copy for copy in facts.offsite.copies if copy.failure), None):
         cause = f"the off-site copy of the {f'{failed.kind} {failed.name}'.strip()} failed: {failed.failure}"
         yield Problem(Severity.WARNING, "backup", "", "OffsiteCopyFailed", cause, "see `cloudlessctl backup target`")
 
 
 def unfinished_restore(buckets: Iterable[bucket_pb2.Bucket]) -> Problem | None:
-    """The problem of a fabric that came from its off-site target, if some of these buckets still lack their objects."""
-    names = [f"{each.metadata.namespace}/{each.metadata.name}" for each in buckets if RESTORING in each.metadata.labels]
+    """Returns the problem of a fabric restored from its off-site target, if some of these buckets still lack their
+    objects."""
+    names = [
+        f"{bucket.metadata.namespace}/{bucket.metadata.name}"
+        for bucket in buckets
+        if RESTORING in bucket.metadata.labels
+    ]
     if not names:
         return None
     cause = f"the restore of this fabric is not finished: bucket {listed(names)} is incomplete, so apps cannot use it"

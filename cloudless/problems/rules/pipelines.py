@@ -1,4 +1,4 @@
-"""Problems of pipelines: scheduled runs that fail or do not start, stale datasets, and checks that warned."""
+"""Finds problems of pipelines: scheduled runs that fail or do not start, stale datasets, and checks that warned."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ def problems(facts: Facts) -> Iterator[Problem]:
 
 
 def _of_schedule(pipeline: trigger_pb2.Pipeline, now_ms: int) -> Iterator[tuple[str, str, str]]:
-    """The reason, cause and next step of each problem."""
+    """Yields the reason, cause and next step of each problem of the pipeline's schedule."""
     where = f"-n {pipeline.namespace}"
     if run := pipeline.failed_run:
         how = "triggered" if pipeline.triggered else "scheduled"

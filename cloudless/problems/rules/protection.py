@@ -1,4 +1,5 @@
-"""Problems of the copies of volumes and buckets. `snapshots` reports the snapshots of volumes that fail or wait."""
+"""Finds problems of the copies of volumes and buckets. `snapshots` reports the snapshots of volumes that fail or
+wait."""
 
 from __future__ import annotations
 
@@ -54,8 +55,8 @@ def _of_volume(
         yield Severity.WARNING, "CheckFailed", status.check.failure, "fix the cause; the check is retried every hour"
     # A snapshot that was skipped for a quota or a limit leaves no record.
     if (due_ms := status.scheduled_until_ms) and policy.schedule and status.schedule != DEFAULT:
-        skipped = not any(not each.id or each.started_at_ms >= due_ms - OVERDUE_MS for each in snapshots)
-        ready = [each.started_at_ms for each in snapshots if each.phase == volumesnapshot_pb2.SNAPSHOT_PHASE_READY]
+        skipped = not any(not snap.id or snap.started_at_ms >= due_ms - OVERDUE_MS for snap in snapshots)
+        ready = [snap.started_at_ms for snap in snapshots if snap.phase == volumesnapshot_pb2.SNAPSHOT_PHASE_READY]
         if skipped:
             cause = f"its latest scheduled snapshot was skipped or deleted; {_latest(max(ready, default=0), now_ms)}"
             step = f"look for a quota or a limit in `cloudlessctl events -n {volume.metadata.namespace}`"
@@ -85,4 +86,5 @@ def _of_bucket(bucket: bucket_pb2.Bucket, now_ms: int) -> Iterator[_Finding]:
 
 
 def _latest(taken_at_ms: int, now_ms: int) -> str:
+    """Describes the age of the last good snapshot, or that there is none."""
     return f"the last good one is {span(now_ms - taken_at_ms)} old" if taken_at_ms else "it has none"

@@ -1,4 +1,4 @@
-"""Problems of services: node ports that are not open, and workloads or target ports that do not exist."""
+"""Finds problems of services: node ports that are not open, and workloads or target ports that do not exist."""
 
 from __future__ import annotations
 
@@ -19,8 +19,8 @@ def problems(facts: Facts) -> Iterator[Problem]:
 
 def _unreachable_workloads(facts: Facts) -> Iterator[Problem]:
     for service in facts.services:
-        for each in service.obstacles[:1]:
-            cause, _, step = each.partition("; ")
+        for obstacle in service.obstacles[:1]:
+            cause, _, step = obstacle.partition("; ")
             severity, metadata = Severity.WARNING if service.endpoints else Severity.ERROR, service.metadata
             yield Problem(
                 severity, "service", metadata.name, "NoEndpoint", f"it cannot reach {cause}", step, metadata.namespace
@@ -28,10 +28,10 @@ def _unreachable_workloads(facts: Facts) -> Iterator[Problem]:
 
 
 def _missing_workloads(facts: Facts) -> Iterator[Problem]:
-    """Also covers autoscalers, which name their workload in the same way."""
+    """Yields a warning for each service or autoscaler whose workload does not exist."""
     if facts.workloads is None:
         return
-    known = {(each.metadata.namespace, each.metadata.name) for each in facts.workloads}
+    known = {(record.metadata.namespace, record.metadata.name) for record in facts.workloads}
     for kind, items in (("service", facts.services), ("autoscaler", facts.autoscalers)):
         for item in items:
             namespace, workload = item.metadata.namespace, item.spec.workload
@@ -60,7 +60,7 @@ def _missing_target_ports(facts: Facts) -> Iterator[Problem]:
 
 
 def _closed_node_ports(facts: Facts) -> Iterator[Problem]:
-    """One for each service, since a range may have hundreds of ports."""
+    """Yields one problem for each service with closed node ports, since a range may have hundreds of them."""
     for service in facts.services:
         if not (closed := list(closed_ports(service))):
             continue

@@ -1,4 +1,4 @@
-"""Problems of the object store."""
+"""Finds problems of the object store."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ def problems(facts: Facts) -> Iterator[Problem]:
 
 
 def survival(health: repair_pb2.BucketHealth) -> str:
-    """What the chunks of a `BucketHealth` survive."""
+    """Describes how many node losses the chunks of a `BucketHealth` survive, or that some are lost or unavailable."""
     if not health.chunks:
         return "no chunks are stored"
     if health.lost:
@@ -74,7 +74,7 @@ def _of_bucket(health: repair_pb2.BucketHealth) -> Problem | None:
 
 
 def _of_holder(holder: repair_pb2.HolderStatus) -> Iterator[tuple[str, str, str]]:
-    """The reason, cause and next step of each warning."""
+    """Yields the reason, cause and next step of each warning about a holder of chunks."""
     name = holder.node_id
     if holder.refusing == "Unreachable":
         step = "check the firewall between the nodes, and `cloudlessctl network ping`"

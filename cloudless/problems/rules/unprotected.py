@@ -18,7 +18,7 @@ _NAMED_MAX: Final = 5
 
 
 def problems(facts: Facts) -> Iterator[Problem]:
-    """One for each namespace and kind of data."""
+    """Yields one warning for each namespace and kind of data without a copy."""
     is_on = facts.protection is not None and facts.protection.copies
     before_ms = facts.now_ms - UNPROTECTED_AFTER_MS if not (is_on or facts.thorough) else 2**63
     found: dict[tuple[str, str], dict[Gap, list[str]]] = defaultdict(lambda: defaultdict(list))
@@ -30,8 +30,10 @@ def problems(facts: Facts) -> Iterator[Problem]:
         for gap, titles in gaps.items():
             by_cause[gap.cause] += titles
         causes = [f"no copy of {listed(titles, _NAMED_MAX)}: {cause}" for cause, titles in by_cause.items()]
-        more = [f"and {len(causes) - _NAMED_MAX} more causes"] * (len(causes) > _NAMED_MAX)
-        step = next(iter(gaps)).next_step + "; `cloudlessctl backup status` has a step for each" * (len(gaps) > 1)
+        more = [f"and {len(causes) - _NAMED_MAX} more causes"] if len(causes) > _NAMED_MAX else []
+        step = next(iter(gaps)).next_step
+        if len(gaps) > 1:
+            step += "; `cloudlessctl backup status` has a step for each"
         yield Problem(Severity.WARNING, "backup", "", reason, "; ".join([*causes[:_NAMED_MAX], *more]), step, namespace)
 
 
@@ -55,15 +57,15 @@ def _volumes(facts: Facts) -> Iterator[_Found]:
 
 
 def _unmanaged(facts: Facts) -> Iterator[_Found]:
-    for each in facts.unmanaged.data if facts.unmanaged is not None else ():
-        reason = "HostPathsUnprotected" if each.kind == "host path" else "DirectoriesUnprotected"
-        cause = "no volume covers it" if each.kind == "host path" else "it is erased with its replica"
-        title = f"{each.kind} {each.path} of workload {each.workload}"
-        yield each.namespace, reason, title, each.since_ms, Gap(cause, unmanaged_step(each))
+    for data in facts.unmanaged.data if facts.unmanaged is not None else ():
+        reason = "HostPathsUnprotected" if data.kind == "host path" else "DirectoriesUnprotected"
+        cause = "no volume covers it" if data.kind == "host path" else "it is erased with its replica"
+        title = f"{data.kind} {data.path} of workload {data.workload}"
+        yield data.namespace, reason, title, data.since_ms, Gap(cause, unmanaged_step(data))
 
 
 def _buckets(facts: Facts) -> Iterator[_Found]:
-    health = {(each.namespace, each.name): each for each in (facts.storage.buckets if facts.storage else ())}
+    health = {(entry.namespace, entry.name): entry for entry in (facts.storage.buckets if facts.storage else ())}
     for bucket in facts.buckets:
         key = bucket.metadata.namespace, bucket.metadata.name
         if key == LOG_ARCHIVE or is_internal(key[1]) or bucket.spec.HasField("snapshots") or key not in health:

@@ -1,4 +1,4 @@
-"""Problems with the updates of apps."""
+"""Finds problems with the updates of apps."""
 
 from __future__ import annotations
 
@@ -39,7 +39,9 @@ def _of_app(app: app_pb2.App, now_ms: int) -> Iterator[tuple[Severity, str, str,
         return
     # A later revision is the user's answer to a failure.
     was_asked = last.undoes or last.undoes_revision or last.restores
-    is_recent = age_ms < _FAILURE_SHOWN_MS and all(each.created_at_ms <= last.phase_since_ms for each in app.history)
+    is_recent = age_ms < _FAILURE_SHOWN_MS and all(
+        revision.created_at_ms <= last.phase_since_ms for revision in app.history
+    )
     if last.phase == pb.APP_UPDATE_PHASE_FAILED and is_recent and app.status.phase not in ("Running", "Sleeping"):
         yield Severity.ERROR, "UpdateFailed", last.message, describe
     elif last.phase != pb.APP_UPDATE_PHASE_SUCCEEDED and not was_asked and is_recent:
@@ -47,7 +49,7 @@ def _of_app(app: app_pb2.App, now_ms: int) -> Iterator[tuple[Severity, str, str,
     elif state.obstacle:
         yield Severity.WARNING, "UpdateSkipped", f"the scheduled update was skipped: {state.obstacle}", describe
     elif state.available and app.spec.updates.report_only:
-        cause = f"has new images: {', '.join(each.reference for each in state.available)}"
+        cause = f"has new images: {', '.join(image.reference for image in state.available)}"
         yield Severity.WARNING, "UpdateAvailable", cause, "`cloudlessctl app update {}`"
     elif state.unchecked and app.spec.updates.schedule:
         yield (

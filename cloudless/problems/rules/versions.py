@@ -1,4 +1,4 @@
-"""Problems of version skew. Two builds of one release differ too: a checkout may be months behind under one number."""
+"""Finds version skew. Two builds of one release differ too: a checkout may be months behind under one number."""
 
 from __future__ import annotations
 
@@ -28,7 +28,9 @@ def problems(facts: Facts) -> Iterator[Problem]:
         step = "finish the upgrade: features of the newer version are rejected until then"
         yield Problem(Severity.WARNING, "versions", "", "VersionSkew", f"version skew: {_by_version(members)}", step)
     agents = {view.node.id: view.node.device.agent_version for view in facts.nodes or ()}
-    skewed = {name: own for name, own in agents.items() if versions and all(_differs(own, each) for each in versions)}
+    skewed = {
+        name: own for name, own in agents.items() if versions and all(_differs(own, version) for version in versions)
+    }
     if skewed:
         cause = f"version skew: {_by_version(skewed)}, and the coordinators {' and '.join(versions)}"
         if any(release(own) > release(versions[-1]) for own in skewed.values()):
@@ -39,8 +41,9 @@ def problems(facts: Facts) -> Iterator[Problem]:
 
 
 def _of_keys(answer: upgrade_pb2.GetUpgradeResponse) -> Iterator[Problem]:
-    """A machine runs any code that its pinned key has signed, so one that missed a replacement is still exposed."""
-    pinned, current = {each.key_id: list(each.machines) for each in answer.trusted_keys}, answer.release_key_id
+    """Yields a warning if machines trust different release keys. A machine runs any code that its pinned key has
+    signed, so one that missed a replacement is still exposed."""
+    pinned, current = {key.key_id: list(key.machines) for key in answer.trusted_keys}, answer.release_key_id
     if len({*pinned, current} - {""}) < 2:
         return
     parts = [f"{_named(names)} {'trust' if names[1:] else 'trusts'} {key}" for key, names in pinned.items()]
@@ -59,14 +62,14 @@ def _named(names: list[str]) -> str:
 
 
 def _coordinator_versions(facts: Facts) -> dict[str, str]:
-    """By coordinator, as recorded in the log, so that offline ones count too."""
+    """Returns each coordinator's version as recorded in the log, so that offline ones count too."""
     newest = max(facts.coordinators, key=lambda status: status.applied_index, default=None)
     members = (view.coordinator for view in newest.coordinators) if newest is not None else ()
     return {member.id: member.version for member in members if member.version and not member.removed}
 
 
 def _differs(one: str, other: str) -> bool:
-    """Whether two versions are known to differ, in their release or in the digest of their sources."""
+    """Returns whether two versions are known to differ, in their release or in the digest of their sources."""
     if not (release(one) and release(other)):
         return False
     digests = {version.partition("+")[2] for version in (one, other)} - {""}
@@ -82,6 +85,6 @@ def _by_version(versions: Mapping[str, str]) -> str:
 
 
 def release(version: str) -> tuple[int, ...]:
-    """`0.2.1.dev3` as (0, 2, 1); empty if it is not a version."""
+    """Parses a version such as `0.2.1.dev3` as (0, 2, 1); empty if it is not a version."""
     found = re.match(r"(\d+)\.(\d+)(?:\.(\d+))?", version)
     return tuple(int(part or 0) for part in found.groups()) if found else ()

@@ -1,4 +1,4 @@
-"""Problems of persistent volumes."""
+"""Finds problems of persistent volumes."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ REMOUNT_MS: Final = 300_000
 
 def problems(facts: Facts) -> Iterator[Problem]:
     absent = {view.node.id: state_of(view.node) for view in facts.nodes or () if not is_ready(view.node)}
-    by_name = {(each.metadata.namespace, each.metadata.name): each.status for each in facts.volumes}
+    by_name = {(volume.metadata.namespace, volume.metadata.name): volume.status for volume in facts.volumes}
     with_snapshots = volumes_with_snapshots(facts)
     for volume in facts.volumes:
         if not volume.deleting:
@@ -87,7 +87,8 @@ def _of_diverged(copy: pb.PersistentVolume, *, is_absent: bool) -> Problem:
 def _of_external(
     volume: pb.PersistentVolume, place: str, absent: Mapping[str, str], describe: str
 ) -> Iterator[tuple[str, str, str]]:
-    """A directory or share cannot fail over, and a share without `spec.node` needs no particular node."""
+    """Yields the problems of a directory or share. It cannot fail over, and a share without `spec.node` needs no given
+    node."""
     status, again = volume.status, "delete the volume, which keeps the files, and create it again"
     if status.phase == pb.VOLUME_PHASE_LOST:
         yield "Lost", f"{status.node_id} no longer mounts {place}", again
@@ -122,7 +123,8 @@ def _of_integrity(copy: pb.PersistentVolume) -> Iterator[Problem]:
 def _of_volume(
     status: pb.VolumeStatus, absent: Mapping[str, str], describe: str, failover: str, now_ms: int
 ) -> Iterator[tuple[Severity, str, str, str]]:
-    """`failover` is empty for a volume without a copy."""
+    """Yields the severity, reason, cause and next step of each problem of a volume. `failover` is empty if it has no
+    copy."""
     if status.phase == pb.VOLUME_PHASE_LOST:
         severity = Severity.WARNING if status.kept_from else Severity.CRITICAL
         cause = status.message or "its node no longer has it"

@@ -1,4 +1,4 @@
-"""Problems of what workflows are made from: a stale import of DAG files, and images with too few copies."""
+"""Finds problems of what workflows are made from: a stale import of DAG files, and images with too few copies."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ def problems(facts: Facts) -> Iterator[Problem]:
             cause = "its image is of release 0.3, so a task can miss files that another wrote in a new directory"
             step = "apply its DAG files again; the workspace keeps its files"
             yield Problem(Severity.WARNING, "workflow", name, "ImageOutdated", cause, step, namespace)
-        for image in (each for each in pipeline.source.images if each.at_risk):
+        for image in (image for image in pipeline.source.images if image.at_risk):
             if image.nodes:
                 cause = f"only node {image.nodes[0]} has its image {image.reference}"
                 step = (

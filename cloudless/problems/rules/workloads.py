@@ -1,4 +1,4 @@
-"""Problems of workloads."""
+"""Finds problems of workloads."""
 
 from __future__ import annotations
 
@@ -30,7 +30,8 @@ def problems(facts: Facts) -> Iterator[Problem]:
 
 
 def _of_workload(workload: pb.Workload, now_ms: int) -> tuple[Severity, str, str, str] | None:
-    """The severity, reason, cause and next step, which has `{}` for the workload's name."""
+    """Returns the severity, reason, cause and next step of the workload's problem, or None. The step has `{}` for its
+    name."""
     status, rollout = workload.status, workload.rollout
     has_runs = workload.spec.type in _RUN_TYPES
     cause = status.message or f"{status.ready} of {counted(status.desired, 'replica')} ready"
@@ -63,7 +64,7 @@ def _of_workload(workload: pb.Workload, now_ms: int) -> tuple[Severity, str, str
 
 
 def _of_active_cron(runs: Sequence[pb.JobRun], now_ms: int) -> tuple[str, str] | None:
-    """The reason and cause. While a run is active, the phase says nothing about the other runs."""
+    """Returns the reason and cause of a cron's skipped or failed runs, which its phase hides while a run is active."""
     active = next((run for run in runs if run.phase == pb.RUN_PHASE_RUNNING), None)
     if active is not None and runs[-1].reason == "Forbidden" and now_ms - active.started_at_ms > BLOCKING_MS_MAX:
         age = span(now_ms - active.started_at_ms)

@@ -31,10 +31,13 @@ def _resource(kind: str, item: volume_pb2.PersistentVolume | types_pb2.Workload,
 
 
 def _workload(item: types_pb2.Workload) -> Resource:
-    """A viewer does not see the commands of a Compose app, so two hidden ones must not count as the same."""
+    """Converts a workload for the planner. Commands that a viewer cannot see get distinct values, so that none are
+    equal."""
     workload = _resource("Workload", item, WorkloadSpec)
     containers = tuple(
-        replace(c, command=(item.metadata.name, c.name)) if "(hidden)" in (*c.command, *c.args) else c
-        for c in workload.spec.containers
+        replace(container, command=(item.metadata.name, container.name))
+        if "(hidden)" in (*container.command, *container.args)
+        else container
+        for container in workload.spec.containers
     )
     return workload._replace(spec=replace(workload.spec, containers=containers))

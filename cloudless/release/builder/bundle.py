@@ -38,8 +38,9 @@ for name in glob.glob("lib/**/*.py", recursive=True):
 
 
 class Bundler:
-    """`cache` is shared by builds, and the caller holds its lock. `own` keeps the segments of these sources. A `light`
-    bundle has no C extensions, and has bytecode only for CPython and the agent's own modules."""
+    """Builds the bundle of an architecture from cached segments. `cache` is shared by builds, and the caller holds its
+    lock. `own` keeps the segments of these sources. A `light` bundle has no C extensions, and has bytecode only for
+    CPython and the agent's own modules."""
 
     def __init__(self, *, cache: Path, own: Path, scratch: Path, tools: Tools, light: bool) -> None:
         self._shared, self._own, self._scratch = cache / "packages", own, scratch
@@ -71,7 +72,9 @@ class Bundler:
         listed = []
         with archive.open("wb") as file:
             for name in parts.ALL:
-                last = [each for each in compiled if program.part_of(each.name.split("site-packages/")[1]) == name]
+                last = [
+                    member for member in compiled if program.part_of(member.name.split("site-packages/")[1]) == name
+                ]
                 last.append(Member(f"parts/{name}", b""))  # shows that the part is unpacked
                 offset, digest = file.tell(), hashlib.sha256()
                 for data in _joined((path for part, path in segments if part == name), last):
@@ -83,6 +86,8 @@ class Bundler:
         return listed
 
     def _package(self, pin: Pin) -> Path:
+        """Returns the cached segment of a package, and packs it if it is missing."""
+
         def members() -> Iterator[Member]:
             archive = self._download(pin)
             yield from packages.members(pin, archive)
@@ -100,7 +105,8 @@ class Bundler:
         return self._segment(self._own / part, program.members(part), essential=part == parts.NODE)
 
     def _segment(self, stem: Path, members: Iterable[Member], *, essential: bool) -> Path:
-        """An `essential` one always has bytecode: replicas import it from a directory that they cannot write."""
+        """Returns the path of a segment, and packs the members if it is missing. An `essential` one always has
+        bytecode: replicas import it from a directory that they cannot write."""
         path = self._path(stem)
         if not path.exists():
             if essential or not self._light:
@@ -125,7 +131,7 @@ class Bundler:
                 yield Member(str(path.relative_to(tree)), path.read_bytes())
 
     def _python(self) -> list[str]:
-        """The command of an interpreter whose bytecode the bundles' one accepts."""
+        """Returns the command of an interpreter whose bytecode the bundles' one accepts."""
         here = metadata.this_architecture()
         if platform.python_version().startswith(f"{PYTHON}.") and sys.implementation.name == "cpython":
             return [sys.executable]
@@ -158,7 +164,8 @@ class Bundler:
         return directory
 
     def _download_wheels(self, wheels: list[Pin]) -> None:
-        """Leaves to pip, which is slower, the wheels that need its index, credentials or certificates."""
+        """Downloads the wheels directly, and through the slower pip those that need its index, credentials or
+        certificates."""
         urls = self._tools.locate(wheels)
         located = [pin for pin in wheels if pin.sha256 in urls]
         with suppress(FailedPrecondition), ThreadPoolExecutor(_AT_ONCE) as pool:
@@ -174,6 +181,7 @@ class Bundler:
         return archive
 
     def _prune(self) -> None:
+        """Deletes the cached packages that no build has used for 30 days."""
         for path in self._shared.iterdir():
             if time.time() - os.path.getmtime(path) > _UNUSED_S_MAX:
                 shutil.rmtree(path) if path.is_dir() else path.unlink()

@@ -38,7 +38,7 @@ _ONLY_CLI: Final = (
 
 
 def _interpreter(architecture: str, scratch: Path) -> Iterator[Pin]:
-    """CPython, and the packages with the libraries that it loads."""
+    """Yields the pins of CPython, and of the packages with the libraries that it loads."""
     system = {"__glibc": GLIBC, "__linux": "4.18", "__unix": "0"}
     virtual = [
         rattler.GenericVirtualPackage(rattler.PackageName(name), rattler.Version(version), rattler.BuildString("0"))
@@ -58,7 +58,7 @@ def _interpreter(architecture: str, scratch: Path) -> Iterator[Pin]:
         if entry.issym():
             todo += [f"lib/{entry.linkname}"] if f"lib/{entry.linkname}" in files else []
         elif data.startswith(b"\x7fELF"):
-            found = {f"lib/{each}" for each in _needed(data)}.intersection(files) - used
+            found = {f"lib/{library}" for library in _needed_libraries(data)}.intersection(files) - used
             used |= found
             todo += found
     for pin in pins:
@@ -74,14 +74,14 @@ def _conda_pin(record: Any) -> Pin:
     return Pin(name, purl, parts.NODE, file, bytes(record.sha256).hex(), record.size, record.license or "")
 
 
-def _needed(data: bytes) -> Iterator[str]:
+def _needed_libraries(data: bytes) -> Iterator[str]:
     segment: Any  # a DynamicSegment; CI checks types without the build tools
     for segment in ELFFile(io.BytesIO(data)).iter_segments("PT_DYNAMIC"):
         yield from (tag.needed for tag in segment.iter_tags("DT_NEEDED"))
 
 
 def _requirements() -> dict[str, list[str]]:
-    """The direct requirements of each part."""
+    """Returns the direct requirements of each part."""
     project = tomllib.loads(checkout.beside("pyproject.toml").read_text())["project"]
     extras = project["optional-dependencies"]
     part_of = {name: part for part, names in {**parts.OPTIONAL, parts.CLI: _ONLY_CLI}.items() for name in names}
@@ -109,7 +109,7 @@ def _wheels(architecture: str, scratch: Path) -> Iterator[Pin]:
         first, *others = needed_by[name]
         # The coordinator's and the CLI's parts come only with all parts of that role.
         with_role = first in parts.OF_ROLE["coordinator"] and set(others) <= {parts.COORDINATOR, parts.CLI}
-        wheel = min(package["wheels"], key=lambda each: (each["url"].endswith("-any.whl"), "-abi3-" in each["url"]))
+        wheel = min(package["wheels"], key=lambda file: (file["url"].endswith("-any.whl"), "-abi3-" in file["url"]))
         purl = str(PackageURL("pypi", None, name, package["version"]))
         part = first if with_role or not others else parts.NODE
         pin = Pin(name, purl, part, wheel["url"].rpartition("/")[2], wheel["hashes"]["sha256"], wheel["size"])
@@ -118,15 +118,15 @@ def _wheels(architecture: str, scratch: Path) -> Iterator[Pin]:
 
 
 def _license(wheel: Path) -> str:
-    described: Any = next(each for each in zipfile.Path(wheel).iterdir() if each.name.endswith(".dist-info"))
+    described: Any = next(path for path in zipfile.Path(wheel).iterdir() if path.name.endswith(".dist-info"))
     fields = importlib.metadata.PathDistribution(described).metadata
-    classified = [each for each in fields.get_all("Classifier", []) if each.startswith("License ::")]
-    named = [*fields.get_all("License-Expression", []), *(each.rpartition(":: ")[2] for each in classified)]
-    named += [each for each in fields.get_all("License", []) if "\n" not in each]  # or else the whole text
+    classified = [text for text in fields.get_all("Classifier", []) if text.startswith("License ::")]
+    named = [*fields.get_all("License-Expression", []), *(text.rpartition(":: ")[2] for text in classified)]
+    named += [text for text in fields.get_all("License", []) if "\n" not in text]  # or else the whole text
     return next(iter(named), "")
 
 
 if __name__ == "__main__":
     with tempfile.TemporaryDirectory() as directory:
-        lock = {each: [*_interpreter(each, Path(directory)), *_wheels(each, Path(directory))] for each in MACHINES}
+        lock = {arch: [*_interpreter(arch, Path(directory)), *_wheels(arch, Path(directory))] for arch in MACHINES}
     sys.stdout.buffer.write(msgspec.json.format(msgspec.json.encode(lock), indent=1) + b"\n")

@@ -1,4 +1,4 @@
-"""The unsigned files that are built from one state of the sources."""
+"""Builds and tracks the unsigned files of one state of the sources."""
 
 from __future__ import annotations
 
@@ -21,14 +21,14 @@ _LIGHT_TEXT: Final = b"This release has no C extensions. `cloudlessctl upgrade` 
 
 
 class _Record(msgspec.Struct):
-    """Written once a file is whole. A release shares the file by a hard link, so it may be altered later."""
+    """Records the digest of a whole file. A release shares the file by a hard link, so it may be altered later."""
 
     sha256: str
     parts: list[metadata.Part] = []
 
 
 class Output:
-    """A `light` release has only the installer and light bundles."""
+    """Holds the built files in one directory. A `light` release has only the installer and light bundles."""
 
     def __init__(self, directory: Path, *, light: bool) -> None:
         self.directory, self._light = directory, light

@@ -68,7 +68,7 @@ _TIMEOUT_S: Final = 120
 
 
 class Pin(msgspec.Struct, frozen=True, omit_defaults=True):
-    """A wheel or a conda package."""
+    """Describes a pinned wheel or conda package."""
 
     name: str
     purl: str
@@ -118,7 +118,7 @@ def download(pin: Pin, url: str, target: Path) -> None:
 
 
 def members(pin: Pin, archive: Path) -> Iterator[Member]:
-    """The files of a package that a bundle has."""
+    """Yields the files of a package that a bundle has, without debug information."""
     for member in _of_conda(pin, archive) if pin.is_conda else _of_wheel(archive):
         stripped = without_debug_information(member.data)
         yield member if stripped == member.data else member._replace(data=stripped, gzipped=b"")
@@ -127,7 +127,7 @@ def members(pin: Pin, archive: Path) -> Iterator[Member]:
 def conda_files(archive: Path, section: str) -> Iterator[tuple[tarfile.TarInfo, bytes]]:
     """Yields the files and links of the section `info` or `pkg` (CEP 35)."""
     with zipfile.ZipFile(archive) as outer:
-        name = next(each for each in outer.namelist() if each.startswith(f"{section}-"))
+        name = next(member for member in outer.namelist() if member.startswith(f"{section}-"))
         with zstd.open(outer.open(name)) as stream, tarfile.open(fileobj=stream, mode="r:") as tar:
             for entry in tar:
                 content = tar.extractfile(entry) if entry.isfile() else None
@@ -135,7 +135,7 @@ def conda_files(archive: Path, section: str) -> Iterator[tuple[tarfile.TarInfo, 
 
 
 def is_of_python(name: str) -> bool:
-    """Whether a bundle has this file of CPython's package."""
+    """Returns whether a bundle has this file of CPython's package."""
     return name == EXECUTABLE or (name.startswith(f"{STDLIB}/") and not _UNUSED_OF_PYTHON.fullmatch(name))
 
 
@@ -154,7 +154,7 @@ def write(member: Member, directory: Path) -> None:
 
 @functools.cache
 def _tls() -> ssl.SSLContext:
-    """Loading the CA certificates takes longer than most downloads."""
+    """Returns the TLS context for downloads. It is cached, as loading the CAs takes longer than most downloads."""
     context = client_context()
     if sys.platform == "darwin" and os.path.exists(_MACOS_CERTIFICATES):  # its Python may know no CA
         context.load_verify_locations(_MACOS_CERTIFICATES)
@@ -173,7 +173,8 @@ def _of_wheel(archive: Path) -> Iterator[Member]:
 
 
 def _gzipped(archive: Path, entry: zipfile.ZipInfo) -> bytes:
-    """Zip and gzip wrap the same deflate stream, and compressing it again would be most of a build's work."""
+    """Returns a large zip entry as a gzip member, or nothing. Both formats wrap the same deflate stream, and
+    compressing it again would be most of a build's work."""
     if entry.compress_type != zipfile.ZIP_DEFLATED or entry.file_size < _LARGE_BYTES:
         return b""
     with archive.open("rb") as file:
@@ -185,7 +186,7 @@ def _gzipped(archive: Path, entry: zipfile.ZipInfo) -> bytes:
 
 def _of_conda(pin: Pin, archive: Path) -> Iterator[Member]:
     info = {entry.name: data for entry, data in conda_files(archive, "info")}
-    paths = {each["_path"]: each for each in json.loads(info["info/paths.json"])["paths"]}
+    paths = {path["_path"]: path for path in json.loads(info["info/paths.json"])["paths"]}
     # A library's name is a link to a file with the same digest.
     libraries = {paths[name]["sha256"]: name for name in pin.libraries}
     licenses = {name: data for name, data in info.items() if name.startswith("info/licenses/")}

@@ -50,12 +50,13 @@ for path in (
 
 
 def part_of(module: str) -> str:
-    """The part that has a module or a file of the package, such as `cloudless.ctl.main` or `cloudless/py.typed`."""
+    """Returns the part that has a module or a file of the package, such as `cloudless.ctl.main` or
+    `cloudless/py.typed`."""
     return _PART_OF.get(module.replace("/", ".").split(".")[1], parts.NODE)
 
 
 def members(part: str) -> Iterator[Member]:
-    """The files of a part that are the same for every architecture."""
+    """Yields the files of a part that are the same for every architecture."""
     files = checkout.package_files()
     for name, path in files.items():
         if part_of(name) == part:

@@ -19,7 +19,8 @@ from packageurl import PackageURL
 
 
 def document(version: str, by_architecture: Mapping[str, Iterable[Mapping[str, str]]]) -> str:
-    """Each component has the property `cloudless:architecture` once for each bundle that contains it."""
+    """Returns the bill of materials as JSON. A component has the property `cloudless:architecture` once for each bundle
+    that contains it."""
     licenses = LicenseFactory()
     product = Component(
         name="cloudless",
@@ -30,17 +31,17 @@ def document(version: str, by_architecture: Mapping[str, Iterable[Mapping[str, s
     )
     parts: dict[str, Component] = {}
     for architecture, described in by_architecture.items():
-        for each in described:
-            url = PackageURL.from_string(each["purl"])
+        for pin in described:
+            url = PackageURL.from_string(pin["purl"])
             part = Component(
                 name=url.name,
                 version=url.version,
                 purl=url,
-                bom_ref=each["purl"],
-                licenses=[licenses.make_from_string(each["license"])] if "license" in each else [],
-                hashes=[HashType(alg=HashAlgorithm.SHA_256, content=each["sha256"])],
+                bom_ref=pin["purl"],
+                licenses=[licenses.make_from_string(pin["license"])] if "license" in pin else [],
+                hashes=[HashType(alg=HashAlgorithm.SHA_256, content=pin["sha256"])],
             )
-            part = parts.setdefault(each["purl"], part)
+            part = parts.setdefault(pin["purl"], part)
             part.properties.add(Property(name="cloudless:architecture", value=architecture))
     bom = Bom(components=parts.values(), serial_number=uuid.uuid4())
     bom.metadata.component = product

@@ -41,7 +41,8 @@ def run(command: Sequence[str | Path], *, cwd: Path, environment: Mapping[str, s
 
 
 class Tools:
-    """Each tool is fetched on first use. Every method can raise FailedPrecondition (BuildFailed) or OSError."""
+    """Runs the tools of a build. Each tool is fetched on first use. Every method can raise FailedPrecondition
+    (BuildFailed) or OSError."""
 
     def __init__(self, *, cache: Path, scratch: Path, progress: Callable[[str], None]) -> None:
         self._cache, self._scratch, self._progress = cache, scratch, progress
@@ -49,34 +50,37 @@ class Tools:
     def download_wheels(self, pins: Sequence[Pin], directory: Path) -> None:
         """Fetches the wheels from the user's package index. pip checks their digests."""
         listed = self._scratch / "requirements.txt"
-        listed.write_text("".join(f"{_exactly(pin)} --hash=sha256:{pin.sha256}\n" for pin in pins))
+        listed.write_text("".join(f"{_pinned_requirement(pin)} --hash=sha256:{pin.sha256}\n" for pin in pins))
         systems = {tag for pin in pins for tag in pin.file.removesuffix(".whl").rpartition("-")[2].split(".")}
         command = [sys.executable, "-I", "-m", "pip", "download", "--quiet", "--no-deps", "--no-cache-dir"]
         command += ["--only-binary=:all:", "--implementation=cp", f"--python-version={PYTHON}", f"--dest={directory}"]
-        run([*command, *(f"--platform={each}" for each in sorted(systems)), "-r", listed], cwd=self._scratch)
+        run([*command, *(f"--platform={tag}" for tag in sorted(systems)), "-r", listed], cwd=self._scratch)
 
     def locate(self, pins: Sequence[Pin]) -> dict[str, str]:
-        """The URLs of wheels by their digest, which uv finds ten times faster than pip. Empty if uv fails, or if pip
-        has an index of its own, which uv would not use."""
+        """Returns the URLs of wheels by their digest, which uv finds ten times faster than pip. Empty if uv fails, or
+        if pip has an index of its own, which uv would not use."""
         if re.search(
             b"index-url|no-index", run([sys.executable, "-I", "-m", "pip", "config", "list"], cwd=self._scratch)
         ):
             return {}
-        machine = next((each for each in MACHINES.values() if any(each in pin.file for pin in pins)), "x86_64")
+        machine = next((name for name in MACHINES.values() if any(name in pin.file for pin in pins)), "x86_64")
         command = [str(self._uv), "--system-certs", "--no-cache", "--no-python-downloads", "pip", "compile", "-"]
         command += ["--no-deps", "--only-binary=:all:", "--format=pylock.toml", f"--python={sys.executable}"]
         command += [f"--python-version={PYTHON}", f"--python-platform={machine}-manylinux_{GLIBC.replace('.', '_')}"]
         try:
             lock = tomllib.loads(
-                run(command, cwd=self._scratch, stdin="\n".join(map(_exactly, pins)).encode()).decode()
+                run(command, cwd=self._scratch, stdin="\n".join(map(_pinned_requirement, pins)).encode()).decode()
             )
-            return {wheel["hashes"]["sha256"]: wheel["url"] for each in lock["packages"] for wheel in each["wheels"]}
+            return {
+                wheel["hashes"]["sha256"]: wheel["url"] for package in lock["packages"] for wheel in package["wheels"]
+            }
         except (FailedPrecondition, KeyError):
             return {}
 
     @cached_property
     def channel_url(self) -> str:
-        """The URL of the conda channel, with a final slash. Only the answer is kept, because rattler takes 85 MB."""
+        """Returns the URL of the conda channel, with a final slash. Only the answer is kept, because rattler takes 85
+        MB."""
         known = self._cache / f"{CHANNEL}.url"
         if not known.exists():
             rattler = self._installed(["py-rattler"])
@@ -116,11 +120,11 @@ class Tools:
         self._run("-c", _BUILD, "build_sdist", str(directory), cwd=root)
 
     def sbom(self, version: str, architectures: Iterable[str]) -> bytes:
-        pins = msgspec.json.encode({each: packages.pins(each) for each in architectures})
+        pins = msgspec.json.encode({arch: packages.pins(arch) for arch in architectures})
         return self._run(str(Path(__file__).with_name("sbom.py")), version, cwd=self._scratch, stdin=pins)
 
     def python(self) -> list[str]:
-        """The command of some CPython of the bundles' version, which uv finds or fetches."""
+        """Returns the command of some CPython of the bundles' version, which uv finds or fetches."""
         return [str(self._uv), "--system-certs", "run", "--no-project", f"--python={PYTHON}", "python"]
 
     @cached_property
@@ -128,14 +132,15 @@ class Tools:
         return self._installed(["uv"]) / "bin/uv"
 
     def _run(self, *arguments: str, cwd: Path, stdin: bytes = b"") -> bytes:
-        environment = {f"ZIG_{each}_CACHE_DIR": str(self._cache / "zig") for each in ("GLOBAL", "LOCAL")}
+        environment = {f"ZIG_{scope}_CACHE_DIR": str(self._cache / "zig") for scope in ("GLOBAL", "LOCAL")}
         environment["PYTHONPATH"] = str(self._installed(_TOOLS))
         return run([sys.executable, "-P", "-S", *arguments], cwd=cwd, environment=environment, stdin=stdin)
 
     def _installed(self, names: Sequence[str]) -> Path:
-        """A directory with these tools at their pinned versions. A virtual environment would need ensurepip."""
+        """Installs these tools at their pinned versions if necessary, and returns their directory. A virtual
+        environment would need ensurepip."""
         extra = tomllib.loads(checkout.beside("pyproject.toml").read_text())["project"]["optional-dependencies"]
-        tools = [each for each in extra["release"] if re.split("[<>=]", each)[0] in names]
+        tools = [tool for tool in extra["release"] if re.split("[<>=]", tool)[0] in names]
         constraints = checkout.beside("constraints/constraints.txt")
         pinned = [pin for pin in constraints.read_text().splitlines() if pin.partition("=")[0] in names]
         digest = hashlib.sha256(repr((tools, pinned, sys.version)).encode()).hexdigest()
@@ -151,5 +156,5 @@ class Tools:
         return directory
 
 
-def _exactly(wheel: Pin) -> str:
+def _pinned_requirement(wheel: Pin) -> str:
     return f"{wheel.name}=={wheel.file.split('-')[1]}"

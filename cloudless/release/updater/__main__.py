@@ -1,5 +1,5 @@
-"""The program of `cloudless-updater.service`. Exit codes: 0 nothing is left to do, whatever the result of an upgrade;
-1 failure, after which systemd starts it again; 2 usage error."""
+"""Runs `cloudless-updater.service`. Exit codes: 0 nothing is left to do, whatever the result of an upgrade; 1 failure,
+after which systemd starts it again; 2 usage error."""
 
 from __future__ import annotations
 

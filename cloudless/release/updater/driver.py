@@ -43,7 +43,7 @@ _POLL_S: Final = 1.0
 
 
 class Updater:
-    """The caller holds the installer's lock."""
+    """Installs the staged releases of one installation. The caller holds the installer's lock."""
 
     def __init__(self, installation: Installation, host: Host) -> None:
         self._installation = installation
@@ -87,6 +87,7 @@ class Updater:
         return after
 
     def _accept(self, record: Record) -> Record:
+        """Starts an attempt for the first valid request of a daemon, if there is one, and returns the record."""
         for role, inbox in self._inboxes.items():
             if not inbox.has(REQUEST):
                 continue
@@ -101,7 +102,9 @@ class Updater:
                 request,
                 previous=self._installation.current.resolve().name,
                 candidate=f"release.{secrets.token_hex(4)}",
-                roles=tuple(each for each in self._installation.roles() if each == role or self._host.is_wanted(each)),
+                roles=tuple(
+                    other for other in self._installation.roles() if other == role or self._host.is_wanted(other)
+                ),
             )
             record = Record(attempt, record.results)
             try:
@@ -141,6 +144,7 @@ class Updater:
         return Prepared(version)
 
     def _try(self, attempt: Attempt) -> Event:
+        """Switches to the candidate release, and watches its daemons until the trial has a verdict."""
         previous, candidate = self._directories(attempt)
         try:
             self._switch(attempt, release=candidate, replaced=previous)

@@ -27,16 +27,16 @@ class Inbox:
         self._directory = directory
 
     def has(self, name: str) -> bool:
-        """As the path unit sees it, whatever kind of file it is."""
+        """Returns whether the name exists, whatever kind of file it is, as the path unit sees it."""
         return os.path.lexists(self._directory / name)
 
     def read(self, name: str, *, bytes_max: int) -> bytes:
-        """The start of the file. Raises OSError."""
+        """Returns the first `bytes_max` bytes of the file. Raises OSError."""
         with self._open(name) as file:
             return file.read(bytes_max)
 
     def message(self, name: str, kind: type[T]) -> T | None:
-        """None if the file is missing or invalid."""
+        """Returns the file decoded from JSON, or None if it is missing or invalid."""
         try:
             return msgspec.json.decode(self.read(name, bytes_max=_MESSAGE_BYTES_MAX), type=kind)
         except (OSError, ValueError, RecursionError, msgspec.DecodeError):
@@ -59,7 +59,7 @@ class Inbox:
             self.clear()
 
     def clear(self) -> None:
-        """Raises OSError."""
+        """Deletes the whole staging directory. Raises OSError."""
         try:
             self._directory.unlink(missing_ok=True)
         except IsADirectoryError:

@@ -1,4 +1,4 @@
-"""The updater's decisions. Pure.
+"""Makes the updater's decisions. Pure.
 
     preparing --> trial --> committing --> Installed
         |           '-----> reverting ---> RolledBack
@@ -64,7 +64,7 @@ Event: TypeAlias = Resumed | Prepared | Failed | Completed
 
 
 def advance(record: Record, event: Event) -> Record:
-    """Raises ValueError for an event that the phase cannot have."""
+    """Returns the record after the event. Raises ValueError for an event that the phase cannot have."""
     attempt = record.attempt
     if attempt is None:
         raise ValueError(f"{event} without an attempt")
@@ -112,7 +112,7 @@ def _end(record: Record, attempt: Attempt, result: UpgradeResult) -> Record:
 
 @dataclass(frozen=True, slots=True)
 class Daemon:
-    """One observation of a role's unit."""
+    """Holds one observation of a role's unit."""
 
     role: str
     invocation: str  # systemd's id of its latest start
@@ -123,14 +123,15 @@ class Daemon:
 
     @property
     def waiting_for(self) -> str | None:
-        """Empty if it is healthy; None if the running process has stated nothing."""
+        """Returns what the daemon waits for: empty if it is healthy, and None if the running process has stated
+        nothing."""
         current = self.running and self.health is not None and self.health.invocation == self.invocation
         return self.health.waiting_for if current and self.health is not None else None
 
 
 @dataclass(frozen=True, slots=True)
 class Watch:
-    """The progress of a trial. Its times do not advance while the machine is suspended."""
+    """Holds the progress of a trial. Its times do not advance while the machine is suspended."""
 
     deadline_ms: int
     healthy: tuple[str, ...] = ()  # the invocations that were all healthy at the last observation
@@ -142,7 +143,7 @@ def start_watch(attempt: Attempt, *, now_ms: int) -> Watch:
 
 
 def judge(watch: Watch, daemons: Sequence[Daemon], *, now_ms: int) -> Watch | Completed | Failed:
-    """The end of the trial, or its next state."""
+    """Returns the end of the trial, or its next state."""
     for daemon in daemons:
         if daemon.failed or daemon.restarts >= RESTARTS_MAX:
             return Failed("DoesNotStart", f"the new {daemon.role} does not start, or keeps exiting", role=daemon.role)

@@ -1,4 +1,4 @@
-"""The programs that the updater runs: systemd's tools or the scripts in their place, and those of a release.
+"""Runs the updater's programs: systemd's tools or the scripts in their place, and those of a release.
 
 Every method can raise OSError.
 """
@@ -23,7 +23,7 @@ _SHOWN: Final = ("ActiveState", "InvocationID", "Job", "NRestarts")
 
 class Host(Protocol):
     def is_wanted(self, role: str) -> bool:
-        """Whether the role's unit runs or is about to start."""
+        """Returns whether the role's unit runs or is about to start."""
 
     def reload(self) -> None: ...
 
@@ -33,16 +33,16 @@ class Host(Protocol):
     def observe(self, role: str) -> Daemon: ...
 
     def log(self, role: str) -> str:
-        """The last lines of the role's log."""
+        """Returns the last lines of the role's log."""
 
     def owner_allows(self, release: Path) -> bool:
-        """Reads the owner's terms with the agent of a trusted release."""
+        """Returns whether the owner's terms allow upgrades, as the agent of a trusted release reads them."""
 
     def check_updater(self, release: Path) -> None:
         """Raises OSError unless the release's own updater can run, which its successor will need."""
 
     def now_ms(self) -> int:
-        """A clock that stops while the machine is suspended."""
+        """Returns the time of a clock that stops while the machine is suspended."""
 
     def sleep(self, seconds: float) -> None: ...
 

@@ -24,7 +24,7 @@ _BLOCK_BYTES: Final = 4096
 
 
 def verified_metadata(inbox: Inbox, *, pin: bytes) -> Release:
-    """Raises ReleaseRefused or OSError."""
+    """Reads the staged metadata, and verifies it against the pinned root. Raises ReleaseRefused or OSError."""
     root, targets = (inbox.read(name, bytes_max=metadata.METADATA_BYTES_MAX + 1) for name in (ROOT, TARGETS))
     release = metadata.parse(root=root, targets=targets)
     release.verify(pin)
@@ -65,7 +65,7 @@ def add_part(archive: Path, name: str, *, release: Path) -> None:
             below = Path(directory).relative_to(top)
             (release / below).mkdir(exist_ok=True)
             (release / below).chmod(0o755)  # whatever the umask: the engine of modules runs as nobody
-            for file in {below / each for each in names} - {marker}:
+            for file in {below / file_name for file_name in names} - {marker}:
                 (top / file).replace(release / file)
         sync_filesystem(str(release))
         write_atomic(release / marker, b"", mode=0o644, durable=True)
@@ -80,13 +80,14 @@ def _unpack_archive(path: Path, top: Path) -> None:
     except (tarfile.TarError, EOFError, zlib.error, KeyError, FileExistsError, NotADirectoryError) as error:
         raise _malformed(str(error)) from None
     for directory, directories, names in os.walk(top):
-        for each in (Path(directory, name) for name in (*directories, *names)):
-            if each.is_symlink() and not Path(os.path.realpath(each)).is_relative_to(top.resolve()):
-                raise _malformed(f"the link {each.relative_to(top)} leaves it")
+        for entry in (Path(directory, name) for name in (*directories, *names)):
+            if entry.is_symlink() and not Path(os.path.realpath(entry)).is_relative_to(top.resolve()):
+                raise _malformed(f"the link {entry.relative_to(top)} leaves it")
 
 
 def _extract(archive: tarfile.TarFile, into: Path) -> None:
-    """Creates links last, so that nothing is written through one. Python 3.11.2 has no extraction filters."""
+    """Extracts the archive within limits. Creates links last, so that nothing is written through one; Python 3.11.2 has
+    no extraction filters."""
     members, size_bytes = [], 0
     for member in archive:
         name = PurePosixPath(member.name)

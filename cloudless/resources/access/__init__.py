@@ -1,1 +1,1 @@
-"""Private access: devices, gateways, and the WireGuard configuration that connects the two."""
+"""Defines private access: devices, gateways, and the WireGuard configuration that connects the two."""

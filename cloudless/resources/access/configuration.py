@@ -21,18 +21,18 @@ def check_endpoint(given: str) -> None:
 
 
 def endpoint_of(added: AddAccessDeviceResponse, given: str) -> str:
-    """The gateway's endpoint, with the parts that the user has `given` instead."""
+    """Returns the gateway's endpoint, with the parts that the user has `given` instead."""
     if not given or is_endpoint(given):
         return given or added.gateway.endpoint
     return f"{given}:{added.gateway.endpoint.rpartition(':')[2]}"
 
 
 def render(added: AddAccessDeviceResponse, *, private_key: str, endpoint: str) -> str:
-    """Without `private_key`, a comment marks its place. Every value is checked, because wg-quick runs the commands in
-    such a file as root. Raises Internal."""
+    """Returns the text of the device's configuration. Without `private_key`, a comment marks its place. Every value is
+    checked, because wg-quick runs the commands in such a file as root. Raises Internal."""
     try:
         address, dns = IPv4Address(added.device.address), IPv4Address(added.dns)
-        networks = ", ".join(str(IPv4Network(each)) for each in added.allowed_ips)
+        networks = ", ".join(str(IPv4Network(cidr)) for cidr in added.allowed_ips)
         if not is_key(added.gateway.public_key) or not is_endpoint(endpoint):
             raise ValueError("the gateway's key or endpoint is not valid")
     except ValueError as error:
@@ -54,7 +54,7 @@ def render(added: AddAccessDeviceResponse, *, private_key: str, endpoint: str) -
 
 
 def warning(endpoint: str) -> str:
-    """Why the endpoint will not work from everywhere; empty if it may."""
+    """Returns why the endpoint will not work from everywhere; empty if it may."""
     host, _, port = endpoint.rpartition(":")
     address = parse_address(host.strip("[]"))
     if address is None or address.is_global:
@@ -66,7 +66,8 @@ def warning(endpoint: str) -> str:
 
 
 def check_knows_apps(listed: ListAccessDevicesResponse) -> None:
-    """An older coordinator would ignore the limit, and add a device that reaches everything."""
+    """Raises FailedPrecondition for an older coordinator, which would ignore a limit and add a device that reaches
+    everything."""
     if not listed.knows_apps:
         raise FailedPrecondition(
             "the coordinator is too old to limit a device to apps, to add one for another person, or to replace one",

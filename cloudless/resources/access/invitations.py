@@ -1,4 +1,4 @@
-"""The form of an invitation's link, and the rules for the password that is chosen with it."""
+"""Parses an invitation's link, and checks the password that is chosen with it."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ class Link(NamedTuple):
 
 
 def parse_link(text: str) -> Link:
-    """Raises InvalidArgument, which does not quote the text."""
+    """Parses an invitation's link. Raises InvalidArgument, which does not quote the text."""
     values = dict(parse_qsl(text.strip().partition("#")[2]))
     if not all(values.get(name) for name in Link._fields):
         raise InvalidArgument(
@@ -31,7 +31,8 @@ def parse_link(text: str) -> Link:
 
 
 def check_password(password: str) -> None:
-    """Raises InvalidArgument (WeakPassword)."""
+    """Raises InvalidArgument (WeakPassword) if the password is too short, too long, or has too few different
+    characters."""
     if not PASSWORD_LENGTH_MIN <= len(password) <= PASSWORD_LENGTH_MAX or len(set(password)) < _DIFFERENT_MIN:
         raise InvalidArgument(
             f"a password needs {PASSWORD_LENGTH_MIN} to {PASSWORD_LENGTH_MAX} characters, "

@@ -1,4 +1,4 @@
-"""The records of private access, and the syntax of WireGuard's keys and endpoints."""
+"""Defines the records of private access, and the syntax of WireGuard's keys and endpoints."""
 
 from __future__ import annotations
 
@@ -58,7 +58,7 @@ def is_key(text: str) -> bool:
 
 
 def is_endpoint(text: str) -> bool:
-    """Whether it is HOST:PORT, with an IPv6 address in brackets."""
+    """Returns whether the text is HOST:PORT, with an IPv6 address in brackets."""
     found = _ENDPOINT.fullmatch(text)
     if found is None or int(found[3]) >= 2**16:
         return False

@@ -1,1 +1,1 @@
-"""The model and the manifest of the App kind."""
+"""Defines the model and the manifest of the App kind."""

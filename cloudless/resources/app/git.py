@@ -1,4 +1,4 @@
-"""The repository that an app follows. Each `App` class has the fields of its message in app_git.proto."""
+"""Defines and validates the repository that an app follows. Each `App` class mirrors its message in app_git.proto."""
 
 from __future__ import annotations
 
@@ -144,7 +144,8 @@ class Address(NamedTuple):
 
 
 def parse_url(url: str) -> Address:
-    """Raises InvalidArgument, which does not quote the URL: it may have a password."""
+    """Parses a repository's URL or scp-style address. Raises InvalidArgument, which does not quote it: it may have a
+    password."""
     parts = match.groupdict() if (match := _URL.fullmatch(url) or _SCP.fullmatch(url)) else {}
     if not parts or int(parts.get("port") or 1) not in range(1, 65536):
         remedy = "write https://HOST/PATH or git@HOST:PATH; a token belongs in a secret (--token-file)"
@@ -154,8 +155,8 @@ def parse_url(url: str) -> Address:
 
 
 def troubles(git: app_git_pb2.AppGitState | AppGitState, app: str) -> Iterator[tuple[str, str, str]]:
-    """The reason, cause and next step of what keeps a commit from being applied. `git` is an `AppGitState` or its
-    message, and `app` names the app on a command line."""
+    """Yields the reason, cause and next step of what keeps a commit from being applied. `git` is an `AppGitState` or
+    its message, and `app` names the app on a command line."""
     commit = git.commit.id[:12]
     if git.blocked:
         yield "NotFollowing", git.blocked, f"see `cloudlessctl describe app {app}`"
@@ -176,6 +177,7 @@ def git_violations(source: AppGitSource) -> Iterator[Violation]:
 
 
 def _faults(source: AppGitSource) -> Iterator[tuple[str, str, str]]:
+    """Yields the key, message and remedy of each invalid field of a git source."""
     try:
         address = parse_url(source.url)
     except InvalidArgument as error:
@@ -189,9 +191,9 @@ def _faults(source: AppGitSource) -> Iterator[tuple[str, str, str]]:
         if name and not _REF.fullmatch(name):
             yield key, f"{name[:80]!r} is not the name of a {key}", "write one name, without a pattern"
     for key, items in (("files", source.files), ("profiles", source.profiles), ("hostKeys", source.host_keys)):
-        if len(items) > _ITEMS_MAX or not all(0 < len(each) <= 300 for each in items):
+        if len(items) > _ITEMS_MAX or not all(0 < len(item) <= 300 for item in items):
             yield key, "the list is too long, or has an empty item", f"use up to {_ITEMS_MAX} of 1 to 300 characters"
-    files = (("files", posixpath.join(source.path, each)) for each in source.files)
+    files = (("files", posixpath.join(source.path, file)) for file in source.files)
     for key, path in (("path", source.path), *files):
         if path.startswith("/") or len(path) > 600 or "\0" in path or posixpath.normpath(path).split("/")[0] == "..":
             yield key, f"{path[:80]!r} is not a path in the repository", "write a relative path"

@@ -1,4 +1,4 @@
-"""App manifests. They hold an app's settings, not its resources."""
+"""Defines App manifests. They hold an app's settings, not its resources."""
 
 from __future__ import annotations
 

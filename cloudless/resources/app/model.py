@@ -1,4 +1,4 @@
-"""Apps and their validation. Each class has the fields of its message in app.proto."""
+"""Defines and validates apps. Each class has the fields of its message in app.proto."""
 
 from __future__ import annotations
 
@@ -36,7 +36,8 @@ class AppSpec:
 
 @quick_frozen
 class AppMember:
-    """`stored`: the revision's content only names the resource, so a rollback needs the stored one."""
+    """Names a resource of a revision. `stored`: the revision's content only names it, so a rollback needs the stored
+    one."""
 
     kind: str = ""
     name: str = ""
@@ -67,7 +68,7 @@ class AppRevision:
 
 @quick_frozen
 class AppStatus:
-    """Computed when an app is read, and never stored."""
+    """Describes an app's status, which is computed when the app is read, and never stored."""
 
     phase: str = ""
     message: str = ""
@@ -100,7 +101,7 @@ class App:
 
     @property
     def current(self) -> AppRevision:
-        """Its number is 0 if nothing was applied yet."""
+        """Returns the newest revision; its number is 0 if nothing was applied yet."""
         return self.history[-1] if self.history else AppRevision()
 
 

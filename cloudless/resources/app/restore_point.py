@@ -1,4 +1,4 @@
-"""The restore points of an app. Each class has the fields of its message in restore_point.proto."""
+"""Defines the restore points of an app. Each class has the fields of its message in restore_point.proto."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ class RestorePointCopy:
 
 @quick_frozen
 class RestorePointStatus:
-    """It is computed when a point is read, and never stored."""
+    """Describes a restore point's status, which is computed when the point is read, and never stored."""
 
     problem: str = ""
     stored: str = ""

@@ -1,4 +1,4 @@
-"""The updates of an app, and their validation. Each class has the fields of its message in app_update.proto."""
+"""Defines and validates the updates of an app. Each class has the fields of its message in app_update.proto."""
 
 from __future__ import annotations
 
@@ -187,23 +187,24 @@ def update_violations(policy: AppUpdatePolicy, path: str = "spec.updates") -> It
 
 
 def is_running(update: app_update_pb2.AppUpdate) -> bool:
-    """`update` is a message of the API."""
+    """Returns whether an update, given as a message of the API, has not ended."""
     return _phase_of(update) not in ENDED
 
 
 def activity(update: app_update_pb2.AppUpdate) -> str:
-    """What an update of the API is doing; empty if it has ended."""
+    """Describes what an update, given as a message of the API, is doing; empty if it has ended."""
     return describe_step(update, _phase_of(update)) if is_running(update) else ""
 
 
 def describe_step(update: app_update_pb2.AppUpdate | AppUpdate, phase: AppUpdatePhase | None) -> str:
-    """`update` is an AppUpdate or its message."""
+    """Describes what an update does in this phase. `update` is an AppUpdate or its message."""
     subject = f"the restore of point {update.restores}" if update.restores else f"update {update.number}"
     doing = (_OF_RESTORES.get(phase) if update.restores else None) or _ACTIVITIES.get(phase, "is in progress")
     return f"{subject} {doing}" + (f": {update.message}" if update.message else "")
 
 
 def in_progress(namespace: str, name: str, step: str) -> FailedPrecondition:
+    """Returns the error for a change of an app while its update is at `step`."""
     return FailedPrecondition(
         f"app {name} {BUSY}: {step}",
         reason="UpdateInProgress",

@@ -1,4 +1,4 @@
-"""Autoscaler manifests."""
+"""Defines Autoscaler manifests."""
 
 from __future__ import annotations
 
@@ -78,7 +78,8 @@ class AutoscalerManifest(Document):
 
     @classmethod
     def decode(cls, reader: Reader) -> Self:
-        """A stored `min_replicas` of 0 means that it was left out, so a written 0 is stored as `sleep_after_ms`."""
+        """Decodes and validates the document. A stored `min_replicas` of 0 means that it was left out, so a written 0
+        is stored as `sleep_after_ms`."""
         metadata, spec, written = reader.metadata(), reader.spec(AutoscalerSpec), reader.root.items.get("spec")
         least = written.items.get("minReplicas") if isinstance(written, Mapping) else None
         if isinstance(least, Scalar) and least.text == "0" and not spec.sleep_after_ms:

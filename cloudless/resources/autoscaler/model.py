@@ -1,4 +1,4 @@
-"""Autoscalers and their validation. Each class has the fields of its message in autoscaler.proto."""
+"""Defines and validates autoscalers. Each class has the fields of its message in autoscaler.proto."""
 
 from __future__ import annotations
 
@@ -50,7 +50,7 @@ class ScalingPolicy:
 
 @quick_frozen
 class ScalingRules:
-    """How fast the number of replicas may change in one direction."""
+    """Limits how fast the number of replicas may change in one direction."""
 
     stabilization_seconds: int | None = None
     policies: tuple[ScalingPolicy, ...] = ()
@@ -92,11 +92,13 @@ class Autoscaler:
 
 
 def metrics_of(spec: AutoscalerSpec) -> tuple[AutoscalerMetric, ...]:
+    """Returns the spec's metrics, or the default of 80 percent of the CPU request."""
     return spec.metrics or (AutoscalerMetric("cpu", utilization=80),)
 
 
 def target_of(metric: AutoscalerMetric) -> int:
-    """Percent of the request, bytes, or thousandths of a CPU, request or step. Raises QuantityError."""
+    """Returns a metric's target as a percentage of the request, bytes, or thousandths of a CPU, request or step. Raises
+    QuantityError."""
     if metric.utilization:
         return metric.utilization
     if metric.resource in OF_DEMAND:
@@ -105,7 +107,7 @@ def target_of(metric: AutoscalerMetric) -> int:
 
 
 def describe_use(metric: AutoscalerMetric, current: int) -> str:
-    """The use against the target, as in `cpu: 35%/80%`."""
+    """Formats the use against the target, as in `cpu: 35%/80%`."""
     write = "{}%".format if metric.utilization else format_cpu if metric.resource == "cpu" else format_bytes
     if metric.resource in OF_DEMAND:
         write = _format_count
@@ -141,13 +143,14 @@ def validate_autoscaler(metadata: Metadata, spec: AutoscalerSpec) -> Iterator[Vi
 
 
 def _metric(metric: AutoscalerMetric, path: str) -> Iterator[Violation]:
+    """Checks a metric's resource and target."""
     if metric.container:
         yield from validate_name(metric.container, f"{path}.container")
     if bool(metric.worker_type) is not (metric.resource == STEPS):
         what = "the resource steps needs a worker type, and no other resource has one"
         yield Violation(f"{path}.workerType", what, "write {resource: steps, workerType: TYPE, average: 4}")
     if metric.resource in OF_DEMAND:
-        yield from _demand_metric(metric, path)
+        yield from _demand_metric_violations(metric, path)
     elif metric.resource not in ("cpu", "memory"):
         yield Violation(
             f"{path}.resource",
@@ -166,7 +169,7 @@ def _metric(metric: AutoscalerMetric, path: str) -> Iterator[Violation]:
             yield Violation(f"{path}.average", str(error), "write it like 200m or 500Mi")
 
 
-def _demand_metric(metric: AutoscalerMetric, path: str) -> Iterator[Violation]:
+def _demand_metric_violations(metric: AutoscalerMetric, path: str) -> Iterator[Violation]:
     for key, stated in (("container", metric.container), ("utilization", metric.utilization)):
         if stated:
             yield Violation(f"{path}.{key}", f"{metric.resource} are counted for each replica", "set only average")
@@ -179,6 +182,7 @@ def _demand_metric(metric: AutoscalerMetric, path: str) -> Iterator[Violation]:
 
 
 def _rules(rules: ScalingRules, path: str) -> Iterator[Violation]:
+    """Checks the stabilization window, selection and policies for one direction of scaling."""
     yield from bounded(rules.stabilization_seconds or 0, f"{path}.stabilizationSeconds", lowest=0, highest=WINDOW_S_MAX)
     if rules.select not in ("", "Max", "Min", "Disabled"):
         yield Violation(f"{path}.select", f"{rules.select[:40]!r} is not a valid value", "use Max, Min or Disabled")

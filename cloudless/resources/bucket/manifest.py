@@ -1,4 +1,4 @@
-"""Bucket manifests."""
+"""Defines Bucket manifests."""
 
 from __future__ import annotations
 

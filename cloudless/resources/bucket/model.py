@@ -1,4 +1,4 @@
-"""Buckets and their access keys. Each class has the fields of its message in bucket.proto."""
+"""Defines buckets and their access keys. Each class has the fields of its message in bucket.proto."""
 
 from __future__ import annotations
 
@@ -68,7 +68,7 @@ class BucketWebsite:
 
 @quick_frozen
 class BucketPermissions:
-    """What S3 clients have made public. It is not part of the spec, so applying a manifest keeps it."""
+    """Holds what S3 clients have made public. It is not part of the spec, so applying a manifest keeps it."""
 
     policy: str = ""  # JSON, as it was sent
     listable: bool = False  # the bucket's ACL is public-read
@@ -76,7 +76,7 @@ class BucketPermissions:
 
 @quick_frozen
 class BucketSpec:
-    """How a bucket stores its objects. Its name is unique in the fabric, as in S3."""
+    """Specifies how a bucket stores its objects. A bucket's name is unique in the fabric, as in S3."""
 
     replication_factor: int = 0
     storage_class: str = ""
@@ -112,7 +112,7 @@ class Bucket:
     permissions: Annotated[BucketPermissions | None, Since(17)] = None
 
     def current_snapshots(self) -> BucketSnapshots:
-        """What is known of the snapshots at the destination that the spec names now."""
+        """Returns what is known of the snapshots at the destination that the spec names now."""
         policy = self.spec.snapshots
         location = location_of(policy.destination) if policy and policy.destination else ""
         return self.snapshots if self.snapshots and self.snapshots.location == location else BucketSnapshots(location)

@@ -33,12 +33,13 @@ class Permission(NamedTuple):
 
 
 def allows(permissions: Iterable[Permission], action: str, text: str) -> bool:
-    return any(each.action == action and each.matches(text) for each in permissions)
+    return any(permission.action == action and permission.matches(text) for permission in permissions)
 
 
 @lru_cache(maxsize=128)
 def parse(text: str, bucket: str) -> tuple[Permission, ...]:
-    """Raises InvalidArgument with S3's code: MalformedPolicy or NotImplemented."""
+    """Parses a bucket policy into its permissions. Raises InvalidArgument with S3's code: MalformedPolicy or
+    NotImplemented."""
     if len(text.encode()) > BYTES_MAX:
         raise _malformed(f"it has more than {BYTES_MAX} bytes")
     try:
@@ -50,13 +51,16 @@ def parse(text: str, bucket: str) -> tuple[Permission, ...]:
         raise _malformed("its Version must be 2012-10-17")
     if not (statements := document.get("Statement")):
         raise _malformed("it has no Statement")
-    found = tuple(dict.fromkeys(each for one in _as_list(statements) for each in _statement(one, bucket)))
+    found = tuple(
+        dict.fromkeys(permission for statement in _as_list(statements) for permission in _statement(statement, bucket))
+    )
     if len(found) > PATTERNS_MAX:
         raise _malformed(f"it has more than {PATTERNS_MAX} pairs of action and resource")
     return found
 
 
 def _statement(statement: Any, bucket: str) -> list[Permission]:
+    """Returns the permissions that one statement grants. Raises as `parse` does."""
     _check_fields(statement, ("Sid", "Effect", "Principal", "Action", "Resource", "Condition"))
     if statement.get("Effect") not in ("Allow", "Deny") or "Principal" not in statement:
         raise _malformed("a statement needs the Effect Allow, and a Principal")
@@ -65,7 +69,7 @@ def _statement(statement: Any, bucket: str) -> list[Permission]:
     if statement["Principal"] not in _EVERYONE:
         raise _unsupported("a Principal other than *")
     arn, resources = f"arn:aws:s3:::{bucket}", _texts(statement, "Resource")
-    if any(each.partition("/")[0] != arn for each in resources):
+    if any(resource.partition("/")[0] != arn for resource in resources):
         raise _malformed(f"each Resource must be {arn} or start with {arn}/")
     found: list[Permission] = []
     for action in dict.fromkeys(map(_action, _texts(statement, "Action"))):
@@ -73,7 +77,7 @@ def _statement(statement: Any, bucket: str) -> list[Permission]:
             raise _unsupported(f"a Condition on {action}")
         patterns = list(_prefixes(condition)) if condition != {} else [Permission(action, "*")]
         if action in (GET, GET_VERSION):
-            found += (Permission(action, each.partition("/")[2]) for each in resources if each != arn)
+            found += (Permission(action, resource.partition("/")[2]) for resource in resources if resource != arn)
         elif arn in resources:
             found += patterns
     if not found:
@@ -88,19 +92,21 @@ def _action(name: str) -> str:
 
 
 def _prefixes(condition: Any) -> Iterator[Permission]:
+    """Yields a list permission for each `s3:prefix` in a statement's condition."""
     _check_fields(condition, ("StringEquals", "StringLike"))
     if len(condition) > 1:
         raise _unsupported("two conditions in one statement")
     for operator, values in condition.items():
         _check_fields(values, ("s3:prefix",))
-        yield from (Permission(LIST, each, operator == "StringEquals") for each in _texts(values, "s3:prefix"))
+        yield from (Permission(LIST, prefix, operator == "StringEquals") for prefix in _texts(values, "s3:prefix"))
 
 
 def _texts(parent: dict[str, Any], name: str) -> list[str]:
+    """Returns a field's string or strings as a list. Raises for any other value, and for policy variables."""
     texts = _as_list(parent.get(name))
-    if not texts or not all(isinstance(each, str) for each in texts):
+    if not texts or not all(isinstance(text, str) for text in texts):
         raise _malformed(f"{name} must be a string or a list of strings")
-    if any("${" in each for each in texts):
+    if any("${" in text for text in texts):
         raise _unsupported("variables")
     return texts
 

@@ -8,12 +8,12 @@ from cloudless.resources.bucket.model import POLICY, READ, SITE, Bucket
 
 
 def is_open(public_access: str, *, site: bool = False) -> bool:
-    """Whether anything can be public. `site`: for a request to an ingress that serves the bucket as a site."""
+    """Returns whether anything can be public. `site`: for a request to an ingress that serves the bucket as a site."""
     return public_access in (POLICY, READ) or (site and public_access == SITE)
 
 
 def may_get(bucket: Bucket, key: str, *, by_version: bool, site: bool) -> bool:
-    """Regardless of the object's own ACL."""
+    """Returns whether the bucket's settings let anyone read this key, regardless of the object's own ACL."""
     if not by_version and bucket.spec.public_access in ((READ, SITE) if site else (READ,)):
         return True
     return _policy_allows(bucket, policy.GET_VERSION if by_version else policy.GET, key)
@@ -31,7 +31,7 @@ def _policy_allows(bucket: Bucket, action: str, text: str) -> bool:
 
 
 def blocked(name: str) -> PermissionDenied:
-    """The error for a client that tries to make something public."""
+    """Returns the error for a client that tries to make something public."""
     remedy = f"set spec.publicAccess to {POLICY} with `cloudlessctl edit bucket {name}`"
     return PermissionDenied(f"bucket {name} allows no public policy or ACL", reason="AccessDenied", remedy=remedy)
 

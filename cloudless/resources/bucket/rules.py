@@ -57,7 +57,7 @@ def validate_bucket_spec(spec: BucketSpec) -> Iterator[Violation]:
         remedy = f"use one of {', '.join(PUBLIC_ACCESS)}"
         yield Violation("spec.publicAccess", f"{spec.public_access[:40]!r} is unknown", remedy)
     if spec.website is not None:
-        yield from _website(spec.website)
+        yield from _website_violations(spec.website)
     if spec.snapshots is not None:
         yield from snapshot_violations(spec.snapshots)
     for field, rules in (("expiry", spec.expiry), ("cors", spec.cors)):
@@ -77,7 +77,7 @@ def validate_bucket_spec(spec: BucketSpec) -> Iterator[Violation]:
     yield from _tags(spec.tags, "spec.tags", TAGS_MAX)
 
 
-def _website(website: BucketWebsite) -> Iterator[Violation]:
+def _website_violations(website: BucketWebsite) -> Iterator[Violation]:
     yield from _length(website.index_page, "spec.website.indexPage", 255)
     yield from _length(website.error_page, "spec.website.errorPage", 255)
     if "/" in website.index_page:
@@ -85,6 +85,7 @@ def _website(website: BucketWebsite) -> Iterator[Violation]:
 
 
 def _texts(spec: BucketSpec) -> Iterator[str]:
+    """Yields every text in the bucket's rules and tags, for their size limit."""
     for rule in spec.expiry:
         yield from (rule.id, rule.prefix, *(tag.key + tag.value for tag in rule.tags))
     for cors in spec.cors:
@@ -93,6 +94,7 @@ def _texts(spec: BucketSpec) -> Iterator[str]:
 
 
 def _expiry(rule: ExpiryRule, path: str) -> Iterator[Violation]:
+    """Checks an expiry rule's id, prefix, tags and ages."""
     yield from _length(rule.id, f"{path}.id", 255)
     yield from _length(rule.prefix, f"{path}.prefix", 1024)
     yield from _tags(rule.tags, f"{path}.tags", RULE_TAGS_MAX)
@@ -107,6 +109,7 @@ def _expiry(rule: ExpiryRule, path: str) -> Iterator[Violation]:
 
 
 def _cors(rule: CorsRule, path: str) -> Iterator[Violation]:
+    """Checks a CORS rule's id, origins, methods, headers and maximum age."""
     yield from _length(rule.id, f"{path}.id", 255)
     if not rule.origins or not rule.methods:
         yield Violation(path, "needs at least one origin and one method")
@@ -127,6 +130,7 @@ def _cors(rule: CorsRule, path: str) -> Iterator[Violation]:
 
 
 def _tags(tags: Sequence[BucketTag], path: str, count_max: int) -> Iterator[Violation]:
+    """Checks the number, keys and lengths of tags."""
     if len(tags) > count_max:
         yield Violation(path, f"{len(tags)} tags are too many", f"use at most {count_max}")
         return
@@ -140,5 +144,6 @@ def _tags(tags: Sequence[BucketTag], path: str, count_max: int) -> Iterator[Viol
 
 
 def _length(text: str, path: str, length_max: int) -> Iterator[Violation]:
+    """Yields a violation if the text is longer than `length_max`."""
     if len(text) > length_max:
         yield Violation(path, f"has {len(text)} characters", f"use at most {length_max}")

@@ -1,4 +1,4 @@
-"""The off-site snapshots of a bucket: their policy, and what the coordinators know of them."""
+"""Defines the off-site snapshots of a bucket: their policy, and what the coordinators know of them."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ WHOLE_FABRIC: Final = "fabric"  # its value from the restore of a whole fabric u
 
 @quick_frozen
 class BucketSnapshotPolicy:
-    """When snapshots of a bucket are taken, and where outside the fabric they are stored."""
+    """Specifies when snapshots of a bucket are taken, and where outside the fabric they are stored."""
 
     schedule: str = ""
     time_zone: str = ""
@@ -32,7 +32,7 @@ class BucketSnapshotPolicy:
 
 @quick_frozen
 class BucketSnapshots:
-    """Has the fields of its message in bucket.proto."""
+    """Records the state of a bucket's snapshots. It has the fields of its message in bucket.proto."""
 
     location: str = ""
     repository: str = ""

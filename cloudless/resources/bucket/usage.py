@@ -1,4 +1,4 @@
-"""The usage counters of a bucket."""
+"""Defines the usage counters of a bucket."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from cloudless.core.quick import quick_frozen
 
 @quick_frozen
 class BucketUsage:
-    """The record of a deleted bucket stays until its last rows are removed."""
+    """Counts a bucket's objects and bytes. The record of a deleted bucket stays until its last rows are removed."""
 
     bucket_uid: int = 0
     objects: int = 0  # that a listing shows
@@ -18,5 +18,5 @@ class BucketUsage:
 
     @property
     def empty(self) -> bool:
-        """Whether S3 allows deleting the bucket. Incomplete uploads do not prevent that."""
+        """Returns whether S3 allows deleting the bucket. Incomplete uploads do not prevent that."""
         return not self.objects and not self.versions

@@ -1,1 +1,1 @@
-"""The model and the manifest of the ConfigMap kind."""
+"""Defines the model and the manifest of the ConfigMap kind."""

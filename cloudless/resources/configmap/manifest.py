@@ -1,4 +1,4 @@
-"""ConfigMap manifests."""
+"""Defines ConfigMap manifests."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Config maps and their validation. Each class has the fields of its message in configmap.proto."""
+"""Defines and validates config maps. Each class has the fields of its message in configmap.proto."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ KEYS_MAX: Final = 4096
 
 @quick_frozen
 class ConfigMapSpec:
-    """Values by key. A key is in only one of the two maps."""
+    """Holds a config map's values by key. A key is in only one of the two maps."""
 
     data: Mapping[str, str] = dataclasses.field(default_factory=dict)
     binary_data: Mapping[str, str] = dataclasses.field(default_factory=dict)
@@ -37,7 +37,7 @@ class ConfigMap:
 
 
 def size_bytes(spec: ConfigMapSpec) -> int:
-    """The size of the keys and values, with binary values decoded."""
+    """Returns the size of the keys and values, with binary values decoded."""
     text = sum(len(key) + len(value.encode(errors="surrogatepass")) for key, value in spec.data.items())
     return text + sum(len(key) + len(value.rstrip("=")) * 3 // 4 for key, value in spec.binary_data.items())
 

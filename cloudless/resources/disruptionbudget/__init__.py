@@ -1,1 +1,1 @@
-"""The model and the manifest of the DisruptionBudget kind."""
+"""Defines the model and the manifest of the DisruptionBudget kind."""

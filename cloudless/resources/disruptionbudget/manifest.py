@@ -1,4 +1,4 @@
-"""DisruptionBudget manifests."""
+"""Defines DisruptionBudget manifests."""
 
 from __future__ import annotations
 

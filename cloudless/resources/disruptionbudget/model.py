@@ -1,4 +1,4 @@
-"""Disruption budgets and their validation. Each class has the fields of its message in disruptionbudget.proto."""
+"""Defines and validates disruption budgets. Each class has the fields of its message in disruptionbudget.proto."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ _AMOUNT: Final = re.compile(r"[0-9]{1,6}|(100|[0-9]{1,2})%")
 
 @quick_frozen
 class DisruptionBudgetSpec:
-    """Exactly one of `min_available` and `max_unavailable` is set."""
+    """Specifies a disruption budget. Exactly one of `min_available` and `max_unavailable` is set."""
 
     selector: LabelSelector = LabelSelector()
     min_available: str = quantity("scalar_string", key="minAvailable", default="")
@@ -45,8 +45,8 @@ class DisruptionBudget:
 
 
 def amount_of(text: str, total: int) -> int:
-    """The number of replicas that a number or a percentage of `total` means; 0 for any other text. As in Kubernetes, a
-    percentage is rounded up, for `maxUnavailable` too."""
+    """Returns the number of replicas that a number or a percentage of `total` means; 0 for any other text. As in
+    Kubernetes, a percentage is rounded up, for `maxUnavailable` too."""
     if not _AMOUNT.fullmatch(text):
         return 0
     return -(-int(text[:-1]) * total // 100) if text.endswith("%") else int(text)

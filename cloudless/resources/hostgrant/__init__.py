@@ -1,1 +1,1 @@
-"""The HostGrant kind: its model and manifest, and the rights that a workload needs."""
+"""Defines the HostGrant kind: its model and manifest, and the rights that a workload needs."""

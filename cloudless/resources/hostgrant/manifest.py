@@ -1,4 +1,4 @@
-"""HostGrant manifests."""
+"""Defines HostGrant manifests."""
 
 from __future__ import annotations
 

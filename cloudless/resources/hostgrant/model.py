@@ -1,4 +1,4 @@
-"""Host grants and their validation. Each class has the fields of its message in hostgrant.proto."""
+"""Defines and validates host grants. Each class has the fields of its message in hostgrant.proto."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ class HostGrantSpec:
 
 @quick_frozen
 class HostGrant:
-    """Has the name of the app that it serves (`grantee`)."""
+    """Grants host access to an app, and has that app's name (`grantee`)."""
 
     metadata: Metadata = Metadata()
     spec: HostGrantSpec = HostGrantSpec()
@@ -38,7 +38,7 @@ class HostGrant:
 
 
 def grantee(workload: Metadata) -> str:
-    """The name of the grant that serves a workload: that of its app, else of its Compose project, else its own."""
+    """Returns the name of a workload's grant: that of its app, else of its Compose project, else its own."""
     project = workload.labels.get(COMPOSE_PROJECT)
     return workload.labels.get(APP) or (dns_label(project) if project else workload.name)
 
@@ -53,15 +53,15 @@ def validate_host_grant(metadata: Metadata, spec: HostGrantSpec) -> Iterator[Vio
         if not is_dns_label(grant.node):
             remedy = "`cloudlessctl get nodes` lists them"
             yield Violation(f"{path}.node", f"{grant.node[:80]!r} is not the name of a node", remedy)
-        elif any(each.node == grant.node for each in spec.nodes[:number]):
+        elif any(earlier.node == grant.node for earlier in spec.nodes[:number]):
             yield Violation(f"{path}.node", f"{grant.node} is listed twice", "merge the two entries")
         if not 0 < (count := len(rights_of(grant))) <= RIGHTS_MAX:
             yield Violation(path, f"the entry grants {count} kinds of access", f"grant 1 to {RIGHTS_MAX}")
         else:
-            yield from _rights(grant, path)
+            yield from _validate_rights(grant, path)
 
 
-def _rights(grant: NodeGrant, path: str) -> Iterator[Violation]:
+def _validate_rights(grant: NodeGrant, path: str) -> Iterator[Violation]:
     for key, entries, canonical in (
         ("hostPaths", grant.host_paths, host_path_entries),
         ("devices", grant.devices, device_entries),

@@ -1,4 +1,4 @@
-"""The host access that a workload needs, and whether a grant covers it."""
+"""Finds the host access that a workload needs, and whether a grant covers it."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ HOST_NAMESPACES: Final = ("network", "pid", "ipc")
 
 
 class Right(NamedTuple):
-    """One kind of host access, as a flag of `cloudlessctl app grant` without its dashes, and the flag's value."""
+    """Is one kind of host access: a flag of `cloudlessctl app grant` without its dashes, and the flag's value."""
 
     flag: str
     value: str = ""
@@ -44,15 +44,15 @@ _WORDS: Final = {
 
 
 def requested(spec: WorkloadSpec) -> tuple[Right, ...]:
-    """Everything that the spec asks for, also the capabilities and sysctls that need no grant."""
+    """Returns all host access that the spec asks for, including capabilities and sysctls that need no grant."""
     found = [
         Right("host-path", volume.host_path.path + ("" if is_written(spec, volume) else READ_ONLY_SUFFIX))
         for volume in spec.volumes
         if volume.host_path is not None
     ]
     containers = tuple(all_containers(spec))
-    found += (Right("device", access_name(device)) for each in containers for device in each.devices)
-    for context in filter(None, (spec.security_context, *(each.security_context for each in containers))):
+    found += (Right("device", access_name(device)) for container in containers for device in container.devices)
+    for context in filter(None, (spec.security_context, *(container.security_context for container in containers))):
         found += (Right(f"host-{name}") for name in HOST_NAMESPACES if getattr(context, f"host_{name}"))
         found += (Right("sysctl", sysctl.name) for sysctl in context.sysctls)
     for container in containers:
@@ -66,7 +66,7 @@ def requested(spec: WorkloadSpec) -> tuple[Right, ...]:
 
 @remembered
 def needs_of(spec: WorkloadSpec) -> tuple[Right, ...]:
-    """The host access for which the spec needs a grant."""
+    """Returns the host access for which the spec needs a grant."""
     return tuple(
         right
         for right in requested(spec)
@@ -101,16 +101,17 @@ def rights_of(grant: NodeGrant) -> tuple[Right, ...]:
 
 
 def grant_of(node: str, rights: Iterable[Right]) -> NodeGrant:
-    """The grant of exactly these rights. A path that is both read and written is listed once."""
+    """Builds the grant of exactly these rights. A path that is both read and written is listed once."""
     given = set(rights)
 
     def values(flag: str) -> tuple[str, ...]:
+        """Returns the sorted values of the rights that have this flag."""
         return tuple(sorted(right.value for right in given if right.flag == flag))
 
     paths = values("host-path")
     return NodeGrant(
         node,
-        tuple(each for each in paths if not (each.endswith(READ_ONLY_SUFFIX) and split_entry(each)[0] in paths)),
+        tuple(path for path in paths if not (path.endswith(READ_ONLY_SUFFIX) and split_entry(path)[0] in paths)),
         values("device"),
         tuple(name for name in HOST_NAMESPACES if Right(f"host-{name}") in given),
         values("cap-add"),
@@ -120,5 +121,5 @@ def grant_of(node: str, rights: Iterable[Right]) -> NodeGrant:
 
 
 def flags_of(grant: NodeGrant) -> list[str]:
-    """The arguments of `cloudlessctl app grant` that give these rights."""
+    """Returns the arguments of `cloudlessctl app grant` that give these rights."""
     return [word for flag, value in rights_of(grant) for word in (f"--{flag}", value) if word]

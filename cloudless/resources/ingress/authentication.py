@@ -1,4 +1,4 @@
-"""Forward authentication and the fabric's login. Each class has the fields of its message in ingress_auth.proto."""
+"""Defines forward authentication and the fabric's login. The classes mirror ingress_auth.proto."""
 
 from __future__ import annotations
 
@@ -95,7 +95,7 @@ class CheckerUrl(NamedTuple):
     target: str  # the path and query
 
     def service(self, namespace: str) -> tuple[str, str] | None:
-        """The namespace and name of the service that the host names for an ingress of `namespace`."""
+        """Returns the namespace and name of the service that the host names, seen from `namespace`, or None."""
         name, *rest = self.host.split(".")
         if not rest:
             return None if name == OWN_HOST else (namespace, name)
@@ -114,16 +114,16 @@ def parse_url(url: str) -> CheckerUrl | None:
 
 
 def url_problem(url: str) -> tuple[str, str] | None:
-    """What is wrong with the URL of a checker, and the remedy. The URL is not quoted: it may hold a password."""
+    """Returns the problem of a checker's URL and the remedy, or None. It omits the URL, which may hold a password."""
     remedy = "name a service, as in http://authelia:9091/api/authz/forward-auth"
     if (parsed := parse_url(url)) is None:
         return "the checker's address is not an HTTP URL with a host name, and without a user or a fragment", remedy
     if (last := parsed.host.rpartition(".")[2]).isdigit() or last == "localhost":
         return "a checker cannot be at an IP address or at localhost", remedy
-    return _variable_problem(parsed.target)
+    return _unknown_variable_problem(parsed.target)
 
 
-def _variable_problem(text: str) -> tuple[str, str] | None:
+def _unknown_variable_problem(text: str) -> tuple[str, str] | None:
     for name in re.findall(r"\$(\w*)", text):
         if name not in _VARIABLES:
             return f"${name[:40]} is not a known variable", f"use ${', $'.join(_VARIABLES)}, or %24 for a dollar sign"
@@ -140,7 +140,7 @@ def forward_auth_violations(auth: IngressForwardAuth) -> Iterator[Violation]:
         yield Violation(f"{at}.method", f"{auth.method[:40]!r} is not a method", f"use one of {', '.join(_METHODS)}")
     if (url := auth.sign_in_url) and (len(url) > URL_LENGTH_MAX or not _SIGN_IN_URL.fullmatch(url)):
         yield Violation(f"{at}.signInUrl", f"{url[:80]!r} is not a URL", "start it with https:// or /")
-    elif problem := _variable_problem(url):
+    elif problem := _unknown_variable_problem(url):
         yield Violation(f"{at}.signInUrl", *problem)
     lists = {"responseHeaders": auth.response_headers, "requestHeaders": auth.request_headers, "cookies": auth.cookies}
     for key, names in lists.items():
@@ -166,7 +166,10 @@ def login_violations(login: IngressLogin) -> Iterator[Violation]:
 
 
 def admits(login: IngressLogin, user: str, groups: Collection[str], *, by_email: bool) -> bool:
-    """`by_email`: `user` is a verified e-mail address. Only then do its domain and other capitalisations match."""
+    """Returns whether the login admits the user, by name or by group.
+
+    `by_email` means that `user` is a verified e-mail address. Only then do its domain and other capitalisations match.
+    """
     names = {name.removeprefix("oidc/") for name in login.users}
     if (user in names and "*" not in user) or not set(login.groups).isdisjoint(groups):
         return True

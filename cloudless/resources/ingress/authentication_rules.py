@@ -1,4 +1,4 @@
-"""How a login, a checker and the console may be combined with the other fields of an ingress."""
+"""Validates how a login, a checker and the console are combined with the other fields of an ingress."""
 
 from __future__ import annotations
 
@@ -23,10 +23,10 @@ def authentication_violations(spec: IngressSpec) -> Iterator[Violation]:
         at = "spec.login" if spec.login else "spec.forwardAuth"
         yield Violation(at, "the proxy cannot see the requests of a passthrough rule", "use the protocol https")
     if spec.console:
-        yield from _console(spec)
+        yield from _validate_console(spec)
 
 
-def _console(spec: IngressSpec) -> Iterator[Violation]:
+def _validate_console(spec: IngressSpec) -> Iterator[Violation]:
     for index, rule in enumerate(spec.rules):
         if not rule.host or rule.host.startswith("*") or rule != IngressRule(rule.host):
             remedy = "give the rule only a host, without a wildcard"

@@ -1,4 +1,4 @@
-"""The results of probing the backends of ingresses. The classes mirror ingress_backends.proto."""
+"""Defines the results of probing the backends of ingresses. The classes mirror ingress_backends.proto."""
 
 from __future__ import annotations
 
@@ -50,12 +50,12 @@ class IngressBackendChecks:
 
 
 def backend_id(*, namespace: str, ingress: str, service: str, port: str, protocol: str) -> str:
-    """The same for all rules of an ingress that forward in the same way."""
+    """Returns a backend's id, which is the same for all rules of an ingress that forward in the same way."""
     return f"{namespace}/{ingress}/{_digest(service, port, protocol)}"
 
 
 def endpoint_id(backend: str, port: ServicePort, endpoint: ServiceEndpoint) -> str:
-    """Short, because every report of a node lists one for each backend."""
+    """Returns an id for an endpoint of a backend. It is short, as every node report lists one per backend."""
     return _digest(backend, port.target_port, endpoint.replica_id or endpoint.address)
 
 

@@ -1,4 +1,4 @@
-"""A bucket as the backend of a rule."""
+"""Defines a bucket as the backend of an ingress rule."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ ALL: Final = "*"
 
 @quick_frozen
 class IngressBucket:
-    """A bucket of the ingress's namespace that answers in place of a service."""
+    """Names a bucket of the ingress's namespace that answers in place of a service."""
 
     name: str = ""
     mode: str = ""

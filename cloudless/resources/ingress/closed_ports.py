@@ -1,4 +1,4 @@
-"""The ports of an ingress node that clients cannot use, although its proxy runs."""
+"""Describes the ports of an ingress node that clients cannot use, although its proxy runs."""
 
 from __future__ import annotations
 
@@ -19,4 +19,5 @@ class IngressClosedPort:
     remedy: str = ""
 
     def on(self, node_id: str) -> str:
+        """Returns the message that clients cannot reach this port of the given node, with the cause."""
         return f"clients cannot reach port {self.port} ({self.scheme.upper()}) of node {node_id}: {self.cause}"

@@ -1,4 +1,4 @@
-"""An ingress that publishes the webhook of an app that follows a repository, and nothing else of the coordinators."""
+"""Validates ingresses that publish only an app's Git webhook, and nothing else of the coordinators."""
 
 from __future__ import annotations
 

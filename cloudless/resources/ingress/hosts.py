@@ -1,4 +1,4 @@
-"""Host names of ingresses: which are private, and where each one's certificate comes from."""
+"""Finds which host names of ingresses are private, and where each one's certificate comes from."""
 
 from __future__ import annotations
 
@@ -29,18 +29,18 @@ def is_private(host: str) -> bool:
 
 
 def wildcard_of(host: str) -> str:
-    """The wildcard that matches a host; empty if none can."""
+    """Returns the wildcard that matches a host, or "" if none can."""
     label, _, parent = host.partition(".")
     return f"*.{parent}" if label and parent else ""
 
 
 def hosts_of(spec: IngressSpec) -> tuple[str, ...]:
-    """Each host of an ingress once, in order. The empty host stands for every name that no ingress has."""
+    """Returns each host of an ingress once, in order. The empty host stands for every name that no ingress has."""
     return tuple(dict.fromkeys(rule.host for rule in spec.rules)) or ("",)
 
 
 def tls_of(spec: IngressSpec) -> dict[str, HostTls]:
-    """The source of the certificate of each host of an ingress."""
+    """Returns the source of the certificate of each host of an ingress."""
     named = {host: entry for entry in spec.tls for host in entry.hosts}
     named |= {rule.host: IngressTls(issuer=NONE) for rule in spec.rules if rule.protocol == PASSTHROUGH}
     others = next((entry for entry in spec.tls if not entry.hosts), IngressTls())
@@ -48,6 +48,7 @@ def tls_of(spec: IngressSpec) -> dict[str, HostTls]:
 
 
 def _source(host: str, entry: IngressTls) -> HostTls:
+    """Returns where a host's certificate comes from: the entry's choice, else the default for its name."""
     if entry.secret:
         return HostTls(SECRET, entry.secret, explicit=True)
     if entry.issuer:

@@ -1,4 +1,4 @@
-"""Ingress manifests."""
+"""Defines the manifest of the Ingress kind."""
 
 from __future__ import annotations
 
@@ -128,7 +128,7 @@ class IngressManifest(Document):
         return 16
 
     def rank(self) -> int:
-        """Protected routes go first: until they exist, an open route for / would serve their paths."""
+        """Returns 0 for protected routes, else 1. They go first, or an open route for / would serve their paths."""
         if self.spec.forward_auth or self.spec.login or self.spec.private:
             return 0
         return 0 if self.spec.basic_auth is not None or self.spec.allow_from or self.spec.deny_from else 1

@@ -17,7 +17,7 @@ _TYPE_ORDER: Final = {EXACT: 0, PREFIX: 1, STRING_PREFIX: 2}
 
 @quick_frozen
 class Route:
-    """A rule with its defaults filled in, or the default backend of one host."""
+    """Is a rule with its defaults filled in, or the default backend of one host."""
 
     number: str  # unique in its ingress
     host: str
@@ -34,7 +34,7 @@ class Route:
 
     @property
     def key(self) -> tuple[str, str, str, bool, frozenset[IngressCondition]]:
-        """Two routes with one key would take the same requests."""
+        """Returns a key that is equal for two routes that would take the same requests."""
         return self.host, self.path, self.path_type, self.fallback, frozenset(self.when)
 
 
@@ -85,7 +85,7 @@ def routes_of(spec: IngressSpec) -> Iterator[Route]:
 
 
 def precedence(route: Route) -> tuple[str, bool, int, int, int, str, int]:
-    """The sort key of the route table: by host, priority, the longest path, Exact first, the most conditions."""
+    """Returns the route table's sort key: by host, priority, the longest path, Exact first, the most conditions."""
     kind = _TYPE_ORDER.get(route.path_type, 0)
     return route.host, route.fallback, -route.priority, -len(route.path), kind, route.path, -len(route.when)
 
@@ -99,8 +99,8 @@ def path_matches(route: Matchable, path: str) -> bool:
 
 
 def match(routes: Iterable[R], authority: str, path: str) -> R | None:
-    """The route for a Host header and a path, of routes in order of `precedence`. A request never falls through to a
-    less specific host, which another namespace may own."""
+    """Returns the route for a Host header and a path, or None. `routes` are in order of `precedence`. A request never
+    falls through to a less specific host, which another namespace may own."""
     host = authority.lower().partition(":")[0].removesuffix(".")
     listed = list(routes)
     for candidate in (host, wildcard_of(host), ""):
@@ -110,7 +110,7 @@ def match(routes: Iterable[R], authority: str, path: str) -> R | None:
 
 
 def port_index(ports: Sequence[Port], wanted: str) -> int | None:
-    """The position of the TCP port of a service that a route names by number or name, or of its only one."""
+    """Returns the index of the TCP port with this number or name (for "", of the only TCP port), or None."""
     tcp = [index for index, port in enumerate(ports) if port.protocol in (None, Transport.TCP)]
     if not wanted:
         return tcp[0] if len(tcp) == 1 else None

@@ -1,4 +1,4 @@
-"""Ingresses. Each class has the fields of its message in ingress.proto."""
+"""Defines ingresses. Each class has the fields of its message in ingress.proto."""
 
 from __future__ import annotations
 
@@ -60,7 +60,7 @@ class IngressRule:
 
 @quick_frozen
 class IngressBackend:
-    """A port of a service of the ingress's namespace."""
+    """Names a port of a service of the ingress's namespace."""
 
     service: str = ""
     port: str = quantity("port", key="port", default="")
@@ -69,7 +69,7 @@ class IngressBackend:
 
 @quick_frozen
 class IngressTls:
-    """Where the certificates of some hosts come from."""
+    """Specifies where the certificates of some hosts come from."""
 
     hosts: tuple[str, ...] = ()
     issuer: str = ""
@@ -84,7 +84,7 @@ class IngressBasicAuth:
 
 @quick_frozen
 class IngressSpec:
-    """Routes, and the options that apply to all of them."""
+    """Holds routes, and the options that apply to all of them."""
 
     rules: tuple[IngressRule, ...] = ()
     default_backend: IngressBackend | None = None
@@ -128,7 +128,7 @@ class IngressNodeStatus:
 
 @quick_frozen
 class IngressStatus:
-    """Where an ingress answers, and why it does not."""
+    """Reports where an ingress answers, or why it does not."""
 
     addresses: tuple[str, ...] = ()
     https_addresses: tuple[str, ...] = ()
@@ -156,7 +156,7 @@ class Ingress:
 
 @quick_frozen
 class IngressNodeReport:
-    """An ingress node's report on its proxy."""
+    """Holds an ingress node's report on its proxy."""
 
     table_revision: int = 0
     addresses: tuple[str, ...] = ()

@@ -1,4 +1,4 @@
-"""Uptime monitors, whose requests neither wake a sleeping service nor keep it awake."""
+"""Defines uptime monitors, whose requests neither wake a sleeping service nor keep it awake."""
 
 from __future__ import annotations
 
@@ -59,7 +59,7 @@ DOCS: Final[Declarations] = {
 
 
 def effective(stated: IngressMonitors | None, *, known_by_default: bool) -> IngressMonitors | None:
-    """With `known` decided; None if no request is exempt."""
+    """Returns the monitors with the default of `known` filled in, or None if no request is exempt."""
     stated = stated or IngressMonitors()
     known = known_by_default if stated.known is None else stated.known
     found = IngressMonitors(stated.paths, stated.user_agents, stated.addresses, known)
@@ -67,7 +67,7 @@ def effective(stated: IngressMonitors | None, *, known_by_default: bool) -> Ingr
 
 
 def from_label(text: str) -> dict[str, object]:
-    """The manifest field for a value of `LABEL`, whose entries are told apart by their form."""
+    """Converts a value of `LABEL` to the manifest field. Its entries are told apart by their form."""
     lists: dict[str, list[str]] = {}
     found: dict[str, object] = {}
     for entry in filter(None, map(str.strip, text.split(","))):

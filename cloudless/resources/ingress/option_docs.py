@@ -1,4 +1,4 @@
-"""Descriptions of the manifest fields of `options`."""
+"""Describes the manifest fields of `options`."""
 
 from __future__ import annotations
 

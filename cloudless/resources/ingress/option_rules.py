@@ -1,4 +1,4 @@
-"""The rules for `options`. Ingress nodes apply them too, before any of this text reaches the proxy."""
+"""Validates `options`. Ingress nodes do so too, before any of this text reaches the proxy."""
 
 from __future__ import annotations
 
@@ -62,15 +62,15 @@ class Options(Protocol):
 
 
 def validate_options(spec: Options) -> Iterator[Violation]:
-    yield from _middlewares(spec.middlewares, "spec.middlewares")
+    yield from _validate_middlewares(spec.middlewares, "spec.middlewares")
     yield from validate_networks(spec.deny_from, "spec.denyFrom")
     yield from validate_networks(spec.trusted_proxies, "spec.trustedProxies")
     if (cookie := spec.sticky_cookie) is not None:
-        yield from _texts(_NAME, "spec.stickyCookie.name", *filter(None, [cookie.name]))
-        yield from _texts(_SAME_SITE, "spec.stickyCookie.sameSite", cookie.same_site)
-        yield from _duration(cookie.max_age_ms, _AGE_MS_MAX, "spec.stickyCookie.maxAge")
+        yield from _validate_texts(_NAME, "spec.stickyCookie.name", *filter(None, [cookie.name]))
+        yield from _validate_texts(_SAME_SITE, "spec.stickyCookie.sameSite", cookie.same_site)
+        yield from _validate_duration(cookie.max_age_ms, _AGE_MS_MAX, "spec.stickyCookie.maxAge")
     if (tls := spec.backend_tls) is not None:
-        yield from _texts(_SERVER_NAME, "spec.backendTls.serverName", tls.server_name)
+        yield from _validate_texts(_SERVER_NAME, "spec.backendTls.serverName", tls.server_name)
         if len(tls.ca) > _CA_BYTES_MAX or not re.fullmatch(_CERTIFICATES, tls.ca, re.ASCII):
             yield Violation("spec.backendTls.ca", "this is not a list of certificates", "give up to 32 KiB of PEM")
         if tls.ca and tls.insecure_skip_verify:
@@ -78,7 +78,7 @@ def validate_options(spec: Options) -> Iterator[Violation]:
 
 
 def validate_networks(networks: Sequence[str], at: str) -> Iterator[Violation]:
-    yield from _count(len(networks), NETWORKS_MAX, at)
+    yield from _validate_count(len(networks), NETWORKS_MAX, at)
     for index, text in enumerate(networks[:NETWORKS_MAX]):
         if "%" in text or parse_network(text) is None:
             what = f"{text[:60]!r} is not an address or a network"
@@ -86,40 +86,45 @@ def validate_networks(networks: Sequence[str], at: str) -> Iterator[Violation]:
 
 
 def validate_conditions(conditions: Sequence[options.IngressCondition], at: str) -> Iterator[Violation]:
-    yield from _count(len(conditions), CONDITIONS_MAX, at)
-    for index, each in enumerate(conditions[:CONDITIONS_MAX]):
-        yield from _condition(each, f"{at}[{index}]")
+    yield from _validate_count(len(conditions), CONDITIONS_MAX, at)
+    for index, condition in enumerate(conditions[:CONDITIONS_MAX]):
+        yield from _validate_condition(condition, f"{at}[{index}]")
 
 
-def _condition(test: options.IngressCondition, at: str) -> Iterator[Violation]:
-    yield from _texts(_TYPE, f"{at}.type", test.type)
+def _validate_condition(test: options.IngressCondition, at: str) -> Iterator[Violation]:
+    yield from _validate_texts(_TYPE, f"{at}.type", test.type)
     if test.type in ("header", "query"):
-        yield from _texts(_NAME, f"{at}.name", test.name)
+        yield from _validate_texts(_NAME, f"{at}.name", test.name)
     elif test.name or not (test.values or test.regex):
         yield Violation(at, "only a header or a query parameter is tested by name", "give values or a regex instead")
     if test.regex and (test.values or test.type in ("client", "scheme")):
         yield Violation(f"{at}.regex", "a regex cannot go with values, a client or a scheme", "use only values")
-    yield from _regex(test.regex, f"{at}.regex")
+    yield from _validate_regex(test.regex, f"{at}.regex")
     if test.type == "client":
         yield from validate_networks(test.values, f"{at}.values")
     else:
-        yield from _texts({"scheme": _SCHEME, "path": _PATH}.get(test.type, _TEXT), f"{at}.values", *test.values)
+        yield from _validate_texts(
+            {"scheme": _SCHEME, "path": _PATH}.get(test.type, _TEXT), f"{at}.values", *test.values
+        )
 
 
-def _middlewares(steps: Sequence[options.IngressMiddleware], at: str) -> Iterator[Violation]:
+def _validate_middlewares(steps: Sequence[options.IngressMiddleware], at: str) -> Iterator[Violation]:
     regexes = sum(len(regexes_in(step)) for step in steps)
-    if excess := [*_count(len(steps), STEPS_MAX, at), *_count(regexes, REGEXES_MAX, at, "regular expressions")]:
+    if excess := [
+        *_validate_count(len(steps), STEPS_MAX, at),
+        *_validate_count(regexes, REGEXES_MAX, at, "regular expressions"),
+    ]:
         yield from excess
         return
     for index, step in enumerate(steps):
-        yield from _step(step, f"{at}[{index}]")
-    yield from _count(sum(step.in_flight_limit is not None for step in steps), 1, at, "in-flight limits")
+        yield from _validate_step(step, f"{at}[{index}]")
+    yield from _validate_count(sum(step.in_flight_limit is not None for step in steps), 1, at, "in-flight limits")
     for check in (options.ADDRESSES, options.CREDENTIALS):
-        yield from _count(sum(step.check == check for step in steps), 1, at, f"checks of {check}")
+        yield from _validate_count(sum(step.check == check for step in steps), 1, at, f"checks of {check}")
     for changes in ([step.request_headers for step in steps], [step.response_headers for step in steps]):
-        added = [pair for each in changes if each for pair in (*each.set.items(), *each.add.items())]
+        added = [pair for headers in changes if headers for pair in (*headers.set.items(), *headers.add.items())]
         size = sum(len(f"{name}: {value}\r\n".encode(errors="replace")) for name, value in added)
-        yield from _count(size, HEADER_BYTES_MAX, at, "bytes of headers")
+        yield from _validate_count(size, HEADER_BYTES_MAX, at, "bytes of headers")
 
 
 def regexes_in(step: options.IngressMiddleware) -> list[str]:
@@ -129,35 +134,35 @@ def regexes_in(step: options.IngressMiddleware) -> list[str]:
     return list(filter(None, found))
 
 
-def _step(step: options.IngressMiddleware, at: str) -> Iterator[Violation]:
+def _validate_step(step: options.IngressMiddleware, at: str) -> Iterator[Violation]:
     if sum(bool(getattr(step, field.name)) for field in dataclasses.fields(step)) != 1:
         yield Violation(at, "a middleware must do exactly one thing", "give each its own entry in the list")
-    yield from _texts(_WORD, f"{at}.use", *filter(None, [step.use]))
-    yield from _texts(_CHECK, f"{at}.check", step.check)
+    yield from _validate_texts(_WORD, f"{at}.use", *filter(None, [step.use]))
+    yield from _validate_texts(_CHECK, f"{at}.check", step.check)
     if step.request_headers is not None:
-        yield from _headers(step.request_headers, f"{at}.requestHeaders")
+        yield from _validate_headers(step.request_headers, f"{at}.requestHeaders")
     if step.response_headers is not None:
-        yield from _headers(step.response_headers, f"{at}.responseHeaders")
+        yield from _validate_headers(step.response_headers, f"{at}.responseHeaders")
     if step.redirect is not None:
-        yield from _redirect(step.redirect, f"{at}.redirect")
+        yield from _validate_redirect(step.redirect, f"{at}.redirect")
     if step.rewrite is not None:
-        yield from _rewrite(step.rewrite, f"{at}.rewrite")
+        yield from _validate_rewrite(step.rewrite, f"{at}.rewrite")
     if step.cors is not None:
-        yield from _cors(step.cors, f"{at}.cors")
+        yield from _validate_cors(step.cors, f"{at}.cors")
     if step.compress is not None:
-        yield from _texts(_WORD, f"{at}.compress.types", *step.compress.types)
+        yield from _validate_texts(_WORD, f"{at}.compress.types", *step.compress.types)
     for key, limit in (("rateLimit", step.rate_limit), ("inFlightLimit", step.in_flight_limit)):
         if limit is not None:
-            yield from _number(limit.requests, range(1, _REQUESTS_MAX + 1), f"{at}.{key}.requests")
-            yield from _texts(_KEY, f"{at}.{key}.by", limit.by)
+            yield from _validate_number(limit.requests, range(1, _REQUESTS_MAX + 1), f"{at}.{key}.requests")
+            yield from _validate_texts(_KEY, f"{at}.{key}.by", limit.by)
     if step.rate_limit is not None:
-        yield from _number(step.rate_limit.burst, range(_REQUESTS_MAX + 1), f"{at}.rateLimit.burst")
-        yield from _duration(step.rate_limit.period_ms, _DAY_MS, f"{at}.rateLimit.period")
+        yield from _validate_number(step.rate_limit.burst, range(_REQUESTS_MAX + 1), f"{at}.rateLimit.burst")
+        yield from _validate_duration(step.rate_limit.period_ms, _DAY_MS, f"{at}.rateLimit.period")
 
 
-def _headers(headers: options.IngressHeaders, at: str) -> Iterator[Violation]:
+def _validate_headers(headers: options.IngressHeaders, at: str) -> Iterator[Violation]:
     names = (*headers.remove, *headers.set, *headers.add)
-    yield from _texts(_NAME, at, *names)
+    yield from _validate_texts(_NAME, at, *names)
     for name, value in (*headers.set.items(), *headers.add.items()):
         if not re.fullmatch(_TEXT.pattern, value):  # not quoted, as it may be a credential
             yield Violation(at, f"the value of {name[:60]!r} is not {_TEXT.noun}", _TEXT.remedy)
@@ -165,44 +170,44 @@ def _headers(headers: options.IngressHeaders, at: str) -> Iterator[Violation]:
         yield Violation(at, f"{name} delimits the body, so it cannot be changed", "leave it out")
 
 
-def _redirect(redirect: options.IngressRedirect, at: str) -> Iterator[Violation]:
+def _validate_redirect(redirect: options.IngressRedirect, at: str) -> Iterator[Violation]:
     if redirect.scheme or redirect.port:
-        yield from _texts(_SCHEME, f"{at}.scheme", redirect.scheme)
-        yield from _number(redirect.port, range(1 << 16), f"{at}.port")
+        yield from _validate_texts(_SCHEME, f"{at}.scheme", redirect.scheme)
+        yield from _validate_number(redirect.port, range(1 << 16), f"{at}.port")
         if redirect.to or redirect.regex:
             yield Violation(at, "a redirect has both a scheme and a URL", "use two middlewares")
     else:
-        yield from _texts(_URL, f"{at}.to", redirect.to)
-        yield from _regex(redirect.regex, f"{at}.regex", to=redirect.to)
+        yield from _validate_texts(_URL, f"{at}.to", redirect.to)
+        yield from _validate_regex(redirect.regex, f"{at}.regex", to=redirect.to)
     if redirect.status not in (0, 301, 302, 303, 307, 308):
         yield Violation(f"{at}.status", f"{redirect.status} is not a redirect", "use 301, 302, 303, 307 or 308")
     elif redirect.status and redirect.permanent:
         yield Violation(at, "a redirect has both status and permanent", "remove one")
 
 
-def _rewrite(rewrite: options.IngressRewrite, at: str) -> Iterator[Violation]:
+def _validate_rewrite(rewrite: options.IngressRewrite, at: str) -> Iterator[Violation]:
     ways = (rewrite.strip_prefixes, rewrite.strip_regex, rewrite.add_prefix, rewrite.regex or rewrite.to)
     if sum(map(bool, ways)) != 1:
         yield Violation(at, "a rewrite must do exactly one thing", "use stripPrefixes, stripRegex, addPrefix or to")
-    yield from _texts(_PATH, f"{at}.stripPrefixes", *rewrite.strip_prefixes)
-    yield from _texts(_PATH, f"{at}.addPrefix", rewrite.add_prefix or "/")
-    yield from _texts(_PATH_PART if rewrite.regex else _PATH, f"{at}.to", rewrite.to or "/")
-    yield from _regex(rewrite.strip_regex, f"{at}.stripRegex")
-    yield from _regex(rewrite.regex, f"{at}.regex", to=rewrite.to)
+    yield from _validate_texts(_PATH, f"{at}.stripPrefixes", *rewrite.strip_prefixes)
+    yield from _validate_texts(_PATH, f"{at}.addPrefix", rewrite.add_prefix or "/")
+    yield from _validate_texts(_PATH_PART if rewrite.regex else _PATH, f"{at}.to", rewrite.to or "/")
+    yield from _validate_regex(rewrite.strip_regex, f"{at}.stripRegex")
+    yield from _validate_regex(rewrite.regex, f"{at}.regex", to=rewrite.to)
 
 
-def _cors(cors: options.IngressCors, at: str) -> Iterator[Violation]:
-    yield from _texts(_WORD, f"{at}.allowOrigins", *cors.allow_origins)
-    yield from _texts(_WORD, f"{at}.allowOriginRegexes", *cors.allow_origin_regexes)
-    yield from _texts(_WORD, f"{at}.allowMethods", *cors.allow_methods)
-    yield from _texts(_WORD, f"{at}.allowHeaders", *cors.allow_headers)
-    yield from _texts(_WORD, f"{at}.exposeHeaders", *cors.expose_headers)
-    yield from _duration(cors.max_age_ms, _AGE_MS_MAX, f"{at}.maxAge")
+def _validate_cors(cors: options.IngressCors, at: str) -> Iterator[Violation]:
+    yield from _validate_texts(_WORD, f"{at}.allowOrigins", *cors.allow_origins)
+    yield from _validate_texts(_WORD, f"{at}.allowOriginRegexes", *cors.allow_origin_regexes)
+    yield from _validate_texts(_WORD, f"{at}.allowMethods", *cors.allow_methods)
+    yield from _validate_texts(_WORD, f"{at}.allowHeaders", *cors.allow_headers)
+    yield from _validate_texts(_WORD, f"{at}.exposeHeaders", *cors.expose_headers)
+    yield from _validate_duration(cors.max_age_ms, _AGE_MS_MAX, f"{at}.maxAge")
     for index, regex in enumerate(cors.allow_origin_regexes[:REGEXES_MAX]):
-        yield from _regex(regex, f"{at}.allowOriginRegexes[{index}]")
+        yield from _validate_regex(regex, f"{at}.allowOriginRegexes[{index}]")
 
 
-def _regex(text: str, at: str, *, to: str = "") -> Iterator[Violation]:
+def _validate_regex(text: str, at: str, *, to: str = "") -> Iterator[Violation]:
     try:
         patterns.parse(text).replacement(to[:2048])
     except ValueError as error:
@@ -210,23 +215,23 @@ def _regex(text: str, at: str, *, to: str = "") -> Iterator[Violation]:
         yield Violation(at, f"the regular expression cannot be used: {error}", remedy)
 
 
-def _texts(form: _Form, at: str, *texts: str) -> Iterator[Violation]:
-    yield from _count(len(texts), ENTRIES_MAX, at)
+def _validate_texts(form: _Form, at: str, *texts: str) -> Iterator[Violation]:
+    yield from _validate_count(len(texts), ENTRIES_MAX, at)
     for text in texts[:ENTRIES_MAX]:
         if not re.fullmatch(form.pattern, text):
             yield Violation(at, f"{text[:60]!r} is not {form.noun}", form.remedy)
 
 
-def _count(count: int, limit: int, at: str, what: str = "entries") -> Iterator[Violation]:
+def _validate_count(count: int, limit: int, at: str, what: str = "entries") -> Iterator[Violation]:
     if count > limit:
         yield Violation(at, f"there are {count} {what}", f"use at most {limit}")
 
 
-def _number(value: int, allowed: range, at: str) -> Iterator[Violation]:
+def _validate_number(value: int, allowed: range, at: str) -> Iterator[Violation]:
     if value not in allowed:
         yield Violation(at, f"{value} is out of range", f"use a number from 1 to {allowed[-1]}")
 
 
-def _duration(value_ms: int, limit_ms: int, at: str) -> Iterator[Violation]:
+def _validate_duration(value_ms: int, limit_ms: int, at: str) -> Iterator[Violation]:
     if not 0 <= value_ms <= limit_ms:
         yield Violation(at, "the time is out of range", f"use at most {limit_ms // 3_600_000}h")

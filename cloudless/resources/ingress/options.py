@@ -1,4 +1,4 @@
-"""Conditions, middlewares and other options of routes. Each class mirrors its message in ingress_options.proto."""
+"""Defines conditions, middlewares and other route options. The classes mirror ingress_options.proto."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ CREDENTIALS: Final = "credentials"
 
 @quick_frozen
 class IngressCondition:
-    """A test of a request, beside its host and path."""
+    """Tests a request for something other than the rule's host and path."""
 
     type: str = ""
     name: str = ""
@@ -27,7 +27,7 @@ class IngressCondition:
 
 @quick_frozen
 class IngressHeaders:
-    """Changes to headers, in the order of the fields."""
+    """Changes headers, in the order of the fields."""
 
     remove: tuple[str, ...] = ()
     set: Mapping[str, str] = dataclasses.field(default_factory=dict)
@@ -60,7 +60,7 @@ class IngressRewrite:
 
 @quick_frozen
 class IngressCors:
-    """Cross-origin resource sharing. The proxy answers preflight requests."""
+    """Configures cross-origin resource sharing. The proxy answers preflight requests."""
 
     allow_origins: tuple[str, ...] = ()
     allow_origin_regexes: tuple[str, ...] = ()
@@ -80,7 +80,7 @@ class IngressCompress:
 
 @quick_frozen
 class IngressRateLimit:
-    """A token bucket on each ingress node. Requests over the limit get 429."""
+    """Limits requests with a token bucket on each ingress node. Requests over the limit get 429."""
 
     requests: int = 0
     period_ms: int = quantity("duration", key="period")
@@ -98,7 +98,7 @@ class IngressInFlightLimit:
 
 @quick_frozen
 class IngressMiddleware:
-    """One step for a request; exactly one field is set. A response passes the same steps in reverse."""
+    """Is one step for a request; exactly one field is set. A response passes the same steps in reverse."""
 
     request_headers: IngressHeaders | None = None
     response_headers: IngressHeaders | None = None
@@ -125,7 +125,7 @@ class IngressStickyCookie:
 
 @quick_frozen
 class IngressBackendTls:
-    """How the proxy verifies replicas whose protocol is https."""
+    """Specifies how the proxy verifies replicas whose protocol is https."""
 
     server_name: str = ""
     ca: str = ""

@@ -1,4 +1,4 @@
-"""Users for basic authentication, from the values of a secret."""
+"""Reads the users for basic authentication from the values of a secret."""
 
 from __future__ import annotations
 
@@ -24,11 +24,11 @@ REMEDY: Final = "write the users with `htpasswd -B`, or use the keys username an
 
 
 class BadUsers(ValueError):
-    """The message never quotes the secret."""
+    """Reports invalid users in a secret. The message never quotes the secret."""
 
 
 def hash_problem(text: str) -> str:
-    """Why the proxy cannot check a password against this hash; empty if it can."""
+    """Returns why the proxy cannot check a password against this hash, or "" if it can."""
     if found := _BCRYPT.fullmatch(text):
         return "" if 4 <= int(found[1]) <= BCRYPT_COST_MAX else f"a bcrypt cost outside 4 to {BCRYPT_COST_MAX}"
     if (found := _SHA_CRYPT.fullmatch(text)) and len(found[3]) == (43 if found[1] == "5" else 86):
@@ -37,7 +37,7 @@ def hash_problem(text: str) -> str:
 
 
 def parse_htpasswd(data: bytes) -> dict[str, str]:
-    """The hash of each user. Raises BadUsers."""
+    """Returns the password hash of each user in the file. Raises BadUsers."""
     if len(data) > FILE_BYTES_MAX:
         raise BadUsers(f"the file is longer than {FILE_BYTES_MAX} bytes")
     users: dict[str, str] = {}
@@ -58,7 +58,7 @@ def parse_htpasswd(data: bytes) -> dict[str, str]:
 
 
 def users_of(values: Mapping[str, bytes], *, seed: str) -> dict[str, str]:
-    """The hash of each user of a secret. A plain password is salted from `seed`. Raises BadUsers."""
+    """Returns the password hash of each user of a secret. A plain password is salted from `seed`. Raises BadUsers."""
     for key in FILE_KEYS:
         if key in values:
             return parse_htpasswd(values[key])
@@ -74,7 +74,7 @@ def users_of(values: Mapping[str, bytes], *, seed: str) -> dict[str, str]:
 
 
 def sha256_crypt(password: bytes, salt_text: str) -> str:
-    """Ulrich Drepper's "Unix crypt using SHA-256". Python 3.13 removed the crypt module."""
+    """Hashes a password by Ulrich Drepper's "Unix crypt using SHA-256". Python 3.13 removed the crypt module."""
 
     def digest(data: bytes) -> bytes:
         return hashlib.sha256(data).digest()

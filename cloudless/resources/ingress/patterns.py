@@ -1,4 +1,4 @@
-"""Users' regular expressions: RE2's syntax, translated for the proxy's PCRE with a bound on the work of a match.
+"""Translates users' regular expressions from RE2's syntax to the proxy's PCRE, and bounds a match's work.
 
 PCRE backtracks, and the proxy serves nothing else meanwhile. PCRE's match limit counts neither the characters that `x*`
 scans nor the positions at which a search starts, so the translation turns both into steps that it counts.
@@ -35,7 +35,7 @@ _REFERENCE: Final = re.compile(r"\$(?:\{(\w+)\}|([0-9]|\w+)|\$)|.", re.ASCII | r
 
 @dataclass(frozen=True, slots=True)
 class Pattern:
-    """`groups`: their numbers, by name and by number. No text of a pattern has a quote or a space."""
+    """Holds a translated pattern, with no quote or space. `groups` maps group names and numbers to numbers."""
 
     body: str
     groups: Mapping[str, int]
@@ -43,12 +43,13 @@ class Pattern:
 
     @property
     def search(self) -> str:
-        """Finds the first match in any text that `decidable` matches."""
+        """Returns the PCRE pattern that finds the first match in any text that `decidable` matches."""
         return rf"(*LIMIT_MATCH={2 * self.steps_max})(*NO_AUTO_POSSESS)(?s)\A{self.body}"
 
     @property
     def decidable(self) -> str:
-        """Matches unless the search exceeds its limit, which HAProxy cannot tell from a mismatch."""
+        """Returns a PCRE pattern that matches unless the search exceeds its limit, which HAProxy cannot tell from a
+        mismatch."""
         return rf"(*LIMIT_MATCH={self.steps_max})(*NO_AUTO_POSSESS)(?s)\A(?:{self.body}|)"
 
     def replacement(self, text: str) -> str:
@@ -56,7 +57,7 @@ class Pattern:
         parts = []
         for found in _REFERENCE.finditer(text):
             if (name := found[1] or found[2]) is None:
-                parts.append(_literal(found[0][0]))
+                parts.append(_escape(found[0][0]))
             elif (number := self.groups.get(name)) is not None:
                 if number > GROUPS_MAX:
                     raise ValueError(f"only the first {GROUPS_MAX} groups can be used")
@@ -65,7 +66,7 @@ class Pattern:
 
 
 def parse(text: str, *, at_start: bool = False) -> Pattern:
-    """`at_start`: as if each alternative began with ^. Raises ValueError."""
+    """Translates a regular expression; with `at_start`, as if each alternative began with ^. Raises ValueError."""
     parts: list[str] = []
     groups, count, depth, previous = {"0": 0}, 0, 0, ""
     anchored, stride = bool(_ANCHORED.match(text)), max(_STRIDE, len(text) // 4)
@@ -74,15 +75,15 @@ def parse(text: str, *, at_start: bool = False) -> Pattern:
         if kind == "repeat":
             if previous not in ("set", "character", ")"):
                 raise ValueError(f"there is nothing to repeat at position {token.start() + 1}")
-            stride = max([stride, *_counts(part)])
+            stride = max([stride, *_repeat_bounds(part)])
             part = part if previous == ")" else _loop(parts.pop(), part)
         elif part == "(" or token["name"]:
             count, part = count + 1, "("
             groups |= {token["name"] or str(count): count, str(count): count}
         elif kind == "set":
-            part = _set(part)
+            part = _translate_set(part)
         elif kind == "character" and part != ".":
-            part = _character(part)
+            part = _translate_character(part)
         depth += (kind == "open") - (part == ")")
         if not 0 <= depth <= _DEPTH_MAX:
             break
@@ -106,38 +107,38 @@ def _tokens(text: str) -> Iterator[re.Match[str]]:
         at = token.end()
 
 
-def _counts(repeat: str) -> list[int]:
-    counts = [int(each) for each in re.findall("[0-9]+", repeat)]
+def _repeat_bounds(repeat: str) -> list[int]:
+    counts = [int(digits) for digits in re.findall("[0-9]+", repeat)]
     if counts != sorted(counts) or max(counts, default=0) > REPEATS_MAX:
         raise ValueError(f"{repeat[:20]} is not a range within 0 to {REPEATS_MAX}")
     return counts
 
 
 def _loop(atom: str, repeat: str) -> str:
-    """Tries the same lengths in the same order as `atom` with `repeat`."""
+    """Returns a pattern equal to `atom` with `repeat`, trying lengths in the same order, whose steps PCRE counts."""
     if repeat not in ("*", "+") and not repeat.endswith(",}"):
         return atom + repeat
-    least = max(_counts(repeat), default=int(repeat == "+"))
+    least = max(_repeat_bounds(repeat), default=int(repeat == "+"))
     return f"(?:{atom}{{{_STRIDE}}})*{atom}{{{least},{least + _STRIDE - 1}}}"
 
 
-def _set(text: str) -> str:
+def _translate_set(text: str) -> str:
     start = "[^" if text.startswith("[^") else "["
     members = _MEMBER.findall(text[len(start) : -1])
     parts = []
     while members:
         first = members.pop(0)
-        parts.append(_character(first))
+        parts.append(_translate_character(first))
         if len(members) > 1 and members[0] == "-" and (low := _code(first)) is not None:
             if (high := _code(members[1])) is None or high < low:
                 raise ValueError(f"{first}-{members[1]} is not a range of characters")
-            parts.append(f"-{_character(members[1])}")
+            parts.append(f"-{_translate_character(members[1])}")
             del members[:2]
     return f"{start}{''.join(parts)}]"
 
 
 def _code(member: str) -> int | None:
-    """None for a class such as \\d."""
+    """Returns the code point of a character or an escape, or None for a class of characters."""
     if member.startswith("\\x"):
         return int(member[2:], 16)
     if len(member) == 1 or (len(member) == 2 and not member[1].isalpha()):
@@ -145,9 +146,9 @@ def _code(member: str) -> int | None:
     return {r"\t": 9, r"\n": 10, r"\r": 13}.get(member)
 
 
-def _character(text: str) -> str:
-    return text if (code := _code(text)) is None else _literal(chr(code))
+def _translate_character(text: str) -> str:
+    return text if (code := _code(text)) is None else _escape(chr(code))
 
 
-def _literal(character: str) -> str:
+def _escape(character: str) -> str:
     return character if character.isascii() and character.isalnum() else f"\\x{ord(character):02x}"

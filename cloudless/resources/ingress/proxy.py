@@ -1,4 +1,4 @@
-"""What a translated route needs from its proxy. Each class has the fields of its message in ingress_proxy.proto."""
+"""Defines what a translated route needs from its proxy. The classes mirror ingress_proxy.proto."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ class IngressRouter:
 
 @quick_frozen
 class LabelledService:
-    """A Compose service, as the proxy sees it."""
+    """Describes a Compose service as the proxy sees it."""
 
     name: str = ""
     labels: Mapping[str, str] = dataclasses.field(default_factory=dict)
@@ -47,7 +47,7 @@ class LabelledService:
 
 @quick_frozen
 class IngressProxy:
-    """The proxy whose labels state the route. Its ProxyConfig decides whether and how the route is served."""
+    """Describes the proxy whose labels state the route. Its ProxyConfig decides whether and how it is served."""
 
     program: str = ""
     config: str = ""
@@ -101,14 +101,14 @@ def proxy_violations(proxy: IngressProxy) -> Iterator[Violation]:
 def name_violations(names: Sequence[str], at: str) -> Iterator[Violation]:
     if len(names) > ENTRIES_MAX:
         yield Violation(at, f"there are {len(names)} entries", f"use at most {ENTRIES_MAX}")
-    for name in (each for each in names[:ENTRIES_MAX] if not _NAME.fullmatch(each)):
+    for name in (text for text in names[:ENTRIES_MAX] if not _NAME.fullmatch(text)):
         yield Violation(at, f"{name[:60]!r} is not a name", f"use up to {TEXT_LENGTH_MAX} ASCII characters, no spaces")
 
 
 def service_violations(services: Sequence[LabelledService], at: str) -> Iterator[Violation]:
-    yield from name_violations([each.name for each in services], at)
-    for each in services[:ENTRIES_MAX]:
-        texts = (text for pair in each.labels.items() for text in pair)
-        if len(each.labels) > ENTRIES_MAX or any(len(text) > TEXT_LENGTH_MAX for text in texts):
+    yield from name_violations([service.name for service in services], at)
+    for service in services[:ENTRIES_MAX]:
+        texts = (text for pair in service.labels.items() for text in pair)
+        if len(service.labels) > ENTRIES_MAX or any(len(text) > TEXT_LENGTH_MAX for text in texts):
             remedy = f"use at most {ENTRIES_MAX}, of {TEXT_LENGTH_MAX} characters"
-            yield Violation(at, f"{each.name[:60]} has too many or too long labels", remedy)
+            yield Violation(at, f"{service.name[:60]} has too many or too long labels", remedy)

@@ -17,6 +17,7 @@ _LAST_COMMON_FIELD: Final = 17  # every agent knows the fields up to this number
 
 
 def mark(routes: Sequence[IngressRoute]) -> None:
+    """Prefixes, in place, the protocol of each route that has newer fields or whose host uses priorities."""
     # An agent that ignores priorities would give a protected route's requests to a longer path.
     reordered = {route.host for route in routes if route.priority}
     for route in routes:
@@ -25,7 +26,7 @@ def mark(routes: Sequence[IngressRoute]) -> None:
 
 
 def understood(route: IngressRoute) -> IngressRoute:
-    """A copy without the mark. Raises ValueError if it has an unknown field, at any depth."""
+    """Returns a copy of the route without the mark. Raises ValueError if it has an unknown field, at any depth."""
     known = IngressRoute()
     known.CopyFrom(route)
     known.DiscardUnknownFields()

@@ -1,4 +1,4 @@
-"""The rules for an ingress that can be checked without a coordinator."""
+"""Validates an ingress as far as that is possible without a coordinator."""
 
 from __future__ import annotations
 
@@ -65,6 +65,7 @@ def validate_ingress(metadata: Metadata, spec: IngressSpec) -> Iterator[Violatio
 
 
 def _proxy(spec: IngressSpec) -> Iterator[Violation]:
+    """Validates `spec.proxy`, and that only an ingress with a proxy uses middlewares by name."""
     if spec.proxy is None:
         if any(step.use for step in spec.middlewares):
             yield Violation("spec.middlewares", "use needs spec.proxy", "write the middleware's steps instead")
@@ -75,7 +76,7 @@ def _proxy(spec: IngressSpec) -> Iterator[Violation]:
 
 
 def host_problem(host: str) -> tuple[str, str] | None:
-    """What is wrong with the host of a rule, and the remedy. A valid host has one spelling."""
+    """Returns the problem of a rule's host and the remedy, or None. A valid host has one spelling."""
     shown, labels = repr(host[:80]), host.removeprefix("*.").split(".")
     if len(host) > HOST_LENGTH_MAX:
         return f"the host has {len(host)} characters", f"use at most {HOST_LENGTH_MAX}"
@@ -95,7 +96,7 @@ def host_problem(host: str) -> tuple[str, str] | None:
 
 
 def path_problem(path: str) -> tuple[str, str] | None:
-    """What is wrong with the path of a rule, and the remedy."""
+    """Returns the problem of a rule's path and the remedy, or None."""
     if len(path) > PATH_LENGTH_MAX:
         return f"the path has {len(path)} characters", f"use at most {PATH_LENGTH_MAX}"
     if not _PATH.fullmatch(path):
@@ -107,6 +108,7 @@ def path_problem(path: str) -> tuple[str, str] | None:
 
 
 def _spec(spec: IngressSpec) -> Iterator[Violation]:
+    """Validates the rules, backends, TLS entries and options of an ingress."""
     for key, entries, limit in (
         ("rules", spec.rules, RULES_MAX),
         ("tls", spec.tls, RULES_MAX),
@@ -118,7 +120,7 @@ def _spec(spec: IngressSpec) -> Iterator[Violation]:
     if not spec.rules and spec.default_backend is None:
         yield Violation("spec", "an ingress needs rules or a defaultBackend", "add a rule with a host and a service")
     for index, rule in enumerate(spec.rules):
-        yield from _rule(rule, f"spec.rules[{index}]")
+        yield from _validate_rule(rule, f"spec.rules[{index}]")
         if spec.console or spec.git_webhook:
             continue
         if rule.bucket is not None:
@@ -133,12 +135,12 @@ def _spec(spec: IngressSpec) -> Iterator[Violation]:
             yield Violation(f"spec.rules[{route.number}]", f"rule {other} has the same host and path", "remove one")
     if spec.git_webhook:
         yield from webhook_violations(spec)
-    yield from _tls(spec)
-    yield from _options(spec)
-    yield from _passthrough(spec)
+    yield from _validate_tls(spec)
+    yield from _validate_all_options(spec)
+    yield from _validate_passthrough(spec)
 
 
-def _rule(rule: IngressRule, at: str) -> Iterator[Violation]:
+def _validate_rule(rule: IngressRule, at: str) -> Iterator[Violation]:
     if rule.host and (problem := host_problem(rule.host)):
         yield Violation(f"{at}.host", *problem)
     if rule.path and (problem := path_problem(rule.path)):
@@ -155,6 +157,7 @@ def _rule(rule: IngressRule, at: str) -> Iterator[Violation]:
 
 
 def _backend(to: IngressRule | IngressBackend, at: str) -> Iterator[Violation]:
+    """Validates the service, port and protocol of a backend."""
     if not is_dns_label(to.service):
         what = f"{to.service[:80]!r} is not the name of a service" if to.service else "no service is named"
         yield Violation(f"{at}.service", what, "name a service of the ingress's namespace")
@@ -166,7 +169,7 @@ def _backend(to: IngressRule | IngressBackend, at: str) -> Iterator[Violation]:
         yield Violation(f"{at}.protocol", f"{to.protocol[:40]!r} is not a protocol", remedy)
 
 
-def _tls(spec: IngressSpec) -> Iterator[Violation]:
+def _validate_tls(spec: IngressSpec) -> Iterator[Violation]:
     hosts = set(hosts_of(spec))
     seen: set[str | None] = set()
     for index, entry in enumerate(spec.tls):
@@ -193,7 +196,7 @@ def _tls(spec: IngressSpec) -> Iterator[Violation]:
             yield Violation("spec.redirectToHttps", what, "give it one in spec.tls, or remove the redirect")
 
 
-def _options(spec: IngressSpec) -> Iterator[Violation]:
+def _validate_all_options(spec: IngressSpec) -> Iterator[Violation]:
     if not 0 <= spec.max_body_size_bytes <= BODY_BYTES_MAX:
         yield Violation("spec.maxBodySize", "the size is out of range", "use a size such as 100Mi, or leave it out")
     if not 0 <= spec.timeout_ms <= TIMEOUT_MS_MAX:
@@ -210,8 +213,8 @@ def _options(spec: IngressSpec) -> Iterator[Violation]:
     yield from validate_options(spec)
 
 
-def _passthrough(spec: IngressSpec) -> Iterator[Violation]:
-    """The proxy sees no request of such a rule, so it could not honour most options."""
+def _validate_passthrough(spec: IngressSpec) -> Iterator[Violation]:
+    """Rejects paths, conditions and most options for passthrough rules, whose requests the proxy cannot see."""
     routes = [route for route in routes_of(spec) if route.protocol == model.PASSTHROUGH]
     if any(route.fallback or route.path != "/" or route.when or not route.host for route in routes):
         yield Violation(

@@ -1,1 +1,1 @@
-"""The model and the manifest of the NetworkPolicy kind."""
+"""Defines the model and the manifest of the NetworkPolicy kind."""

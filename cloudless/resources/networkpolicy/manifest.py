@@ -1,4 +1,4 @@
-"""NetworkPolicy manifests."""
+"""Defines the manifest of the NetworkPolicy kind."""
 
 from __future__ import annotations
 

@@ -23,7 +23,7 @@ def applies_to(policy: NetworkPolicy, replica: CatalogueReplica) -> bool:
 
 
 def is_peer(peer: NetworkPolicyPeer, replica: CatalogueReplica, *, namespace: str) -> bool:
-    """Whether a peer's selectors match a replica. `namespace` is the policy's."""
+    """Returns whether a peer's selectors match a replica. `namespace` is the policy's."""
     if peer.cidr or (peer.namespaces is None and replica.namespace != namespace):
         return False
     if peer.namespaces is not None and not selects(peer.namespaces, {NAMESPACE_LABEL: replica.namespace}):
@@ -32,38 +32,40 @@ def is_peer(peer: NetworkPolicyPeer, replica: CatalogueReplica, *, namespace: st
 
 
 def numbered(port: NetworkPolicyPort) -> range | None:
-    """None for a named port."""
+    """Returns the port numbers that a policy's port covers (all if it is unset), or None for a named port."""
     if not port.port:
         return range(PORT_MAX + 1)
     return range(int(port.port), max(port.end_port, int(port.port)) + 1) if port.port.isdecimal() else None
 
 
 def named(port: NetworkPolicyPort, destination: CatalogueReplica) -> list[int]:
-    """The numbers that a named port has on a replica."""
+    """Returns the numbers that a named port has on a replica."""
     protocol = port.protocol or Protocol.TCP
     return [
-        each.container_port
-        for each in destination.ports
-        if each.name == port.port and (each.protocol or Protocol.TCP) is protocol
+        declared.container_port
+        for declared in destination.ports
+        if declared.name == port.port and (declared.protocol or Protocol.TCP) is protocol
     ]
 
 
 def admits_anyone(policies: Iterable[NetworkPolicy], replica: CatalogueReplica, port: int) -> bool:
-    """Whether a TCP port of the replica is open to every client: it is unrestricted, or a rule has no peers."""
-    ingress = [each.spec.ingress for each in policies if each.spec.ingress is not None and applies_to(each, replica)]
+    """Returns whether a replica's TCP port is open to every client: it is unrestricted, or a rule has no peers."""
+    ingress = [
+        policy.spec.ingress for policy in policies if policy.spec.ingress is not None and applies_to(policy, replica)
+    ]
     return not ingress or any(
         _has_port(rule, replica, port) for rules in ingress for rule in rules.allow if not rule.peers
     )
 
 
 def admits(policies: Iterable[NetworkPolicy], client: CatalogueReplica, server: CatalogueReplica, port: int) -> bool:
-    """Whether the client's egress rules and the server's ingress rules both allow a TCP connection."""
+    """Returns whether the client's egress rules and the server's ingress rules both allow a TCP connection."""
     known = tuple(policies)
     for own, peer, direction in ((client, server, "egress"), (server, client, "ingress")):
-        stated = (getattr(each.spec, direction) for each in known if applies_to(each, own))
-        restrictions = [each for each in stated if each is not None]
+        stated = (getattr(policy.spec, direction) for policy in known if applies_to(policy, own))
+        restrictions = [rules for rules in stated if rules is not None]
         if restrictions and not any(
-            (not rule.peers or any(is_peer(each, peer, namespace=own.namespace) for each in rule.peers))
+            (not rule.peers or any(is_peer(allowed, peer, namespace=own.namespace) for allowed in rule.peers))
             and _has_port(rule, server, port)
             for rules in restrictions
             for rule in rules.allow
@@ -74,14 +76,14 @@ def admits(policies: Iterable[NetworkPolicy], client: CatalogueReplica, server: 
 
 def _has_port(rule: NetworkPolicyRule, server: CatalogueReplica, port: int) -> bool:
     return not rule.ports or any(
-        port in (numbered(each) or named(each, server))
-        for each in rule.ports
-        if (each.protocol or Protocol.TCP) is Protocol.TCP
+        port in (numbered(allowed) or named(allowed, server))
+        for allowed in rule.ports
+        if (allowed.protocol or Protocol.TCP) is Protocol.TCP
     )
 
 
 def denied_by_policy(namespace: str, target: str, port: int) -> PermissionDenied:
-    """The error for a client that `admits_anyone` does not admit."""
+    """Returns the error for a client that `admits_anyone` does not admit."""
     return PermissionDenied(
         f"a network policy closes port {port} of {target} to clients without an address of their own",
         reason="NetworkPolicyDenied",

@@ -1,4 +1,4 @@
-"""Network policies and their validation. Each class has the fields of its message in networkpolicy.proto."""
+"""Defines and validates network policies. Each class has the fields of its message in networkpolicy.proto."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ PORT_MAX: Final = 65_535
 
 @quick_frozen
 class NetworkPolicyPeer:
-    """The other end of a connection: replicas, or a network."""
+    """Selects the other end of a connection: replicas, or a network."""
 
     replicas: LabelSelector | None = None
     namespaces: LabelSelector | None = None
@@ -82,10 +82,10 @@ def validate_network_policy(metadata: Metadata, spec: NetworkPolicySpec) -> Iter
             yield Violation(path, f"{len(rules.allow)} rules are too many", f"use at most {RULES_MAX}")
         elif rules is not None:
             for index, rule in enumerate(rules.allow):
-                yield from _rule(rule, f"{path}[{index}]")
+                yield from _validate_rule(rule, f"{path}[{index}]")
 
 
-def _rule(rule: NetworkPolicyRule, path: str) -> Iterator[Violation]:
+def _validate_rule(rule: NetworkPolicyRule, path: str) -> Iterator[Violation]:
     for key, count in (("peers", len(rule.peers)), ("ports", len(rule.ports))):
         if count > ENTRIES_MAX:
             yield Violation(f"{path}.{key}", f"{count} {key} are too many", f"use at most {ENTRIES_MAX}")
@@ -93,11 +93,12 @@ def _rule(rule: NetworkPolicyRule, path: str) -> Iterator[Violation]:
     for index, peer in enumerate(rule.peers):
         yield from _peer(peer, f"{path}.peers[{index}]")
     for index, port in enumerate(rule.ports):
-        yield from _port(port, f"{path}.ports[{index}]")
+        yield from _validate_port(port, f"{path}.ports[{index}]")
 
 
 def _peer(peer: NetworkPolicyPeer, path: str) -> Iterator[Violation]:
-    selectors = {key: each for key, each in (("replicas", peer.replicas), ("namespaces", peer.namespaces)) if each}
+    """Validates a peer, which has either a network or selectors."""
+    selectors = {key: value for key, value in (("replicas", peer.replicas), ("namespaces", peer.namespaces)) if value}
     for key, selector in selectors.items():
         yield from validate_selector(selector, f"{path}.{key}")
     if bool(selectors) == bool(peer.cidr):
@@ -117,7 +118,7 @@ def _peer(peer: NetworkPolicyPeer, path: str) -> Iterator[Violation]:
                 yield Violation(f"{path}.exceptCidrs[{index}]", what, "correct or remove it")
 
 
-def _port(port: NetworkPolicyPort, path: str) -> Iterator[Violation]:
+def _validate_port(port: NetworkPolicyPort, path: str) -> Iterator[Violation]:
     number = int(port.port) if port.port.isascii() and port.port.isdigit() and len(port.port) < 8 else None
     if number is not None:
         yield from bounded(number, f"{path}.port", lowest=1, highest=PORT_MAX)

@@ -1,1 +1,1 @@
-"""The manifest side of the Policy kind."""
+"""Defines the manifest of the Policy kind and its field docs."""

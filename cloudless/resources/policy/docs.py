@@ -1,4 +1,4 @@
-"""Field docs for `cloudlessctl explain policy`."""
+"""Holds the field docs for `cloudlessctl explain policy`."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Policy manifests."""
+"""Defines the manifest of the Policy kind."""
 
 from __future__ import annotations
 

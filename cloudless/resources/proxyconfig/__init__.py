@@ -1,1 +1,1 @@
-"""The ProxyConfig kind: the settings of a reverse proxy that the ingress replaces."""
+"""Defines the ProxyConfig kind: the settings of a reverse proxy that the ingress replaces."""

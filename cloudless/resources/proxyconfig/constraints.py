@@ -1,4 +1,4 @@
-"""Traefik's constraints, which select containers by their labels: `Label` and `LabelRegex` with `&&`, `||` and `!`."""
+"""Evaluates Traefik's constraints on container labels: `Label` and `LabelRegex` with `&&`, `||` and `!`."""
 
 from __future__ import annotations
 
@@ -22,21 +22,21 @@ class Undecidable(ValueError):
 
 
 def problem(text: str) -> str:
-    """Why the text cannot be evaluated; empty if it can."""
+    """Returns why the constraints cannot be evaluated, or "" if they can."""
     try:
-        _parsed(text)
+        _compile(text)
     except Undecidable as error:
         return str(error)
     return ""
 
 
 def match(text: str, labels: Mapping[str, str]) -> bool:
-    """Raises Undecidable."""
-    return _parsed(text)(labels)
+    """Returns whether the labels satisfy the constraints. Raises Undecidable."""
+    return _compile(text)(labels)
 
 
 @lru_cache(maxsize=64)
-def _parsed(text: str) -> _Test:
+def _compile(text: str) -> _Test:
     if len(text) > LENGTH_MAX:
         raise Undecidable(f"the constraints are longer than {LENGTH_MAX} characters")
     if not text:
@@ -56,23 +56,27 @@ class _Parser:
         return Undecidable(f"the constraints cannot be read at {self.left.strip()[:20] or 'their end'!r}")
 
     def _takes(self, token: str) -> bool:
+        """Consumes the token if it comes next, and returns whether it did."""
         found = self.left.lstrip().startswith(token)
         self.left = self.left.lstrip().removeprefix(token)
         return found
 
     def any_of(self, depth: int) -> _Test:
+        """Parses terms joined by `||`, and returns the test that one of them holds."""
         tests = [self._all_of(depth)]
         while self._takes("||"):
             tests.append(self._all_of(depth))
         return lambda labels: any(test(labels) for test in tests)
 
     def _all_of(self, depth: int) -> _Test:
+        """Parses terms joined by `&&`, and returns the test that all of them hold."""
         tests = [self._one(depth)]
         while self._takes("&&"):
             tests.append(self._one(depth))
         return lambda labels: all(test(labels) for test in tests)
 
     def _one(self, depth: int) -> _Test:
+        """Parses a negation, a group in parentheses or a call, and returns its test."""
         if depth > _DEPTH_MAX:
             raise Undecidable(f"the constraints are nested more than {_DEPTH_MAX} deep")
         if self._takes("!"):
@@ -94,7 +98,7 @@ class _Parser:
 
 
 def _search(pattern: str, text: str) -> bool:
-    """With RE2, as in Traefik: its time is linear."""
+    """Returns whether the pattern matches within the text. Like Traefik it uses RE2, whose time is linear."""
     try:
         import re2
     except ImportError:

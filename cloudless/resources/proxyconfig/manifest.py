@@ -1,4 +1,4 @@
-"""ProxyConfig manifests."""
+"""Defines the manifest of the ProxyConfig kind."""
 
 from __future__ import annotations
 

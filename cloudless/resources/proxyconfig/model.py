@@ -1,4 +1,4 @@
-"""Proxy configs and their validation. Each class has the fields of its message in proxyconfig.proto."""
+"""Defines and validates proxy configs. Each class has the fields of its message in proxyconfig.proto."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ USERS_MAX: Final = 1000  # projects in `used_by`
 
 @quick_frozen
 class ProxyEntryPoint:
-    """A port of the proxy, and what it adds to the routers on it."""
+    """Describes a port of the proxy, and what it adds to the routers on it."""
 
     name: str = ""
     port: int = 0
@@ -47,7 +47,7 @@ class ProxyEntryPoint:
 
 @quick_frozen
 class ProxyMiddleware:
-    """A middleware that routes use by its name."""
+    """Describes a middleware that routes use by its name."""
 
     name: str = ""
     steps: tuple[IngressMiddleware, ...] = ()
@@ -63,8 +63,7 @@ class ProxyMiddleware:
 
 @quick_frozen
 class ProxyConfigSpec:
-    """The settings of a project's proxy. They apply to the routes of its namespace that come from that proxy's
-    labels."""
+    """Holds the settings of a project's proxy, which apply to the namespace's routes from that proxy's labels."""
 
     program: str = ""
     must_enable: bool = False
@@ -96,24 +95,24 @@ def validate_proxy_config(metadata: Metadata, spec: ProxyConfigSpec) -> Iterator
     yield from validate_networks(spec.trusted_proxies, "spec.trustedProxies")
     yield from name_violations(spec.networks, "spec.networks")
     yield from validate_name(spec.removed, "spec.removed") if spec.removed else ()
-    if len(spec.used_by) > USERS_MAX or any(len(each) > TEXT_LENGTH_MAX for each in spec.used_by):
+    if len(spec.used_by) > USERS_MAX or any(len(project) > TEXT_LENGTH_MAX for project in spec.used_by):
         yield Violation("spec.usedBy", "the list is too long", f"list at most {USERS_MAX} projects")
-    yield from name_violations([each.name for each in spec.entry_points], "spec.entryPoints")
+    yield from name_violations([point.name for point in spec.entry_points], "spec.entryPoints")
     for index, entry in enumerate(spec.entry_points):
         yield from name_violations(entry.middlewares, f"spec.entryPoints[{index}].middlewares")
     for key, parts in (("entryPoints", spec.entry_points), ("middlewares", spec.middlewares)):
-        if len({each.name for each in parts}) < len(parts):
+        if len({part.name for part in parts}) < len(parts):
             yield Violation(f"spec.{key}", "two entries have the same name", "remove one")
-        if any(len(each.unsupported) > TEXT_LENGTH_MAX for each in parts):
+        if any(len(part.unsupported) > TEXT_LENGTH_MAX for part in parts):
             yield Violation(f"spec.{key}", "a text is too long", f"use at most {TEXT_LENGTH_MAX} characters")
     if len(spec.middlewares) > MIDDLEWARES_MAX:
         yield Violation("spec.middlewares", "there are too many", f"use at most {MIDDLEWARES_MAX}")
-    for index, each in enumerate(spec.middlewares[:MIDDLEWARES_MAX]):
-        yield from _middleware(each, f"spec.middlewares[{index}]")
+    for index, middleware in enumerate(spec.middlewares[:MIDDLEWARES_MAX]):
+        yield from _middleware(middleware, f"spec.middlewares[{index}]")
 
 
 def _middleware(middleware: ProxyMiddleware, at: str) -> Iterator[Violation]:
-    """It is valid if a route that has only this middleware is."""
+    """Validates a middleware by validating a route that has only this middleware."""
     yield from name_violations([middleware.name], f"{at}.name")
     yield from service_violations([middleware.defined_by] if middleware.defined_by else [], f"{at}.definedBy")
     route = IngressSpec(
@@ -126,6 +125,6 @@ def _middleware(middleware: ProxyMiddleware, at: str) -> Iterator[Violation]:
         max_body_size_bytes=middleware.max_body_size_bytes,
         proxy=IngressProxy(TRAEFIK, routers=(IngressRouter(),)),
     )
-    for each in validate_ingress(Metadata("any", "any"), route):
-        path = each.path.removeprefix("spec").replace(".middlewares", ".steps")
-        yield Violation(at + path, each.message, each.remedy)
+    for violation in validate_ingress(Metadata("any", "any"), route):
+        path = violation.path.removeprefix("spec").replace(".middlewares", ".steps")
+        yield Violation(at + path, violation.message, violation.remedy)

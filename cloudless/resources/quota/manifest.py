@@ -1,4 +1,4 @@
-"""Quota manifests."""
+"""Defines the manifest of the Quota kind."""
 
 from __future__ import annotations
 

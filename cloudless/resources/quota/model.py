@@ -1,5 +1,4 @@
-"""Quotas, the resources that they limit, and their validation. Each class has the fields of its message in
-quota.proto."""
+"""Defines and validates quotas and the resources that they limit. The classes mirror quota.proto."""
 
 from __future__ import annotations
 
@@ -65,7 +64,7 @@ class Quota:
 
 
 def parse_amount(resource: str, text: str) -> int:
-    """Milli-CPUs, bytes or a count. Raises QuantityError."""
+    """Parses an amount of a resource as milli-CPUs, bytes or a count. Raises QuantityError."""
     if len(text) > _TEXT_MAX:
         raise quantity.QuantityError(f"the amount is longer than {_TEXT_MAX} characters")
     if resource in IN_MILLIS:

@@ -1,1 +1,1 @@
-"""The manifest side of the Secret kind."""
+"""Defines the manifest of the Secret kind."""

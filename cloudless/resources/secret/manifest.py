@@ -1,4 +1,4 @@
-"""Secret manifests, in the Kubernetes format: `data` holds base64 and `stringData` plain text.
+"""Reads Secret manifests, in the Kubernetes format: `data` holds base64 and `stringData` plain text.
 
 Problems never quote a value, because they end up in terminals and CI logs.
 """
@@ -39,7 +39,7 @@ FIELDS: Final[Mapping[str, str]] = {
 
 @dataclass(frozen=True, slots=True)
 class SecretManifest(Document):
-    """`data` holds the decoded values. Neither `repr` nor `body` shows them."""
+    """Holds a Secret's manifest. `data` has the decoded values, which neither `repr` nor `body` shows."""
 
     type: str
     data: Mapping[str, bytes] = field(repr=False)
@@ -61,7 +61,7 @@ class SecretManifest(Document):
             if path.startswith(DATA) and (key in texts or (texts and key == path)):
                 path = TEXTS + path.removeprefix(DATA)
             reader.report(path, violation.message, violation.remedy)
-        settings = _audiences(reader), _immutable(reader), _expiry_ms(reader)
+        settings = _read_audiences(reader), _read_immutable(reader), _read_expiry_ms(reader)
         return cls(reader.file, reader.root.line, metadata, type, data, *settings)
 
     def body(self) -> dict[str, Any]:
@@ -74,7 +74,7 @@ class SecretManifest(Document):
 
 
 def parse_time(text: str) -> int | None:
-    """Unix milliseconds of an RFC 3339 time; None if it is not one, or has no offset."""
+    """Returns the Unix milliseconds of an RFC 3339 time; None if it is invalid, out of range or has no offset."""
     try:
         time_ms = (datetime.fromisoformat(text) - _EPOCH) // timedelta(milliseconds=1)
     except (ValueError, TypeError, OverflowError):
@@ -88,6 +88,7 @@ def format_time(time_ms: int) -> str:
 
 
 def _stated(reader: Reader, key: str) -> Node | None:
+    """Returns the YAML node of a top-level key and records its position, or None if it is missing or null."""
     node = reader.root.items.get(key)
     if node is None or (isinstance(node, Scalar) and node.kind == "null"):
         return None
@@ -95,7 +96,7 @@ def _stated(reader: Reader, key: str) -> Node | None:
     return node
 
 
-def _audiences(reader: Reader) -> tuple[str, ...]:
+def _read_audiences(reader: Reader) -> tuple[str, ...]:
     if (node := _stated(reader, "audiences")) is None:
         return ()
     items = node.items if isinstance(node, SequenceNode) else ()
@@ -107,7 +108,7 @@ def _audiences(reader: Reader) -> tuple[str, ...]:
     return audiences
 
 
-def _immutable(reader: Reader) -> bool:
+def _read_immutable(reader: Reader) -> bool:
     if (node := _stated(reader, "immutable")) is None:
         return False
     word = node.text.lower() if isinstance(node, Scalar) and node.kind == "bool" else ""
@@ -116,7 +117,7 @@ def _immutable(reader: Reader) -> bool:
     return word == "true"
 
 
-def _expiry_ms(reader: Reader) -> int:
+def _read_expiry_ms(reader: Reader) -> int:
     if (node := _stated(reader, EXPIRY)) is None:
         return 0
     time_ms = parse_time(node.text) if isinstance(node, Scalar) else None
@@ -126,6 +127,7 @@ def _expiry_ms(reader: Reader) -> int:
 
 
 def _entries(reader: Reader, path: str) -> dict[str, bytes]:
+    """Reads the values under `data` or `stringData` as bytes, and reports those that are invalid."""
     node = reader.root.items.get(path)
     if node is None or (isinstance(node, Scalar) and node.kind == "null"):
         return {}
@@ -147,5 +149,5 @@ def _entries(reader: Reader, path: str) -> dict[str, bytes]:
 
 
 def _decoded(text: str) -> bytes:
-    """The `base64` program wraps lines at 76 characters, and Kubernetes accepts that."""
+    """Decodes base64, ignoring line breaks: the `base64` program wraps lines, and Kubernetes accepts that."""
     return base64.b64decode(text.replace("\r", "").replace("\n", ""), validate=True)

@@ -1,1 +1,1 @@
-"""The manifest side of the Service kind."""
+"""Defines the manifest of the Service kind, and helpers for its networks and node ports."""

@@ -1,4 +1,4 @@
-"""Field docs for `cloudlessctl explain service`."""
+"""Holds the field docs for `cloudlessctl explain service`."""
 
 from __future__ import annotations
 

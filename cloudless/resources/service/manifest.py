@@ -1,4 +1,4 @@
-"""Service manifests."""
+"""Defines the manifest of the Service kind."""
 
 from __future__ import annotations
 

@@ -19,25 +19,25 @@ STATIC_ADDRESSES_MAX: Final = 256
 
 
 def app_of(metadata: Metadata) -> str:
-    """The Compose app of a workload or Service; empty if it has none."""
+    """Returns the Compose app of a workload or Service, or "" if it has none."""
     return metadata.labels.get(APP, "") if COMPOSE_SERVICE in metadata.labels else ""
 
 
 def static_addresses_of(metadata: Metadata) -> dict[str, str]:
-    """The Service that a workload's replicas reach at each address. Only the client's own workload states this, so no
-    other resource can divert its traffic. Malformed entries are skipped."""
-    entries = (each.partition("=") for each in metadata.annotations.get(COMPOSE_ADDRESSES, "").split())
+    """Returns, by static address, the Service that a workload's replicas reach there. Only the client's own workload
+    states this, so no other resource can divert its traffic. Malformed entries are skipped."""
+    entries = (entry.partition("=") for entry in metadata.annotations.get(COMPOSE_ADDRESSES, "").split())
     listed = islice(entries, STATIC_ADDRESSES_MAX)
     return {address: name for address, _, name in listed if is_reachable(address) and is_dns_label(name)}
 
 
 def has_compose_network(metadata: Metadata) -> bool:
-    """Whether a workload relies on `FEATURE`, and so its replicas are in the catalog."""
+    """Returns whether a workload relies on `FEATURE`, in which case its replicas are in the catalog."""
     return bool(app_of(metadata)) or COMPOSE_ADDRESSES in metadata.annotations
 
 
 def are_joined(namespace: str, network: AppNetwork, other_namespace: str, other: AppNetwork) -> bool:
-    """Whether two services' networks are the same one. Across namespaces, each must list the other's."""
+    """Returns whether two services' networks are the same one. Across namespaces, each must list the other's."""
     return network.name == other.name and (
         namespace == other_namespace or (_admits(network, other_namespace) and _admits(other, namespace))
     )
@@ -48,14 +48,14 @@ def _admits(network: AppNetwork, namespace: str) -> bool:
 
 
 class AppReplicas:
-    """The replicas of Compose apps in a catalog, and their networks."""
+    """Indexes the replicas of Compose apps in a catalog, and their networks."""
 
     def __init__(self, services: Iterable[CatalogueService] = (), replicas: Iterable[CatalogueReplica] = ()) -> None:
-        self.by_id = {each.id: each for each in replicas if each.app}
+        self.by_id = {replica.id: replica for replica in replicas if replica.app}
         self._networks = {
-            (each.namespace, each.app, each.compose_service): each.in_app.networks
-            for each in services
-            if each.in_app is not None
+            (service.namespace, service.app, service.compose_service): service.in_app.networks
+            for service in services
+            if service.in_app is not None
         }
 
     def networks_of(self, replica: CatalogueReplica) -> tuple[AppNetwork, ...]:

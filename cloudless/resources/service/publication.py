@@ -18,14 +18,14 @@ REMEDY: Final = "stop the program that uses the port, and it opens within second
 
 
 def ports_of(service: service_pb2.Service) -> list[tuple[Any, int]]:
-    """Each port with the node port that is in effect; 0: it has none."""
+    """Returns each port of the service with the node port that is in effect, or with 0 if it has none."""
     numbers = service.node_ports or [port.node_port for port in service.spec.ports]
     return list(zip(service.spec.ports, numbers, strict=True))
 
 
 def states_of(service: service_pb2.Service, at: int) -> list[tuple[str, str]]:
-    """For the port at this index: each node, and why the port is not known to be open there. A single entry without a
-    node explains why there are no nodes."""
+    """Returns each node with why the port at index `at` is not known to be open there ("" if it is). A single entry
+    without a node explains why there are no nodes."""
     if not service.HasField("publication"):
         return [("", UNKNOWN)]
     nodes = (node for node in service.publication.nodes if at not in node.absent)
@@ -33,7 +33,7 @@ def states_of(service: service_pb2.Service, at: int) -> list[tuple[str, str]]:
 
 
 def closed_ports(service: service_pb2.Service) -> Iterator[tuple[str, str, str]]:
-    """Port (`53/UDP`), node and cause, for each node port that is known not to be open."""
+    """Yields port (`53/UDP`), node and cause for each node port that is known not to be open."""
     for at, (port, number) in enumerate(ports_of(service)):
         name = f"{number}/{'UDP' if port.protocol == spec_pb2.PROTOCOL_UDP else 'TCP'}"
         for node_id, why in states_of(service, at) if number else ():
@@ -42,7 +42,7 @@ def closed_ports(service: service_pb2.Service) -> Iterator[tuple[str, str, str]]
 
 
 def summary_of(service: service_pb2.Service) -> str:
-    """`2/3 nodes`: how many have all their ports of the service open. Empty without node ports."""
+    """Returns how many nodes have all their node ports of the service open, as `2/3 nodes`; "" without any."""
     indexes = [at for at, (_, number) in enumerate(ports_of(service)) if number]
     if not indexes or not service.HasField("publication"):
         return "unknown" if indexes else ""

@@ -1,4 +1,4 @@
-"""ServiceAccount manifests."""
+"""Defines the manifest of the ServiceAccount kind."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Service accounts and their validation. Each class has the fields of its message in serviceaccount.proto."""
+"""Defines and validates service accounts. Each class has the fields of its message in serviceaccount.proto."""
 
 from __future__ import annotations
 

@@ -1,1 +1,1 @@
-"""The model and the manifest of the SnapshotSchedule kind."""
+"""Defines the model and the manifest of the SnapshotSchedule kind."""

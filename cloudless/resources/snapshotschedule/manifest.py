@@ -1,4 +1,4 @@
-"""SnapshotSchedule manifests."""
+"""Defines the manifest of the SnapshotSchedule kind."""
 
 from __future__ import annotations
 

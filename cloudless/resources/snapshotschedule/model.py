@@ -1,4 +1,4 @@
-"""Snapshot schedules and their validation. Each class has the fields of its message in snapshotschedule.proto."""
+"""Defines and validates snapshot schedules. The classes mirror snapshotschedule.proto."""
 
 from __future__ import annotations
 
@@ -40,9 +40,10 @@ class SnapshotSchedule:
 
 
 def is_default(snapshot: volumesnapshot_pb2.VolumeSnapshot | VolumeSnapshot) -> bool:
-    """Whether the fabric's default protection took it. Takes a VolumeSnapshot or its message.
+    """Returns whether the fabric's default protection took the snapshot. Takes a VolumeSnapshot or its message.
 
-    Anyone can set the label, but a user's write also sets `updated_at_ms`."""
+    Anyone can set the label, but a user's write also sets `updated_at_ms`.
+    """
     return not snapshot.updated_at_ms and snapshot.metadata.labels.get(TAKEN_BY) == DEFAULT
 
 

@@ -13,7 +13,7 @@ if TYPE_CHECKING:
 
 
 def described(report: volume_task_pb2.DamageReport | DamageReport) -> str:
-    """Such as "/a.jpg and 2 other files are damaged". Takes a DamageReport or its message."""
+    """Returns a text such as "/a.jpg and 2 other files are damaged". Takes a DamageReport or its message."""
     parts = []
     if report.files:
         others = f" and {counted(report.count - 1, 'other file')}" if report.count > 1 else ""
@@ -22,19 +22,19 @@ def described(report: volume_task_pb2.DamageReport | DamageReport) -> str:
     if report.missing:
         parts.append(f"{counted(report.missing, 'file')} {'is' if report.missing == 1 else 'are'} missing or altered")
     if report.missing and (paths := report.missing_paths[:5]):
-        parts[-1] += f": {', '.join(paths)}{' and others' * (report.missing > len(paths))}"
+        parts[-1] += f": {', '.join(paths)}{' and others' if report.missing > len(paths) else ''}"
     return ", and ".join(parts)
 
 
 def may_carry(damage: volume_pb2.VolumeDamage | VolumeDamage, copy: str, taken_at_ms: int | None) -> bool:
-    """Whether a copy of a volume may have got its damage. Takes a VolumeDamage, its message or None. `taken_at_ms` is
-    None for a standby."""
+    """Returns whether a standby or snapshot may have received its volume's damage. Takes a VolumeDamage, its message or
+    None. `taken_at_ms` is None for a standby."""
     if damage is None or not damage.report.count or copy in (*damage.standbys, *damage.snapshots):
         return False
     return taken_at_ms is None or taken_at_ms >= damage.found_at_ms
 
 
 def doubt(report: DamageReport) -> str:
-    """Of a report with uncertain files."""
-    named = ", ".join([each.path for each in report.files if each.uncertain][:3]) or "some files"
+    """Returns the warning that the report's uncertain files may have been edited rather than damaged."""
+    named = ", ".join([file.path for file in report.files if file.uncertain][:3]) or "some files"
     return f"{named} may have been edited by a program that kept the modification time, and a repair would undo that"

@@ -24,22 +24,23 @@ def differing(volume: Any) -> tuple[Sequence[str], Sequence[str]]:
 
 
 def described(unapplied: Sequence[str], left: Sequence[str]) -> str:
-    """Returns a sentence without its subject, which is the volume; empty if there is no difference."""
+    """Describes both kinds of difference in a sentence that lacks its subject, the volume; "" if there are none."""
     parts = []
     if unapplied:
-        parts.append(f"does not get your version of {_named(unapplied)}, which the app has changed")
+        parts.append(f"does not get your version of {_format_paths(unapplied)}, which the app has changed")
     if left:
-        parts.append(f"still has {_named(left)}, which your files no longer have")
+        parts.append(f"still has {_format_paths(left)}, which your files no longer have")
     return ", and ".join(parts)
 
 
 def how_to_settle(namespace: str, name: str, paths: Sequence[str]) -> str:
-    """The command names a few files, so that it changes no others that differ by the time it runs."""
+    """Returns advice on running `volume settle`. The command names the files if they are few, so that it changes no
+    others that differ by the time it runs."""
     is_short = len(paths) <= _IN_COMMAND_MAX and all(path.isprintable() and not path.startswith("-") for path in paths)
     command = f"{SETTLE} {shlex.join([name, *(paths if is_short else ())])} -n {namespace}"
     return f"run `{command} --use source` to follow your files, or `--use volume` to keep what is there"
 
 
-def _named(paths: Sequence[str]) -> str:
+def _format_paths(paths: Sequence[str]) -> str:
     text = ", ".join(paths[:_NAMED_MAX]) + (" and more" if len(paths) > _NAMED_MAX else "")
     return "".join(character if character.isprintable() else "?" for character in text)

@@ -1,5 +1,4 @@
-"""The parts of a volume's status about scrubs and damaged files. Each class has the fields of its message in
-volume.proto."""
+"""Defines the parts of a volume's status about scrubs and damaged files. The classes mirror volume.proto."""
 
 from __future__ import annotations
 
@@ -10,7 +9,7 @@ from cloudless.resources.volume.transfer import TaskProgress
 
 @quick_frozen
 class VolumeScrub:
-    """The latest scrub or repair of one copy."""
+    """Describes the latest scrub or repair of one copy."""
 
     id: int = 0  # the log index at which it began
     action: ScrubAction | None = None
@@ -28,7 +27,7 @@ class VolumeScrub:
 
 @quick_frozen
 class VolumeDamage:
-    """Exists until the copy is repaired."""
+    """Records the damage of a copy until the copy is repaired."""
 
     report: DamageReport = DamageReport()
     found_at_ms: int = 0

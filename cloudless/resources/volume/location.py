@@ -19,6 +19,7 @@ _NUMBER, _NAME = r"[0-9]{1,10}", r"[\w.@ $-]{1,128}"
 
 
 def _allowed(flags: str, numbers: str, **values: str) -> dict[str, str]:
+    """Builds the table of allowed mount options: each name with the pattern of its value, or "" for a flag."""
     common = "noatime nodiratime relatime noexec nosuid nodev sync async hard soft"
     return dict.fromkeys(f"{common} {flags}".split(), "") | dict.fromkeys(numbers.split(), _NUMBER) | values
 
@@ -58,7 +59,7 @@ _OPTIONS: Final = {
 
 
 def option_problem(kind: str, option: str) -> str:
-    """Why a share of this type cannot have the option; empty if it can. It never quotes a value."""
+    """Returns why a share of this type cannot have the option, or "" if it can. It never quotes a value."""
     name, equals, value = option.partition("=")
     if name in PASSWORD_OPTIONS:
         return "a password must be in a Secret"
@@ -70,16 +71,16 @@ def option_problem(kind: str, option: str) -> str:
 
 
 def location_violations(spec: Any) -> Iterator[Violation]:
-    """Takes a VolumeSpec."""
+    """Validates the directory, share or disk of a VolumeSpec."""
     stated = [key for key in ("directory", "share", "disk") if getattr(spec, key)]
     if len(stated) > 1:
         yield Violation(f"spec.{stated[1]}", f"a volume cannot have both {' and '.join(stated[:2])}", "remove one")
     if spec.directory is not None:
-        yield from _path(spec.directory.path, "spec.directory.path")
+        yield from _validate_node_path(spec.directory.path, "spec.directory.path")
     if spec.disk:
-        yield from _path(spec.disk, "spec.disk")
+        yield from _validate_node_path(spec.disk, "spec.disk")
     if spec.share is not None:
-        yield from _share(spec.share, "spec.share")
+        yield from _validate_share(spec.share, "spec.share")
     if spec.directory or spec.share:
         own = {"size": spec.size_bytes, "source": spec.source, "standby": spec.standby, "failover": spec.failover}
         for key in (key for key, value in own.items() if value):
@@ -87,7 +88,7 @@ def location_violations(spec: Any) -> Iterator[Violation]:
             yield Violation(f"spec.{key}", what, "remove it; for a copy of the files, add snapshots")
 
 
-def _path(text: str, path: str) -> Iterator[Violation]:
+def _validate_node_path(text: str, path: str) -> Iterator[Violation]:
     if problem := path_problem(text) or ("contains : or *" if {":", "*"} & set(text) else ""):
         yield Violation(path, f"{text[:80]!r} {problem}", "write a path of the node, such as /mnt/hdd/media")
     elif text == "/":
@@ -96,7 +97,7 @@ def _path(text: str, path: str) -> Iterator[Violation]:
         yield Violation(path, f"{text[:80]!r} is not in normal form", f"write {normalized(text)}")
 
 
-def _share(share: VolumeShare, path: str) -> Iterator[Violation]:
+def _validate_share(share: VolumeShare, path: str) -> Iterator[Violation]:
     if share.type not in _OPTIONS:
         yield Violation(f"{path}.type", f"{share.type[:40]!r} is not a type of share", f"use {NFS} or {SMB}")
         return

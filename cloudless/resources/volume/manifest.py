@@ -1,4 +1,4 @@
-"""Volume manifests."""
+"""Defines the manifest of the Volume kind."""
 
 from __future__ import annotations
 

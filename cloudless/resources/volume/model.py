@@ -1,4 +1,4 @@
-"""Volumes and their validation. Each class has the fields of its message in volume.proto."""
+"""Defines and validates volumes. Each class has the fields of its message in volume.proto."""
 
 from __future__ import annotations
 
@@ -61,7 +61,7 @@ class VolumePhase(StrEnum):
 
 @quick_frozen
 class VolumeWriter:
-    """The images of a workload that could write a volume, itself or through its app."""
+    """Lists the images of a workload that could write a volume, itself or through its app."""
 
     workload: str = ""
     references: tuple[str, ...] = ()
@@ -124,20 +124,21 @@ class PersistentVolume:
 
 
 def external_location(spec: volume_pb2.VolumeSpec | VolumeSpec) -> str:
-    """The directory or share whose files the volume shows, such as /srv/media or nfs://nas/media; empty if its data is
-    Cloudless's own. Such a volume has no size, standby or failover. Takes a VolumeSpec or its message."""
+    """Returns the directory or share whose files the volume shows, such as /srv/media or nfs://nas/media, or "" if its
+    data is Cloudless's own. An external volume has no size, standby or failover. Takes a VolumeSpec or its message."""
     if (share := spec.share) is not None and share.server:
         return str(VolumeShare(share.type, share.server, share.path))
     return str(spec.directory.path) if spec.directory is not None else ""
 
 
 def is_external(spec: VolumeSpec) -> bool:
-    """Whether its data is not Cloudless's own. Takes a VolumeSpec or its message."""
+    """Returns whether the volume shows an existing directory or a share. Takes a VolumeSpec or its message."""
     return bool(external_location(spec))
 
 
 def full_percent(status: volume_pb2.VolumeStatus | VolumeStatus) -> int:
-    """How full a nearly full volume is, otherwise 0. A thin one grows instead. Takes a VolumeStatus or its message."""
+    """Returns the percentage used of a nearly full volume, else 0, as for a thin one, which grows instead. Takes a
+    VolumeStatus or its message."""
     if status.thin or not 0 < FULL_SHARE * status.node_size_bytes <= status.used_bytes:
         return 0
     return min(100, int(100 * status.used_bytes // status.node_size_bytes))

@@ -10,7 +10,7 @@ if TYPE_CHECKING:
 
 
 def damage_of(fill: volume_pb2.VolumeFill | VolumeFill | None) -> str:
-    """What a partial restore lacks; empty for a complete one. Takes a VolumeFill, its message or None."""
+    """Describes the files that a partial restore lacks; "" if complete. Takes a VolumeFill, its message or None."""
     if fill is None or not fill.damaged_files:
         return ""
     more = fill.damaged_files - len(fill.damaged_paths)

@@ -1,4 +1,4 @@
-"""The parts of a volume's spec about snapshots and failover, and their validation."""
+"""Defines and validates the parts of a volume's spec about snapshots and failover."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ _PREFIX_LENGTH_MAX: Final = 256
 
 @quick_frozen
 class SnapshotDestination:
-    """A bucket of an S3 service outside the fabric."""
+    """Names a bucket of an S3 service outside the fabric."""
 
     endpoint: str = ""
     region: str = ""
@@ -41,7 +41,7 @@ class SnapshotDestination:
 
     @property
     def is_sealed(self) -> bool:
-        """Whether `secret` names credentials that the coordinators keep apart from secrets. No manifest can."""
+        """Returns whether `secret` names credentials that coordinators keep apart from secrets, as no manifest can."""
         return "/" in self.secret
 
 
@@ -51,7 +51,7 @@ def location_of(to: SnapshotDestination | volume_pb2.SnapshotDestination) -> str
 
 @quick_frozen
 class SnapshotPolicy:
-    """When and how snapshots of a volume are taken, and where they are stored."""
+    """Specifies when and how snapshots of a volume are taken, and where they are stored."""
 
     schedule: str = ""
     time_zone: str = ""
@@ -64,7 +64,7 @@ class SnapshotPolicy:
 
 @quick_frozen
 class VolumeSource:
-    """The contents that a new volume starts with."""
+    """Names the snapshot that a new volume starts from."""
 
     snapshot: str = ""
 
@@ -84,7 +84,7 @@ def policy_violations(
         if not 0 <= snapshots.max_pause_ms <= _STEP_MS_MAX:
             yield Violation("spec.snapshots.maxPause", "the duration is out of range", "use at most 5m")
         if snapshots.hook is not None:
-            yield from _hook(snapshots.hook, "spec.snapshots.hook")
+            yield from _validate_hook(snapshots.hook, "spec.snapshots.hook")
         if snapshots.destination is not None:
             yield from destination_violations(snapshots.destination, "spec.snapshots.destination")
     if source is not None and not is_dns_name(source.snapshot):
@@ -95,6 +95,7 @@ def policy_violations(
 
 
 def _schedule(policy: SnapshotPolicy, path: str) -> Iterator[Violation]:
+    """Validates the cron expression, time zone and retention of a snapshot policy."""
     from cloudless.core.syntax import cron  # slow to load, and most volumes have no schedule
 
     if not policy.schedule:
@@ -113,7 +114,7 @@ def _schedule(policy: SnapshotPolicy, path: str) -> Iterator[Violation]:
         yield Violation(f"{path}.keepFor", "a duration cannot be negative", "leave it out or raise it")
 
 
-def _hook(hook: SnapshotHook, path: str) -> Iterator[Violation]:
+def _validate_hook(hook: SnapshotHook, path: str) -> Iterator[Violation]:
     if not hook.command or not hook.command[0]:
         yield Violation(f"{path}.command", "a command is required", "write it like [psql, -c, CHECKPOINT]")
     elif sum(len(word) + 1 for word in hook.command) > _COMMAND_LENGTH_MAX:

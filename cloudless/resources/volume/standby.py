@@ -1,5 +1,4 @@
-"""A volume's standby, and other copies that are filled from node to node. Each class has the fields of its message in
-volume.proto."""
+"""Defines a volume's standby, and other copies filled from node to node. The classes mirror volume.proto."""
 
 from __future__ import annotations
 
@@ -36,7 +35,7 @@ class SyncRound(StrEnum):
 
 @quick_frozen
 class VolumeSync:
-    """The state of a copy that is filled directly from its volume's node, in rounds. Its `fill` is the latest round."""
+    """Holds the state of a copy that is filled from its volume's node in rounds. Its `fill` is the latest round."""
 
     standby_for: int = 0  # `created_at_ms` of the volume that it is a standby of; 0: only a move fills it
     round: SyncRound | None = None  # the kind of the latest round; None: there has been none
@@ -53,7 +52,7 @@ class VolumeSync:
 
 @quick_frozen
 class StandbyStatus:
-    """The standby of a volume. Only `message` is stored; the rest is computed when read."""
+    """Describes the standby of a volume. Only `message` is stored; the rest is computed when read."""
 
     message: str = ""  # why it has no standby, or why that is not current; empty: nothing is wrong
     copy: str = ""  # the name of the standby's record; empty: there is none

@@ -1,4 +1,4 @@
-"""The sizes of thin volumes, which share a pool on their node and take only what they use (ADR 0059)."""
+"""Computes the sizes of thin volumes, which share a pool on their node and take only what they use (ADR 0059)."""
 
 from __future__ import annotations
 
@@ -12,17 +12,17 @@ ROOM_BYTES: Final = 512 * 2**20  # a node gets a new thin volume only if this mu
 
 
 def thin_size(used_bytes: int) -> int:
-    """How much of its node's lent space a thin volume counts for."""
+    """Returns how many bytes of its node's lent space a thin volume counts for."""
     return (used_bytes // STEP_BYTES + 1) * STEP_BYTES
 
 
 def full_size(status: VolumeStatus) -> int:
-    """The size of a file system of its own that would hold the volume."""
+    """Returns the size that the volume would need as a file system of its own."""
     return size_for(0, status.size_bytes) if status.thin else status.size_bytes
 
 
 def size_for(stated_bytes: int, content_bytes: int) -> int:
-    """The stated size, or a larger one if that leaves no room for a file system's overhead."""
+    """Returns the stated size, or a larger one if that leaves no space for a file system's overhead."""
     if stated_bytes >= content_bytes * 5 // 4:
         return stated_bytes
     return ((content_bytes * 5 // 4 + ROOM_BYTES // 2) // INITIAL_BYTES + 1) * INITIAL_BYTES

@@ -1,5 +1,4 @@
-"""The parts of a volume's status about moves, restores and failovers. Each class has the fields of its message in
-volume.proto."""
+"""Defines the parts of a volume's status about moves, restores and failovers. The classes mirror volume.proto."""
 
 from __future__ import annotations
 
@@ -14,7 +13,7 @@ FAILURES_MAX: Final = 3  # consecutive failed moves; then the drain stops the re
 
 @quick_frozen
 class TaskProgress:
-    """A node's progress with a capture or a restore."""
+    """Reports a node's progress with a capture or a restore."""
 
     step: str = ""
     done_bytes: int = 0
@@ -26,7 +25,7 @@ class TaskProgress:
 
 @quick_frozen
 class VolumeFill:
-    """The snapshot that a volume's copy is, or was, filled from. Without a snapshot: a round of `VolumeSync`."""
+    """Describes the filling of a volume's copy from a snapshot or, without one, by a round of `VolumeSync`."""
 
     snapshot: str = ""
     id: int = 0  # the log index of the request
@@ -61,7 +60,7 @@ UNDECIDED: Final = (TransferPhase.WAITING, TransferPhase.COPYING, *PAUSED)  # it
 
 @quick_frozen
 class VolumeTransfer:
-    """A move, restore or failover: a new copy is filled, and then takes the place of the old one."""
+    """Describes a move, restore or failover: a new copy is filled, and then takes the place of the old one."""
 
     id: int = 0  # the log index of its start
     kind: TransferKind | None = None
@@ -90,7 +89,7 @@ class VolumeTransfer:
 
 
 def second_writer(node_id: str) -> str:
-    """The warning of an `unfenced` failover. Events have it, so a change needs a new log schema."""
+    """Returns the warning of an `unfenced` failover. Events contain it, so a change needs a new log schema."""
     return (
         f"{node_id} has not connected since the coordinators were recovered or restored: if a former coordinator still "
         "runs and reaches it, replicas keep writing the old copy there, whatever their lease"

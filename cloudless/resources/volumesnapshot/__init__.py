@@ -1,1 +1,1 @@
-"""The model and the manifest of the VolumeSnapshot kind."""
+"""Defines the model and the manifest of the VolumeSnapshot kind."""

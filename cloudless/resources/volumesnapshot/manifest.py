@@ -1,4 +1,4 @@
-"""VolumeSnapshot manifests."""
+"""Defines the manifest of the VolumeSnapshot kind."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Volume snapshots and their validation. Each class has the fields of its message in volumesnapshot.proto."""
+"""Defines and validates volume snapshots. Each class has the fields of its message in volumesnapshot.proto."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ class SnapshotTrigger(StrEnum):
 
 @quick_frozen
 class SnapshotLoss:
-    """An object that a snapshot needs, and that its bucket no longer has as it was written."""
+    """Names an object that a snapshot needs, and that its bucket no longer has as it was written."""
 
     snapshot_id: int = 0
     object: str = ""

@@ -1,4 +1,4 @@
-"""The Workflow kind: its model, its manifest, and the compilers to the engine's graph.
+"""Defines the Workflow kind: its model, its manifest, and the compilers to the engine's graph.
 
 model, docs       the spec
 compiler          `compile_workflow`, which also validates; `checker` collects its violations

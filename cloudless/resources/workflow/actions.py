@@ -41,12 +41,13 @@ _TIMERS: Final = {"after": Timer.AFTER, "until": Timer.UNTIL, "every": Timer.CYC
 
 
 def type_of(c: Checker, path: str, step: WorkflowStep) -> str:
+    """Returns the name of the step's action, such as "job", and reports a step that has not exactly one."""
     names = ("job", "worker", "http", "wait", "publish", "form", "approval", "ai", "call", "switch", "fail", "end")
     return c.one_of(path, **{name: getattr(step, name) for name in names}, set=step.set_json, steps=step.steps)
 
 
 def fields_of(c: Checker, path: str, step: WorkflowStep, spec: WorkflowSpec, namespace: str) -> dict[str, Any]:
-    """For a step of any type but `steps`."""
+    """Returns the fields of the graph node for a step of any type but `steps`."""
     if (work := _work(c, path, step, spec, namespace)) is not None:
         schema = c.schema(f"{path}.form.schema", step.form.schema_json) if step.form else ""
         return {"kind": Kind.WORK, "work": work, "schema": _APPROVAL if step.approval else schema}
@@ -67,7 +68,7 @@ def fields_of(c: Checker, path: str, step: WorkflowStep, spec: WorkflowSpec, nam
 
 
 def variables(c: Checker, path: str, text: str) -> Value:
-    """A template for an object of variables."""
+    """Compiles the JSON template of an object of variables, and reports any other value."""
     value = c.decoded(path, text)
     if not isinstance(value, dict) and not (isinstance(value, str) and templates.has_expression(value)):
         c.report(path, "expected a mapping of variables", "write NAME: value lines under it")
@@ -75,6 +76,7 @@ def variables(c: Checker, path: str, text: str) -> Value:
 
 
 def wait_of(c: Checker, path: str, wait: WaitStep | StepInterrupt) -> Wait:
+    """Compiles the timer or message that a wait step or an interrupt waits for."""
     key = c.one_of(path, **{name: getattr(wait, name) for name in (*_TIMERS, "message") if hasattr(wait, name)})
     if key == "message":
         return Wait(
@@ -92,6 +94,7 @@ def wait_of(c: Checker, path: str, wait: WaitStep | StepInterrupt) -> Wait:
 
 
 def _work(c: Checker, path: str, step: WorkflowStep, spec: WorkflowSpec, namespace: str) -> Work | None:
+    """Compiles the task that a step hands to an executor, or returns None for a step that has none."""
     data = c.decoded(f"{path}.input", step.input_json)
     value = c.template(f"{path}.input", data)
     if step.job is not None and step.batch is not None:
@@ -113,30 +116,34 @@ def _work(c: Checker, path: str, step: WorkflowStep, spec: WorkflowSpec, namespa
     if step.ai is not None:
         return builtin_steps.ai_work(c, f"{path}.ai", step.ai, spec, namespace)
     if (form := step.form) is not None:
-        assignee = _person(c, f"{path}.form.assignee", form.assignee) if form.assignee else None
-        candidates = _people(c, f"{path}.form.candidates", form.candidates)
-        return _human(c, path, "form", form.title or step.name, data, assignee=assignee, candidates=candidates)
+        assignee = _compile_principal(c, f"{path}.form.assignee", form.assignee) if form.assignee else None
+        candidates = _compile_principals(c, f"{path}.form.candidates", form.candidates)
+        return _compile_human_task(
+            c, path, "form", form.title or step.name, data, assignee=assignee, candidates=candidates
+        )
     if (approval := step.approval) is not None:
-        candidates = _people(c, f"{path}.approval.approvers", approval.approvers)
+        candidates = _compile_principals(c, f"{path}.approval.approvers", approval.approvers)
         if approval.answer_by_link and not approval.notify:
             c.report(f"{path}.approval.answerByLink", "no notification would carry the link", "add an entry to notify")
         headers = {ANSWER_BY_LINK: "true"} if approval.answer_by_link else {}
-        return _human(c, path, "approval", approval.title or step.name, data, candidates=candidates, headers=headers)
+        return _compile_human_task(
+            c, path, "approval", approval.title or step.name, data, candidates=candidates, headers=headers
+        )
     return None
 
 
-def _human(c: Checker, path: str, task_type: str, title: str, data: Any, **fields: Any) -> Work:
+def _compile_human_task(c: Checker, path: str, task_type: str, title: str, data: Any, **fields: Any) -> Work:
     c.template(f"{path}.{task_type}.title", title)
     return Work(Executor.HUMAN, c.assembled(task_type), c.assembled({"title": title, "input": data}), **fields)
 
 
-def _people(c: Checker, path: str, names: Sequence[str]) -> tuple[Value, ...]:
+def _compile_principals(c: Checker, path: str, names: Sequence[str]) -> tuple[Value, ...]:
     if len(names) > limits.CANDIDATES_MAX:
         c.report(path, f"{len(names)} entries are too many", f"name at most {limits.CANDIDATES_MAX}, or a group")
-    return tuple(_person(c, f"{path}[{index}]", name) for index, name in enumerate(names))
+    return tuple(_compile_principal(c, f"{path}[{index}]", name) for index, name in enumerate(names))
 
 
-def _person(c: Checker, path: str, name: str) -> Value:
+def _compile_principal(c: Checker, path: str, name: str) -> Value:
     if not templates.has_expression(name) and not _PRINCIPAL.fullmatch(name):
         c.report(path, f"{name[:70]!r} is neither a user nor a group", "write user/NAME or group/NAME")
         return c.assembled(name)

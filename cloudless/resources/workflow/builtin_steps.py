@@ -50,11 +50,11 @@ def http_work(c: Checker, path: str, step: HttpStep) -> Work:
         _check_header(c, f"{path}.headers.{name}", name, seen)
         c.template(f"{path}.headers.{name}", value)
     secrets: dict[str, str] = {}
-    for index, each in enumerate(step.secret_headers):
+    for index, header in enumerate(step.secret_headers):
         here = f"{path}.secretHeaders[{index}]"
-        _check_header(c, f"{here}.name", each.name, seen)
+        _check_header(c, f"{here}.name", header.name, seen)
         secrets |= _secret(
-            c, f"{here}.secretKeyRef", f"header:{each.name}", each.secret_key_ref or SecretKeyReference()
+            c, f"{here}.secretKeyRef", f"header:{header.name}", header.secret_key_ref or SecretKeyReference()
         )
     if secrets and step.url.startswith(templates.OPEN):
         what = "an expression would choose the server that gets the secret"
@@ -66,14 +66,14 @@ def http_work(c: Checker, path: str, step: HttpStep) -> Work:
         "url": _url_template(c, f"{path}.url", step.url),
         "headers": dict(step.headers),
         "body": body,
-        "secretPrefixes": {each.name: templates.escape(each.prefix) for each in step.secret_headers},
+        "secretPrefixes": {header.name: templates.escape(header.prefix) for header in step.secret_headers},
         "acceptStatus": [c.within(f"{path}.acceptStatus", status, 100, 599) for status in step.accept_status],
     }
-    return _work(c, "http", values, secrets)
+    return _builtin_work(c, "http", values, secrets)
 
 
 def ai_work(c: Checker, path: str, step: AiStep, spec: WorkflowSpec, namespace: str) -> Work:
-    provider = next((each for each in spec.providers if each.name == step.provider), None)
+    provider = next((declared for declared in spec.providers if declared.name == step.provider), None)
     if provider is None:
         c.violations += validate_name(step.provider, f"{path}.provider")
         provider = _undeclared(step.provider, namespace)
@@ -100,11 +100,11 @@ def ai_work(c: Checker, path: str, step: AiStep, spec: WorkflowSpec, namespace: 
         "temperature": float(valid[0]) if valid else None,
         "maxTokens": c.within(f"{path}.maxTokens", step.max_tokens, 0, 10_000_000) or None,
     }
-    return _work(c, "ai", values, _slot("apiKey", provider.api_key))
+    return _builtin_work(c, "ai", values, _slot("apiKey", provider.api_key))
 
 
 def inference_nodes(c: Checker, spec: WorkflowSpec) -> list[Node]:
-    """An entry node for each provider, for direct inference. It also checks the providers and the prompts."""
+    """Returns an entry node for each provider, for direct inference. It also checks the providers and the prompts."""
     names, versions = {MOCK}, set()
     if len(spec.providers) > PROVIDERS_MAX:
         c.report("spec.providers", f"{len(spec.providers)} providers are too many", f"use at most {PROVIDERS_MAX}")
@@ -129,40 +129,53 @@ def inference_nodes(c: Checker, spec: WorkflowSpec) -> list[Node]:
             c.report(f"{here}.text", "the prompt has no text", "write the user message")
         c.template(here, {"text": prompt.text, "system": prompt.system})
     nodes = []
-    for each in (*spec.providers, WorkflowProvider(MOCK)):
-        work = _work(c, "ai", {"provider": _provider(each), "request": "${{ input }}"}, _slot("apiKey", each.api_key))
+    for entry in (*spec.providers, WorkflowProvider(MOCK)):
+        work = _builtin_work(
+            c, "ai", {"provider": _provider(entry), "request": "${{ input }}"}, _slot("apiKey", entry.api_key)
+        )
         nodes.append(
             Node(
-                f"infer:{each.name}", Kind.WORK, element="ai", hidden=True, work=work, timeout_ms=_INFERENCE_TIMEOUT_MS
+                f"infer:{entry.name}", Kind.WORK, element="ai", hidden=True, work=work, timeout_ms=_INFERENCE_TIMEOUT_MS
             )
         )
     return nodes
 
 
-def notification_node(c: Checker, path: str, each: StepNotification, spec: WorkflowSpec, node_id: str) -> Node:
-    target = c.one_of(path, channel=each.channel, webhook=each.webhook, webhookFrom=each.webhook_from, mail=each.mail)
-    c.template(f"{path}.message", each.message)
-    values: dict[str, Any] = {**_FACTS, "message": each.message}
+def notification_node(c: Checker, path: str, notification: StepNotification, spec: WorkflowSpec, node_id: str) -> Node:
+    target = c.one_of(
+        path,
+        channel=notification.channel,
+        webhook=notification.webhook,
+        webhookFrom=notification.webhook_from,
+        mail=notification.mail,
+    )
+    c.template(f"{path}.message", notification.message)
+    values: dict[str, Any] = {**_FACTS, "message": notification.message}
     if target == "channel":
-        if not is_dns_label(each.channel):
+        if not is_dns_label(notification.channel):
             c.report(f"{path}.channel", "this is not the name of a channel", "see `cloudlessctl notify list`")
-        return _hook(node_id, "notify", _work(c, CHANNEL_TASK, values | {"channel": _literal(each.channel)}, {}))
-    secrets = _secret(c, f"{path}.webhookFrom", "url", each.webhook_from)
+        return _hook(
+            node_id, "notify", _builtin_work(c, CHANNEL_TASK, values | {"channel": _literal(notification.channel)}, {})
+        )
+    secrets = _secret(c, f"{path}.webhookFrom", "url", notification.webhook_from)
     if target != "mail":
-        values["webhook"] = {"url": _url_template(c, f"{path}.webhook", each.webhook) if each.webhook else ""}
+        values["webhook"] = {
+            "url": _url_template(c, f"{path}.webhook", notification.webhook) if notification.webhook else ""
+        }
     elif spec.mail is None:
         c.report(f"{path}.mail", "the workflow names no mail server", "set spec.mail")
     else:
-        for index, address in enumerate(each.mail):
+        for index, address in enumerate(notification.mail):
             c.template(f"{path}.mail[{index}]", address)
             if not templates.has_expression(address):
                 _check_address(c, f"{path}.mail[{index}]", address)
-        values["mail"] = {**_literal(mail_server(c, spec)), "to": list(each.mail)}
+        values["mail"] = {**_literal(mail_server(c, spec)), "to": list(notification.mail)}
         secrets = _slot("password", spec.mail.password)
-    return _hook(node_id, "notify", _work(c, "notify", values, secrets))
+    return _hook(node_id, "notify", _builtin_work(c, "notify", values, secrets))
 
 
 def mail_server(c: Checker, spec: WorkflowSpec) -> dict[str, Any]:
+    """Checks `spec.mail` and returns the server's settings for a task, or {} if it is missing or invalid."""
     if (mail := spec.mail) is None:
         return {}
     _check_address(c, "spec.mail.sender", mail.sender)
@@ -182,38 +195,41 @@ def lineage_node(c: Checker, spec: WorkflowSpec, namespace: str) -> Node | None:
     _check_url(c, "spec.lineage.url", lineage.url)
     values = {**_FACTS, **_literal({"url": lineage.url, "namespace": lineage.namespace or namespace})}
     secrets = _secret(c, "spec.lineage.apiKey", "apiKey", lineage.api_key)
-    return _hook(":lineage", "lineage", _work(c, "lineage", values, secrets))
+    return _hook(":lineage", "lineage", _builtin_work(c, "lineage", values, secrets))
 
 
-def _work(c: Checker, task_type: str, values: Mapping[str, object], secrets: Mapping[str, str]) -> Work:
+def _builtin_work(c: Checker, task_type: str, values: Mapping[str, object], secrets: Mapping[str, str]) -> Work:
     return Work(Executor.BUILTIN, c.assembled(task_type), c.assembled(values), secrets)
 
 
 def _hook(node_id: str, element: str, work: Work) -> Node:
-    """It has no timeout, which would also run while the built-in worker starts."""
+    """Returns the hidden node of a hook. It has no timeout, which would also run while the built-in worker starts."""
     return Node(node_id, Kind.WORK, element=element, hidden=True, work=work, retry=_HOOK_RETRY)
 
 
 def _undeclared(name: str, namespace: str) -> WorkflowProvider:
-    """The full name of the service: a resolver could find a short one outside the fabric."""
+    """Returns the provider for a name that the spec does not declare: the mock, or that Service of the namespace. The
+    URL has the full name, because a resolver could find a short one outside the fabric."""
     return WorkflowProvider(name, "" if name == MOCK else f"http://{name}.{namespace}.{service.DOMAIN}/v1")
 
 
 def _provider(provider: WorkflowProvider, model: str = "") -> object:
+    """Returns the provider's settings as they appear in the input of an ai task."""
     if provider.name == MOCK:
         return {"name": MOCK, "type": MOCK, "mode": model or mock_ai.GOOD}
     return _literal({"name": provider.name, "type": "openai", "url": provider.url, "model": model or provider.model})
 
 
 def _prompt(c: Checker, path: str, wanted: PromptReference, spec: WorkflowSpec) -> WorkflowPrompt:
-    found = [each for each in spec.prompts if each.name == wanted.name and wanted.version in (0, each.version)]
+    """Returns the prompt that a reference names, in its highest version by default, and reports a missing one."""
+    found = [prompt for prompt in spec.prompts if prompt.name == wanted.name and wanted.version in (0, prompt.version)]
     if not found:
         c.report(path, "spec.prompts has no such name and version", "add the prompt, or correct the reference")
-    return max(found, key=lambda each: each.version, default=WorkflowPrompt())
+    return max(found, key=lambda prompt: prompt.version, default=WorkflowPrompt())
 
 
 def _literal(value: Any) -> Any:
-    """The template that gives exactly this value."""
+    """Returns the template that gives exactly this value."""
     if isinstance(value, dict):
         return {key: _literal(item) for key, item in value.items()}
     if isinstance(value, list):
@@ -222,10 +238,12 @@ def _literal(value: Any) -> Any:
 
 
 def _slot(purpose: str, secret: SecretKeyReference | None) -> dict[str, str]:
+    """Returns the entry of `Work.headers` that names a secret for this purpose, or {} without a secret."""
     return {} if secret is None else {f"secret:{purpose}": f"{secret.name}/{secret.key}"}
 
 
 def _secret(c: Checker, path: str, purpose: str, secret: SecretKeyReference | None) -> dict[str, str]:
+    """Checks a reference to a secret, and returns its entry for `Work.headers`."""
     if secret is not None:
         if not re.fullmatch(r"[a-z0-9][a-z0-9.-]{0,252}", secret.name):
             c.report(f"{path}.name", "this is not the name of a secret", "name a secret of the workflow's namespace")
@@ -264,7 +282,8 @@ def _url_template(c: Checker, path: str, text: str) -> str:
 
 
 def _check_url(c: Checker, path: str, text: str, schemes: tuple[str, ...] = ("http", "https")) -> bool:
-    """The message does not quote the URL, which may hold a credential."""
+    """Reports an invalid URL and returns whether it is valid. The message omits the URL, which may hold a
+    credential."""
     try:
         url = urlsplit(text)
         valid = url.scheme in schemes and bool(url.hostname) and url.port != 0 and text.isprintable()
@@ -272,7 +291,9 @@ def _check_url(c: Checker, path: str, text: str, schemes: tuple[str, ...] = ("ht
         valid = False
     if not valid or templates.has_expression(text):
         c.report(
-            path, "this is not a valid URL", f"write one that begins with {' or '.join(s + '://' for s in schemes)}"
+            path,
+            "this is not a valid URL",
+            f"write one that begins with {' or '.join(scheme + '://' for scheme in schemes)}",
         )
         return False
     if url.password is not None:

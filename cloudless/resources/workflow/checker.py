@@ -22,14 +22,17 @@ NULL: Final = Value(Language.JSON, json_values.NULL)
 
 
 class TooLarge(Exception):
-    """A limit ends the compilation."""
+    """Ends a compilation that has exceeded a limit."""
 
     def __init__(self, path: str, message: str) -> None:
         self.path, self.message = path, message
 
 
 class Checker:
-    """Paths are spelled as in the manifest. After a violation, a method returns a placeholder."""
+    """Compiles the values of a spec, and collects violations and warnings.
+
+    Paths are spelled as in the manifest. After a violation, a method returns a placeholder.
+    """
 
     def __init__(self) -> None:
         self.violations: list[Violation] = []
@@ -42,6 +45,8 @@ class Checker:
         self.violations.append(Violation(path, message, remedy))
 
     def checked(self, path: str, value: Value) -> Value:
+        """Checks an expression, records what it refers to, and returns it, or null if it is invalid. Raises
+        TooLarge."""
         self._checked_chars += len(value.text) + len(path) // 8  # the path is kept with its references
         if self._checked_chars > GRAPH_BYTES_MAX:
             raise TooLarge(path, f"the compiled workflow is larger than {GRAPH_BYTES_MAX // 2**20} MiB")
@@ -53,7 +58,7 @@ class Checker:
         return value
 
     def template(self, path: str, value: object) -> Value:
-        """A JSON value whose strings may contain `${{ }}`. An error names the string's own path."""
+        """Compiles a JSON value whose strings may contain `${{ }}`. An error names the string's own path."""
         before = len(self.violations)
         for here, text in _strings(path, value):
             if templates.has_expression(text):
@@ -61,7 +66,7 @@ class Checker:
         return evaluation.value_of(value) if len(self.violations) == before else NULL
 
     def assembled(self, value: object) -> Value:
-        """A template whose parts have been checked."""
+        """Compiles a template whose parts have been checked, or returns null after any violation."""
         return NULL if self.violations else evaluation.value_of(value)
 
     def duration(self, path: str, value_ms: int) -> int:
@@ -69,7 +74,7 @@ class Checker:
         return value_ms
 
     def decoded(self, path: str, text: str) -> Any:
-        """The value of a `*_json` field; None if it is not set."""
+        """Returns the value of a `*_json` field, or None if it is not set or not valid."""
         try:
             return json_values.decode(json_values.canonical(text, "the value"))
         except InvalidArgument as error:
@@ -77,18 +82,18 @@ class Checker:
             return None
 
     def json(self, path: str, text: str) -> Value:
-        """A `*_json` field as a template."""
+        """Compiles a `*_json` field as a template."""
         return self.template(path, self.decoded(path, text))
 
     def condition(self, path: str, text: str) -> Value | None:
-        """CEL, with or without `${{ }}` around it. None if the text is empty."""
+        """Compiles a CEL condition, with or without `${{ }}` around it. Returns None if the text is empty."""
         text = text.strip()
         if text.startswith("${{") and text.endswith("}}") and "${{" not in text[3:]:
             return self.checked(path, Value(Language.CEL, text[3:-2].strip()))
         return self.checked(path, Value(Language.CEL, text)) if text else None
 
     def schema(self, path: str, text: str) -> str:
-        """A `*_json` field that holds a JSON Schema, as canonical text; empty if it is not set."""
+        """Checks the JSON Schema in a `*_json` field and returns it as canonical text, or "" if it is not set."""
         if (value := self.decoded(path, text)) is None:
             return ""
         try:
@@ -98,7 +103,7 @@ class Checker:
             return ""
 
     def name(self, path: str, text: str, what: str) -> Value:
-        """A template for short text that is required, such as a task type."""
+        """Compiles the template for a short text that is required, such as a task type."""
         if not text:
             self.report(path, f"{what} is missing", "name it")
         elif not templates.has_expression(text):
@@ -106,7 +111,7 @@ class Checker:
         return self.template(path, text)
 
     def literal(self, path: str, text: str, what: str) -> str:
-        """Short text that is not a template."""
+        """Returns the text, and reports it unless it is short, printable and free of expressions."""
         if not 0 < len(text) <= limits.NAME_CHARS_MAX or not text.isprintable():
             self.report(path, f"{what} is not valid", f"use 1 to {limits.NAME_CHARS_MAX} printable characters")
         elif templates.has_expression(text):
@@ -122,7 +127,7 @@ class Checker:
         return self.template(path, text)
 
     def one_of(self, path: str, **fields: object) -> str:
-        """The key of the one field that is set; empty after a violation."""
+        """Returns the key of the one field that is set. Otherwise it reports a violation and returns ""."""
         found = [key for key, value in fields.items() if value]
         if len(found) == 1:
             return found[0]
@@ -133,12 +138,14 @@ class Checker:
         return ""
 
     def within(self, path: str, value: int, low: int, high: int) -> int:
+        """Returns the value, and reports a violation unless it is from `low` to `high`."""
         if not low <= value <= high:
             self.report(path, f"{value} is out of range", f"use {low} to {high}")
         return value
 
 
 def _strings(path: str, value: object) -> Iterable[tuple[str, str]]:
+    """Yields the path and text of each string within a JSON value."""
     if isinstance(value, str):
         yield path, value
     elif isinstance(value, dict):

@@ -38,7 +38,7 @@ _VIOLATIONS_MAX: Final = 100
 
 @dataclass(frozen=True, slots=True)
 class Compiled:
-    """`definition` is None if there are violations. Warnings are about a definition that can run."""
+    """Holds a compilation's result. `definition` is None if there are violations; warnings do not prevent one."""
 
     definition: Definition | None
     violations: tuple[Violation, ...] = ()
@@ -49,7 +49,7 @@ def compile_workflow(metadata: Metadata, spec: WorkflowSpec) -> Compiled:
     c, definition = Checker(), None
     c.violations += validate_metadata(metadata)
     try:
-        definition = _definition(c, spec, defaults.metadata_of(metadata).namespace)
+        definition = _compile_definition(c, spec, defaults.metadata_of(metadata).namespace)
     except TooLarge as error:
         c.report(error.path, error.message, "split it into workflows that call each other")
     except OverBudget as error:
@@ -59,7 +59,7 @@ def compile_workflow(metadata: Metadata, spec: WorkflowSpec) -> Compiled:
     return Compiled(None if violations else definition, violations, tuple(c.warnings))
 
 
-def _definition(c: Checker, spec: WorkflowSpec, namespace: str) -> Definition | None:
+def _compile_definition(c: Checker, spec: WorkflowSpec, namespace: str) -> Definition | None:
     source = c.one_of("spec", steps=spec.steps, bpmn=spec.bpmn)
     if not source:
         return None
@@ -112,13 +112,14 @@ def _definition(c: Checker, spec: WorkflowSpec, namespace: str) -> Definition | 
 
 
 def _process(c: Checker, spec: WorkflowSpec, bpmn: WorkflowBpmn) -> Definition | None:
+    """Compiles a workflow's BPMN process and checks its forms, or returns None if the process is refused."""
     from cloudless.resources.workflow.bpmn import document, files, process  # only BPMN needs an XML parser
 
     on_error = OnError.FAIL if spec.on_error is WorkflowOnError.FAIL else OnError.INCIDENT
     compiled = process.compile_process(bpmn.xml, bpmn.process_id, bpmn.forms, on_error, bpmn.decisions)
     c.warnings += map(str, compiled.warnings)
-    for each in compiled.refusals:
-        c.report("spec.bpmn.xml", each.located, each.remedy)
+    for refusal in compiled.refusals:
+        c.report("spec.bpmn.xml", refusal.located, refusal.remedy)
     for form_id, text in sorted(bpmn.forms.items()):
         try:
             files.read_form(text)
@@ -152,6 +153,7 @@ def _check_settings(c: Checker, spec: WorkflowSpec) -> None:
 
 
 def _freshness(c: Checker, spec: WorkflowSpec, nodes: Sequence[Node]) -> dict[str, int]:
+    """Checks `spec.freshness`, and returns the maximum age of each dataset in milliseconds."""
     datasets = {name for node in nodes for name in (*node.reads, *node.writes)}
     if len(datasets) > DATASETS_MAX:
         c.report("spec.steps", f"the steps name {len(datasets)} datasets", f"name at most {DATASETS_MAX}")

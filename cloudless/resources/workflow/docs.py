@@ -1,4 +1,4 @@
-"""The descriptions of workflow fields, for `cloudlessctl explain`."""
+"""Describes the fields of workflows, for `cloudlessctl explain`."""
 
 from __future__ import annotations
 

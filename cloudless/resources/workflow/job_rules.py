@@ -24,7 +24,7 @@ _VARIABLE: Final = re.compile(r"\$\$|\$\(([^()]+)\)")
 
 
 def job_work(c: Checker, path: str, job: WorkloadSpec, step_input: object) -> Work:
-    """`step_input` is a template that has been checked."""
+    """Validates a step's job and compiles its work. `step_input` is a template that has been checked."""
     before = len(c.violations)
     refused = {
         "type": (job.type not in (None, WorkloadType.JOB), "a step always runs a job"),
@@ -38,10 +38,10 @@ def job_work(c: Checker, path: str, job: WorkloadSpec, step_input: object) -> Wo
     for key, (stated, instead) in refused.items():
         if stated:
             c.report(f"{path}.{key}", f"a job step has no {key}", f"remove it; {instead}")
-    for index in (index for index, each in enumerate(job.volumes) if each.name == step_jobs.VOLUME):
+    for index in (index for index, volume in enumerate(job.volumes) if volume.name == step_jobs.VOLUME):
         c.report(f"{path}.volumes[{index}].name", "this name is reserved for the step's directory", "choose another")
     for here, container in containers_by_path(job):
-        for index in (index for index, each in enumerate(container.env) if each.name in step_jobs.VARIABLES):
+        for index in (index for index, variable in enumerate(container.env) if variable.name in step_jobs.VARIABLES):
             c.report(
                 f"{path}{here.removeprefix('spec')}.env[{index}].name", "the engine sets this variable", "remove it"
             )
@@ -57,44 +57,45 @@ def job_work(c: Checker, path: str, job: WorkloadSpec, step_input: object) -> Wo
             c.report(path + violation.path.removeprefix("spec"), violation.message, violation.remedy)
     values: dict[str, Any] = {"input": step_input}
     for key, containers in (("containers", job.containers), ("initContainers", job.init_containers)):
-        values[key] = [_values(c, f"{path}.{key}[{index}]", each) for index, each in enumerate(containers)]
+        values[key] = [_values(c, f"{path}.{key}[{index}]", member) for index, member in enumerate(containers)]
     return Work(Executor.JOB, input=c.assembled(values))
 
 
 def batch_work(c: Checker, path: str, step: WorkflowStep) -> Work:
-    """The containers of a batch step outlive its items, so nothing in them depends on a run."""
-    job, each = step.job, step.batch
+    """Validates and compiles a batch step. Its containers outlive its items, so nothing in them depends on a run."""
+    job, batch = step.job, step.batch
     assert job is not None
-    assert each is not None
+    assert batch is not None
     refused = {
         "timeout": (step.timeout_ms, "use batch.timeout"),
         "onLost": (step.on_lost, "use batch.atMostOnce"),
         "input": (step.input_json, "the command gets the item"),
         "files": (step.files, "use a job step without batch"),
         "sensor": (step.sensor, "use a job step without batch"),
-        "retry": (each.at_most_once and step.retry and step.retry.max_retries, "or remove batch.atMostOnce"),
+        "retry": (batch.at_most_once and step.retry and step.retry.max_retries, "or remove batch.atMostOnce"),
     }
     for key, (stated, instead) in refused.items():
         if stated:
             c.report(f"{path}.{key}", f"this batch step has no {key}", f"remove it; {instead}")
     if step.for_each is None:
         c.report(f"{path}.batch", "a batch step requires forEach", "add forEach with its items")
-    if len(job.containers) != 1 or any(one.module for one in job.containers):
+    if len(job.containers) != 1 or any(container.module for container in job.containers):
         c.report(f"{path}.job.containers", "a batch step has one container, with an image or a process")
     for here, text in _texts(job, ""):
         if templates.has_expression(text):
             c.report(f"{path}.job{here}", "the job of a batch step cannot contain an expression", "use batch.command")
-    for key, message, remedy in batches.violations(each):
+    for key, message, remedy in batches.violations(batch):
         c.report(f"{path}.batch.{key}", message, remedy)
     job_work(c, f"{path}.job", job, None)
     return Work(Executor.BATCH, input=c.assembled("${{ item }}"))
 
 
 def _values(c: Checker, path: str, container: Container) -> dict[str, object]:
+    """Returns a container's templated command, arguments and variables, and reports expressions within scripts."""
     filled: set[str] = set()
-    for each in container.env:  # a value may hold earlier ones
-        if templates.has_expression(each.value) or not filled.isdisjoint(_VARIABLE.findall(each.value)):
-            filled.add(each.name)
+    for variable in container.env:  # a value may hold earlier ones
+        if templates.has_expression(variable.value) or not filled.isdisjoint(_VARIABLE.findall(variable.value)):
+            filled.add(variable.name)
     words = (*container.command, *container.args)
     for index, _ in scripts(words if container.command else ("sh", *words)):  # the image's entry point may be a shell
         index -= not container.command
@@ -108,14 +109,17 @@ def _values(c: Checker, path: str, container: Container) -> dict[str, object]:
         ):
             what = f"$({names[0]}) is replaced before the script runs, which would let its value run as code"
             c.report(here, what, f'write "${names[0]}"')
-    counts = Counter(each.name for each in container.env)
-    for name in sorted({each.name for each in container.env if "${{" in each.value and counts[each.name] > 1}):
+    counts = Counter(variable.name for variable in container.env)
+    for name in sorted(
+        {variable.name for variable in container.env if "${{" in variable.value and counts[variable.name] > 1}
+    ):
         c.report(f"{path}.env", f"{name[:70]!r} has an expression and is set twice", "rename one of the two")
-    env = {each.name: each.value for each in container.env if "${{" in each.value}
+    env = {variable.name: variable.value for variable in container.env if "${{" in variable.value}
     return {"command": list(container.command), "args": list(container.args), "env": env}
 
 
 def _texts(value: object, path: str) -> Iterator[tuple[str, str]]:
+    """Yields the manifest path and text of each string within a spec."""
     if isinstance(value, str):
         yield path, value
     elif isinstance(value, tuple):

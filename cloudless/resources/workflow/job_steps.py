@@ -1,4 +1,4 @@
-"""Job steps: which parts of their WorkloadSpec are templates, and how an attempt's values fill them."""
+"""Finds a workflow's steps, and fills the templates of a job step's WorkloadSpec with an attempt's values."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from cloudless.workflow.engine.values import json_values
 def walk(
     steps: Sequence[WorkflowStep], path: str = "spec", scope: str = "", key: str = "steps"
 ) -> Iterator[tuple[str, str, WorkflowStep]]:
-    """The path, the node id and the step, for all steps and nested steps."""
+    """Yields the path, the node id and the step, for all steps and nested steps."""
     for index, step in enumerate(steps):
         here, node = f"{path}.{key}[{index}]", f"{scope}.{step.name}" if scope else step.name
         yield here, node, step
@@ -22,21 +22,21 @@ def walk(
 
 
 def all_steps(spec: WorkflowSpec) -> Iterator[tuple[str, str, WorkflowStep]]:
-    """As `walk`, with the exit steps."""
+    """Yields the path, the node id and the step for all of a workflow's steps, including nested and exit steps."""
     yield from walk(spec.steps)
     yield from walk(spec.on_exit, key="onExit")
 
 
 def find_step(spec: WorkflowSpec, node: str) -> WorkflowStep:
-    """The step of a node. Raises KeyError."""
+    """Returns the step of a graph node. Raises KeyError."""
     step = WorkflowStep(steps=spec.steps + spec.on_exit)
     for name in node.split("."):
-        step = {each.name: each for each in step.steps}[name]
+        step = {inner.name: inner for inner in step.steps}[name]
     return step
 
 
 def filled(job: WorkloadSpec, task_input: Mapping[str, Any]) -> WorkloadSpec:
-    """The job with the values of its templates. A value that is not text becomes JSON."""
+    """Returns the job with the values of its templates. A value that is not text becomes JSON."""
     return replace(
         job,
         containers=tuple(map(_filled, job.containers, task_input["containers"])),
@@ -50,9 +50,10 @@ def _filled(container: Container, values: Mapping[str, Any]) -> Container:
         container,
         command=tuple(map(_text, values["command"])),
         args=tuple(map(_text, values["args"])),
-        env=tuple(replace(each, value=_text(env[each.name])) if each.name in env else each for each in container.env),
+        env=tuple(replace(var, value=_text(env[var.name])) if var.name in env else var for var in container.env),
     )
 
 
 def _text(value: object) -> str:
+    """Returns a string as it is, and any other value as JSON."""
     return value if isinstance(value, str) else json_values.encode(value)

@@ -1,4 +1,4 @@
-"""Workflow manifests."""
+"""Defines the manifest of the Workflow kind."""
 
 from __future__ import annotations
 
@@ -29,4 +29,4 @@ class WorkflowManifest(Document):
 
         violations = compile_workflow(self.metadata, self.spec).violations
         # A client without those libraries leaves the check to the coordinator, which compiles every workflow.
-        return () if any(INSTALL_LIBRARIES in str(each) for each in violations) else violations
+        return () if any(INSTALL_LIBRARIES in str(violation) for violation in violations) else violations

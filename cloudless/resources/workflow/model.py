@@ -1,4 +1,4 @@
-"""Workflows. Each class has the fields of its message in workflow.proto; `docs` describes them.
+"""Defines workflows. Each class has the fields of its message in workflow.proto; `docs` describes them.
 
 A field named `*_json` holds canonical JSON text, or is empty if it is not set.
 """
@@ -96,7 +96,7 @@ class WorkflowStart:
 
 @quick_frozen
 class WorkflowProvider:
-    """An OpenAI-compatible server."""
+    """Describes an OpenAI-compatible server."""
 
     name: str = ""
     url: str = ""
@@ -106,7 +106,7 @@ class WorkflowProvider:
 
 @quick_frozen
 class WorkflowPrompt:
-    """One version of a prompt. Both texts are templates."""
+    """Holds one version of a prompt. Both texts are templates."""
 
     name: str = ""
     version: int = 0
@@ -116,7 +116,7 @@ class WorkflowPrompt:
 
 @quick_frozen
 class WorkflowMail:
-    """The SMTP server for notifications."""
+    """Describes the SMTP server for notifications."""
 
     url: str = ""
     sender: str = ""
@@ -126,7 +126,7 @@ class WorkflowMail:
 
 @quick_frozen
 class WorkflowLineage:
-    """The receiver of OpenLineage events."""
+    """Describes the receiver of OpenLineage events."""
 
     url: str = ""
     namespace: str = ""
@@ -143,7 +143,7 @@ class WorkflowBpmn:
 
 @quick_frozen
 class WorkerStep:
-    """A task for an external program, which polls for its type."""
+    """Offers a task to an external program, which polls for its type."""
 
     type: str = ""
     headers: Mapping[str, str] = dataclasses.field(default_factory=dict)
@@ -151,7 +151,7 @@ class WorkerStep:
 
 @quick_frozen
 class SecretHeader:
-    """An HTTP header whose value comes from a secret."""
+    """Sets an HTTP header whose value comes from a secret."""
 
     name: str = ""
     prefix: str = ""
@@ -160,7 +160,7 @@ class SecretHeader:
 
 @quick_frozen
 class HttpStep:
-    """An HTTP request. Its output has status, headers and body."""
+    """Sends an HTTP request. Its output has status, headers and body."""
 
     method: str = ""
     url: str = ""
@@ -192,7 +192,7 @@ class PublishStep:
 
 @quick_frozen
 class StepNotification:
-    """A message about a task or a failure. Exactly one of `channel`, `webhook`, `webhook_from` and `mail` is set."""
+    """Reports a task or a failure. Exactly one of `channel`, `webhook`, `webhook_from` and `mail` is set."""
 
     webhook: str = ""
     webhook_from: SecretKeyReference | None = None
@@ -203,7 +203,7 @@ class StepNotification:
 
 @quick_frozen
 class FormStep:
-    """A task for a user, whose answer is the output."""
+    """Gives a user a task, whose answer is the output."""
 
     title: str = ""
     schema_json: str = quantity("json", key="schema", default="")
@@ -214,7 +214,7 @@ class FormStep:
 
 @quick_frozen
 class ApprovalStep:
-    """A decision by a user. Its output has approved, comment and by."""
+    """Asks a user for a decision. Its output has approved, comment and by."""
 
     title: str = ""
     approvers: tuple[str, ...] = quantity("names", key="approvers", default=())
@@ -230,7 +230,7 @@ class PromptReference:
 
 @quick_frozen
 class AiStep:
-    """A chat completion. Exactly one of `prompt` and `prompt_ref` is set."""
+    """Requests a chat completion. Exactly one of `prompt` and `prompt_ref` is set."""
 
     provider: str = ""
     model: str = ""
@@ -251,7 +251,7 @@ class CallStep:
 
 @quick_frozen
 class SwitchCase:
-    """A branch. The first whose condition holds is taken."""
+    """Is one branch of a switch. The first whose condition holds is taken."""
 
     when: str = quantity("expression", key="when", default="")
     next: str = ""
@@ -307,7 +307,7 @@ class StepCatch:
 
 @quick_frozen
 class StepInterrupt:
-    """A time or message that interrupts the step. Exactly one of `after`, `until`, `every` and `message` is set."""
+    """Interrupts the step at a time or on a message. Exactly one of `after`, `until`, `every`, `message` is set."""
 
     after: str = ""
     until: str = ""
@@ -337,7 +337,7 @@ class StepCheck:
 
 @quick_frozen
 class WorkflowStep:
-    """A step. Exactly one of the fields from `job` to `steps` is set."""
+    """Describes a step. Exactly one of the fields from `job` to `steps` is set."""
 
     name: str = ""
     needs: tuple[str, ...] = quantity("names", key="needs", default=())
@@ -385,7 +385,7 @@ class WorkflowStep:
 
 @quick_frozen
 class WorkflowSpec:
-    """A workflow. Exactly one of `steps` and `bpmn` is set."""
+    """Describes a workflow. Exactly one of `steps` and `bpmn` is set."""
 
     description: str = ""
     schedule: WorkflowSchedule | None = None
@@ -419,7 +419,7 @@ class WorkflowSpec:
 
 @quick_frozen
 class Workflow:
-    """As the API returns it. `version` is the uid of its current version, and `generation` counts its versions."""
+    """Is a workflow as the API returns it. `version` is its current version's uid; `generation` counts versions."""
 
     metadata: Metadata = Metadata()
     spec: WorkflowSpec = WorkflowSpec()

@@ -1,4 +1,4 @@
-"""The order within one list of steps: by `needs`, which must be acyclic, or by `next`, which may loop."""
+"""Checks the order within one list of steps: by `needs`, which must be acyclic, or by `next`, which may loop."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ _SUGGESTIONS_MAX: Final = 20  # each compares all names
 
 
 class Ordering:
-    """Creating one reports what is wrong with the order. `path` is that of the list's owner."""
+    """Holds the order of a list of steps, and reports its errors when created. `path` is that of the list's owner."""
 
     def __init__(self, c: Checker, path: str, steps: Sequence[WorkflowStep], key: str = "steps") -> None:
         self._c, self._path, self._steps = c, f"{path}.{key}", steps
@@ -37,9 +37,11 @@ class Ordering:
             self._check_next()
 
     def _at(self, index: int, field: str) -> str:
+        """Returns the manifest path of a field of the step at this index."""
         return f"{self._path}[{index}].{field}"
 
     def _known(self, path: str, name: str) -> bool:
+        """Returns whether the list has a step of this name, and reports a violation if not."""
         if name not in self.positions:
             self._c.report(path, f"this list has no step {name[:70]!r}", suggestion(self._c, name, self.positions))
         return name in self.positions
@@ -82,11 +84,11 @@ class Ordering:
         return self._steps[self.positions[name]]
 
     def may_read(self, reader: str, name: str) -> bool:
-        """Whether the step `name` can have ended before `reader` starts by design, not only by chance."""
+        """Returns whether the step `name` can have ended before `reader` starts by design, not only by chance."""
         return reader not in self._before or bool(self._before[reader] >> self.positions[name] & 1)
 
     def last_steps(self) -> list[str]:
-        """The steps that no other follows, except those without an output."""
+        """Returns the names of the steps that no other follows, except those without an output."""
         needed = {name for step in self._steps for name in step.needs}
         return [
             step.name
@@ -96,11 +98,15 @@ class Ordering:
 
 
 def targets(step: WorkflowStep) -> Iterator[tuple[str, str]]:
-    """The steps that may follow by `next`, each with the field that names it."""
+    """Yields the field and the name of each step that may follow by `next`."""
     yield from ((f"next[{index}]", name) for index, name in enumerate(step.next))
     yield from ((f"switch[{index}].next", case.next) for index, case in enumerate(step.switch))
-    yield from ((f"catch[{index}].next", each.next) for index, each in enumerate(step.catch) if each.next)
-    yield from ((f"interrupts[{index}].next", each.next) for index, each in enumerate(step.interrupts) if each.next)
+    yield from ((f"catch[{index}].next", catch.next) for index, catch in enumerate(step.catch) if catch.next)
+    yield from (
+        (f"interrupts[{index}].next", interrupt.next)
+        for index, interrupt in enumerate(step.interrupts)
+        if interrupt.next
+    )
 
 
 def suggestion(c: Checker, name: str, known: Iterable[str]) -> str:

@@ -48,7 +48,7 @@ _WITH_OUTPUT: Final = (*_TASKS, "wait", "set", "steps")
 _APPLIES_TO: Final[Mapping[str, tuple[str, Sequence[str]]]] = {
     "input_json": ("input", ("job", "worker", "call", "form", "approval")),
     "output_json": ("output", ("steps",)),
-    "output_schema_json": ("outputSchema", tuple(each for each in _WITH_OUTPUT if each not in ("form", "approval"))),
+    "output_schema_json": ("outputSchema", tuple(kind for kind in _WITH_OUTPUT if kind not in ("form", "approval"))),
     "checks": ("checks", _WITH_OUTPUT),
     "retry": ("retry", (*_TASKS, "wait", "steps")),
     "timeout_ms": ("timeout", (*_TASKS, "wait", "steps")),
@@ -71,7 +71,7 @@ _OUTSIDE_ITEMS: Final = re.compile(r"\.(when|forEach|catch|interrupts)\b")
 
 @dataclass(frozen=True, slots=True)
 class Place:
-    """A step, and the list that it is in."""
+    """Locates a step in the list that it is in."""
 
     ordering: Ordering
     step: WorkflowStep
@@ -79,7 +79,7 @@ class Place:
 
 
 class StepCompiler:
-    """`nodes` are those below the root."""
+    """Compiles steps to graph nodes. `nodes` collects those below the root."""
 
     def __init__(self, c: Checker, spec: WorkflowSpec, namespace: str, hooks: tuple[Hook, ...]) -> None:
         self.nodes: list[Node] = []
@@ -102,7 +102,7 @@ class StepCompiler:
         for index, step in enumerate(owner.steps):
             # Parallel branches meet at a join, and alternative ones pass it alone.
             join = Join.ACTIVE if incoming[step.name] > 1 else Join.ANY
-            self._step(f"{path}.{key}[{index}]", node_id, [*outer, Place(ordering, step, node_id)], join)
+            self._compile_step(f"{path}.{key}[{index}]", node_id, [*outer, Place(ordering, step, node_id)], join)
         if owner.output_json:
             result = c.json(f"{path}.output", owner.output_json)
             self.check_references(path, outer, ordering)
@@ -127,15 +127,18 @@ class StepCompiler:
         self.add(Node(EXIT, name="onExit", element="steps", timeout_ms=timeout_ms, **fields), position)
 
     def failure_hooks(self) -> tuple[Hook, ...]:
+        """Adds a node for each `onFailure` notification, and returns the hooks that start them."""
         hooks = []
-        for index, each in enumerate(self._spec.on_failure):
+        for index, notification in enumerate(self._spec.on_failure):
             hook_id = f"onFailure:{index}"
-            self.add(builtin_steps.notification_node(self._c, f"spec.onFailure[{index}]", each, self._spec, hook_id))
+            self.add(
+                builtin_steps.notification_node(self._c, f"spec.onFailure[{index}]", notification, self._spec, hook_id)
+            )
             hooks.append(Hook(("failed",), hook_id))
         self.check_references("spec", self._after_all, None)
         return tuple(hooks)
 
-    def _step(self, path: str, scope: str, places: Sequence[Place], join: Join) -> None:
+    def _compile_step(self, path: str, scope: str, places: Sequence[Place], join: Join) -> None:
         c, step = self._c, places[-1].step
         node_id, element = _id(scope, step.name), actions.type_of(c, path, step)
         position = len(self.nodes)
@@ -183,7 +186,7 @@ class StepCompiler:
             + (self._hooks if element in _TASKS or step.reads or step.writes else ()),
             **fields,
         )
-        self._interrupts(path, node, step)
+        self._add_interrupt_nodes(path, node, step)
         if self.check_references(path, places, None):
             node = replace(node, uses_previous=True)
         self.add(node, position)
@@ -197,6 +200,7 @@ class StepCompiler:
             raise TooLarge("spec.steps", f"the compiled workflow is larger than {GRAPH_BYTES_MAX // 2**20} MiB")
 
     def _files(self, path: str, places: Sequence[Place]) -> tuple[str, ...]:
+        """Checks the innermost step's `files`, and returns the node ids of the steps that it names."""
         c, names, found = self._c, places[-1].step.files, []
         if names and not self._spec.bucket:
             remedy = "set spec.bucket; `cloudlessctl bucket create NAME` makes one"
@@ -204,41 +208,42 @@ class StepCompiler:
         for index, name in enumerate(names):
             here = f"{path}.files[{index}]"
             self._check_step(here, name, places, own=False)
-            if place := next((each for each in reversed(places) if name in each.ordering.positions), None):
+            if place := next((outer for outer in reversed(places) if name in outer.ordering.positions), None):
                 found.append(_id(place.scope, name))
                 if not any(step.job for _, _, step in job_steps.walk([place.ordering.step(name)])):
                     c.report(here, f"step {name!r} runs no job, so it has no files", "pass its output as input")
         return tuple(dict.fromkeys(found))
 
     def _notifications(self, path: str, node_id: str, element: str, step: WorkflowStep) -> tuple[Hook, ...]:
+        """Adds a node for each notification of a form or an approval, and returns the hooks that start them."""
         hooks, task = [], step.form or step.approval
-        for index, each in enumerate(task.notify if task else ()):
+        for index, notification in enumerate(task.notify if task else ()):
             here, hook_id = f"{path}.{element}.notify[{index}]", f"{node_id}:notify{index}"
-            self.add(builtin_steps.notification_node(self._c, here, each, self._spec, hook_id))
+            self.add(builtin_steps.notification_node(self._c, here, notification, self._spec, hook_id))
             hooks.append(Hook(("offered",), hook_id))
         return tuple(hooks)
 
-    def _interrupts(self, path: str, host: Node, step: WorkflowStep) -> None:
+    def _add_interrupt_nodes(self, path: str, host: Node, step: WorkflowStep) -> None:
         c = self._c
-        for index, each in enumerate(step.interrupts):
+        for index, interrupt in enumerate(step.interrupts):
             here = f"{path}.interrupts[{index}]"
-            if each.every and not each.keep_running:
+            if interrupt.every and not interrupt.keep_running:
                 c.report(f"{here}.every", "an interrupt that ends the step cannot repeat", "use after, or keepRunning")
-            if each.keep_running and not each.next:
+            if interrupt.keep_running and not interrupt.next:
                 c.report(f"{here}.keepRunning", "the interrupt would do nothing", "name a step in next")
-            if each.next and each.code:
+            if interrupt.next and interrupt.code:
                 c.report(f"{here}.code", "next and code are mutually exclusive", "keep one of them")
             node = Node(
                 f"{host.id}:interrupt{index}",
                 Kind.WAIT,
                 host.scope,
                 element="interrupt",
-                hidden=not each.next,
-                wait=actions.wait_of(c, here, each),
-                error="" if each.next else c.literal(f"{here}.code", each.code or "Interrupted", "the code"),
+                hidden=not interrupt.next,
+                wait=actions.wait_of(c, here, interrupt),
+                error="" if interrupt.next else c.literal(f"{here}.code", interrupt.code or "Interrupted", "the code"),
                 host=host.id,
-                interrupting=not each.keep_running,
-                edges=(Edge(_id(host.scope, each.next)),) if each.next else (),
+                interrupting=not interrupt.keep_running,
+                edges=(Edge(_id(host.scope, interrupt.next)),) if interrupt.next else (),
                 on_error=OnError.INCIDENT if host.on_error is OnError.INCIDENT else OnError.FAIL,
             )
             self.add(node)
@@ -272,10 +277,11 @@ class StepCompiler:
         return previous
 
     def _check_step(self, path: str, name: str, places: Sequence[Place], *, own: bool) -> None:
+        """Reports a reference to a step that is not visible, is the reader itself, or may not have ended yet."""
         c = self._c
-        place = next((each for each in reversed(places) if name in each.ordering.positions), None)
+        place = next((outer for outer in reversed(places) if name in outer.ordering.positions), None)
         if place is None:
-            known = [each for place in places for each in place.ordering.positions]
+            known = [visible for place in places for visible in place.ordering.positions]
             c.report(path, f"no step {name[:70]!r} is visible here", suggestion(c, name, known))
         elif name == place.step.name and place.ordering.dag:
             c.report(
@@ -298,15 +304,21 @@ _WHERE: Final = {
 
 
 def _id(scope: str, name: str) -> str:
+    """Returns a step's node id: its name, after that of its scope if it is nested."""
     return name if scope in (ROOT, EXIT) else f"{scope}.{name}"
 
 
 def assignments(c: Checker, path: str, text: str) -> tuple[Assignment, ...]:
+    """Compiles a `vars` field to the assignment of its variables, or to none if it is empty."""
     return (Assignment(actions.variables(c, path, text)),) if text else ()
 
 
 def _edge_targets(step: WorkflowStep) -> list[str]:
-    return [*dict.fromkeys(step.next), *(each.next for each in step.switch), *(each.next for each in step.interrupts)]
+    return [
+        *dict.fromkeys(step.next),
+        *(case.next for case in step.switch),
+        *(interrupt.next for interrupt in step.interrupts),
+    ]
 
 
 def _edges(c: Checker, path: str, scope: str, step: WorkflowStep) -> tuple[Edge, ...]:
@@ -320,6 +332,7 @@ def _edges(c: Checker, path: str, scope: str, step: WorkflowStep) -> tuple[Edge,
 
 
 def _each(c: Checker, path: str, step: WorkflowStep) -> Each | None:
+    """Compiles a step's `forEach`, or returns None if it has none."""
     if step.for_each is None:
         return None
     if step.loop is not None:
@@ -359,27 +372,27 @@ def _retry(c: Checker, path: str, retry: StepRetry) -> Retry:
 
 def _catches(c: Checker, path: str, scope: str, step: WorkflowStep) -> tuple[Catch, ...]:
     found = []
-    for index, each in enumerate(step.catch):
+    for index, catch in enumerate(step.catch):
         here = f"{path}.catch[{index}]"
-        if each.next and each.output_json:
+        if catch.next and catch.output_json:
             c.report(f"{here}.output", "next and output are mutually exclusive", "keep one of them")
-        codes = tuple(c.literal(f"{here}.codes[{at}]", code, "the code") for at, code in enumerate(each.codes))
-        output = None if each.next else c.json(f"{here}.output", each.output_json)
-        found.append(Catch(codes or (ANY_CODE,), each.next and _id(scope, each.next), output))
+        codes = tuple(c.literal(f"{here}.codes[{at}]", code, "the code") for at, code in enumerate(catch.codes))
+        output = None if catch.next else c.json(f"{here}.output", catch.output_json)
+        found.append(Catch(codes or (ANY_CODE,), catch.next and _id(scope, catch.next), output))
     return tuple(found)
 
 
 def _checks(c: Checker, path: str, step: WorkflowStep) -> tuple[Check, ...]:
     found: dict[str, Check] = {}
-    for index, each in enumerate(step.checks):
+    for index, check in enumerate(step.checks):
         here, before = f"{path}.checks[{index}]", len(c.references)
-        if each.name in found:
-            c.report(f"{here}.name", f"another check is named {each.name[:70]!r}", "rename one of the two")
-        if (test := c.condition(f"{here}.cel", each.cel)) is None:
+        if check.name in found:
+            c.report(f"{here}.name", f"another check is named {check.name[:70]!r}", "rename one of the two")
+        if (test := c.condition(f"{here}.cel", check.cel)) is None:
             c.report(f"{here}.cel", "the check has no condition", 'write one, such as "output.rows > 0"')
             continue
         previous = any("previous" in references.facts for _, references in c.references[before:])
-        found[each.name] = Check(c.literal(f"{here}.name", each.name, "the name"), test, each.warn, previous)
+        found[check.name] = Check(c.literal(f"{here}.name", check.name, "the name"), test, check.warn, previous)
     return tuple(found.values())
 
 

@@ -28,6 +28,7 @@ _EVERY_MS: Final = range(60_000, 3660 * 86_400_000 + 1, 1000)
 
 
 def with_triggers(c: Checker, spec: WorkflowSpec, definition: Definition) -> Definition:
+    """Returns the definition with its schedule, start messages and datasets, and checks their runs' input."""
     schema = definition.nodes[0].schema
     fields = inputs.defaults_of(json_values.decode(schema)) if schema else {}
     definition = replace(
@@ -41,7 +42,7 @@ def with_triggers(c: Checker, spec: WorkflowSpec, definition: Definition) -> Def
         pause_after_failures=c.within("spec.pauseAfterFailures", spec.pause_after_failures, 0, _FAILURES_MAX),
         allowed_causes=tuple(dict.fromkeys(spec.allowed_causes)),
     )
-    if unknown := [each for each in spec.allowed_causes if each not in _CAUSES]:
+    if unknown := [cause for cause in spec.allowed_causes if cause not in _CAUSES]:
         c.report("spec.allowedCauses", f"{unknown[0][:40]!r} is not a cause", f"use {', '.join(_CAUSES)}")
     elif spec.schedule and spec.allowed_causes and "schedule" not in spec.allowed_causes:
         c.report("spec.allowedCauses", "the schedule could start no run", "add schedule, or remove spec.schedule")
@@ -59,6 +60,7 @@ def with_triggers(c: Checker, spec: WorkflowSpec, definition: Definition) -> Def
 
 
 def _valid_defaults(schema: str, fields: dict[str, object]) -> str:
+    """Returns, as JSON, the defaults that the input schema accepts, or "" if there are none. Raises TooLarge."""
     if not fields:
         return ""
     whole = json_values.decode(schema)
@@ -73,6 +75,7 @@ def _valid_defaults(schema: str, fields: dict[str, object]) -> str:
 
 
 def _refusal(definition: Definition, given: str) -> str | None:
+    """Returns why the input, with its defaults, does not match the input schema; a false value if it does."""
     schema = definition.nodes[0].schema
     try:
         return schema and schemas.violation(schema, inputs.with_defaults(given, defaults=definition.input_defaults))
@@ -85,11 +88,12 @@ def _needs_input(definition: Definition) -> bool:
 
 
 def _messages(c: Checker, spec: WorkflowSpec) -> list[StartEvent]:
+    """Compiles the `startOn` entries that name a message to start events."""
     names = [
-        c.literal(f"spec.startOn[{at}].message", each.message, "the name")
-        for at, each in enumerate(spec.start_on)
+        c.literal(f"spec.startOn[{at}].message", start.message, "the name")
+        for at, start in enumerate(spec.start_on)
         if c.one_of(
-            f"spec.startOn[{at}]", message=each.message, datasets=each.datasets, partitions=each.partitions_json
+            f"spec.startOn[{at}]", message=start.message, datasets=start.datasets, partitions=start.partitions_json
         )
         == "message"
     ]
@@ -97,10 +101,11 @@ def _messages(c: Checker, spec: WorkflowSpec) -> list[StartEvent]:
 
 
 def _datasets(c: Checker, spec: WorkflowSpec, definition: Definition) -> tuple[tuple[str, ...], ...]:
+    """Returns the datasets of each `startOn` entry that names some, and warns if the workflow writes one."""
     groups = tuple(
-        tuple(sorted({c.literal(f"spec.startOn[{at}].datasets", name, "the dataset") for name in each.datasets}))
-        for at, each in enumerate(spec.start_on)
-        if each.datasets
+        tuple(sorted({c.literal(f"spec.startOn[{at}].datasets", name, "the dataset") for name in start.datasets}))
+        for at, start in enumerate(spec.start_on)
+        if start.datasets
     )
     names = {name for group in groups for name in group}
     if len(names) > _DATASETS_MAX:
@@ -111,15 +116,18 @@ def _datasets(c: Checker, spec: WorkflowSpec, definition: Definition) -> tuple[t
 
 
 def _partitions(c: Checker, spec: WorkflowSpec) -> tuple[dict[str, str], ...]:
+    """Checks the `startOn` entries with partitions, and returns each one's mappers as JSON, by dataset."""
     groups, mappers = [], dict[str, str]()
-    for at, each in enumerate(spec.start_on):
-        if not each.partitions_json:
+    for at, start in enumerate(spec.start_on):
+        if not start.partitions_json:
             continue
         path = f"spec.startOn[{at}].partitions"
-        if not (stated := c.decoded(path, each.partitions_json)) or not isinstance(stated, dict):
+        if not (stated := c.decoded(path, start.partitions_json)) or not isinstance(stated, dict):
             c.report(path, "it is not a map from datasets to mappers", "write {DATASET: {}} to keep the keys")
             continue
-        groups.append({c.literal(path, name, "the dataset"): json_values.encode(x) for name, x in stated.items()})
+        groups.append(
+            {c.literal(path, name, "the dataset"): json_values.encode(mapper) for name, mapper in stated.items()}
+        )
         for name, text in groups[-1].items():
             try:
                 partition_mappers.parse(text)
@@ -127,7 +135,7 @@ def _partitions(c: Checker, spec: WorkflowSpec) -> tuple[dict[str, str], ...]:
                 c.report(path, f"the mapper of {name} is not valid: {str(error)[:300]}", "see docs/pipelines.md")
             if mappers.setdefault(name, text) != text:
                 c.report(path, f"{name} has another mapper in an earlier entry", "use the same one")
-    if len(mappers) > _DATASETS_MAX or any(json_values.size(each) > _INPUT_BYTES_MAX for each in mappers.values()):
+    if len(mappers) > _DATASETS_MAX or any(json_values.size(mapper) > _INPUT_BYTES_MAX for mapper in mappers.values()):
         c.report("spec.startOn", "the mappers are too large", f"use at most {_DATASETS_MAX}, of 16 KiB each")
     return tuple(groups)
 
@@ -142,11 +150,11 @@ def _schedule(c: Checker, schedule: WorkflowSchedule) -> Schedule:
     )
     violations = list(job_rules.schedule_violations(filled, path))
     if schedule.timetable is ScheduleTimetable.ONCE:
-        violations = [each for each in violations if each.path != f"{path}.cron"]
+        violations = [found for found in violations if found.path != f"{path}.cron"]
         if schedule.cron or schedule.every_ms or schedule.times:
             c.report(f"{path}.timetable", "Once has no cron, every or times", "give its time as start")
     elif schedule.every_ms or schedule.times:
-        violations = [each for each in violations if each.path != f"{path}.cron"]
+        violations = [found for found in violations if found.path != f"{path}.cron"]
         c.one_of(path, cron=schedule.cron, every=schedule.every_ms, times=schedule.times)
         if schedule.every_ms and schedule.every_ms not in _EVERY_MS:
             c.report(f"{path}.every", "the period is out of range", "use whole seconds, from 1m to 3660d")
@@ -178,7 +186,7 @@ def _schedule(c: Checker, schedule: WorkflowSchedule) -> Schedule:
 
 
 def _intervals(c: Checker, schedule: WorkflowSchedule, time_zone: str) -> tuple[tuple[int, int], ...]:
-    """In the order of the compiled times."""
+    """Parses the schedule's data intervals to (start, end) in milliseconds, in the order of the compiled times."""
     path, found = "spec.schedule.intervals", {}
     if schedule.timetable is None or len(schedule.intervals) != len(schedule.times):
         c.report(path, "it requires a timetable, and one entry for each of times", "correct or remove it")
@@ -186,7 +194,7 @@ def _intervals(c: Checker, schedule: WorkflowSchedule, time_zone: str) -> tuple[
     for time, text in zip(schedule.times, schedule.intervals, strict=True):
         try:
             due_ms, start_ms, end_ms = (
-                timetable.instant(each, time_zone) for each in (time, *text.partition("/")[::2])
+                timetable.instant(instant, time_zone) for instant in (time, *text.partition("/")[::2])
             )
         except InvalidArgument as error:
             c.report(path, error.message, "write START/END, such as 2026-01-30/2026-01-31")
@@ -194,20 +202,22 @@ def _intervals(c: Checker, schedule: WorkflowSchedule, time_zone: str) -> tuple[
         if end_ms < start_ms:
             c.report(path, f"{text[:80]!r} ends before it starts", "write START/END")
         found[due_ms // 1000] = start_ms, end_ms
-    return tuple(found[each] for each in sorted(found))
+    return tuple(found[due] for due in sorted(found))
 
 
 def _times(c: Checker, times: tuple[str, ...], time_zone: str) -> tuple[int, ...]:
+    """Parses due times to milliseconds, rounded down to seconds, sorted and without duplicates."""
     if len(times) > _TIMES_MAX:
         raise TooLarge("spec.schedule.times", f"it has more than {_TIMES_MAX:,} entries")
     try:
-        return tuple(sorted({timetable.instant(each, time_zone) // 1000 * 1000 for each in times}))
+        return tuple(sorted({timetable.instant(time, time_zone) // 1000 * 1000 for time in times}))
     except InvalidArgument as error:
         c.report("spec.schedule.times", error.message, error.remedy)
         return ()
 
 
 def _bound(c: Checker, key: str, text: str, time_zone: str) -> int:
+    """Parses the schedule's `start` or `end` to milliseconds; 0 if it is unset or invalid."""
     try:
         return timetable.instant(text, time_zone, last=key == "end") if text else 0
     except InvalidArgument as error:
@@ -216,6 +226,7 @@ def _bound(c: Checker, key: str, text: str, time_zone: str) -> int:
 
 
 def _input(c: Checker, path: str, written: str) -> str:
+    """Checks the input of scheduled runs and returns it as JSON text, or "" if it is unset."""
     if (value := c.decoded(path, written)) is None:
         return ""
     text = json_values.encode(value)

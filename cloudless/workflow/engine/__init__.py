@@ -1,4 +1,4 @@
-"""The workflow engine. It is pure, so coordinators, the simulator and `workflow test` run the same code.
+"""Implements the workflow engine. It is pure, so coordinators, the simulator and `workflow test` run the same code.
 
 advance      the one function that computes the next state of a run
 limits       the bounds of workflows and runs

@@ -1,4 +1,4 @@
-"""`advance`: the one function that changes a run."""
+"""Defines `advance`, the one function that changes a run."""
 
 from __future__ import annotations
 
@@ -17,6 +17,7 @@ from cloudless.workflow.engine.transitions import handlers, interventions, migra
 
 
 def _several(draft: RunDraft, several: events.Several) -> None:
+    """Handles each of several events, and skips those that are refused."""
     for event in several.events:
         with contextlib.suppress(NotFound, FailedPrecondition):  # a handler raises before it changes the draft
             _HANDLERS[type(event)](draft, event)
@@ -60,9 +61,9 @@ def advance(
     crowded: bool = False,
     upgraded: bool = True,
 ) -> Advanced:
-    """The run after an event, with its changed parts and new history. `run` is None for `Start`. `room_bytes` is
-    how much the live runs of its namespace may still grow. `crowded`: little of that capacity is left.
-    `upgraded`: every coordinator has log schema 17.
+    """Returns the run after an event, with its changed parts and new history. `run` is None for `Start`. `room_bytes`
+    is how much the live runs of its namespace may still grow. `crowded`: little of that capacity is left. `upgraded`:
+    every coordinator has log schema 17.
 
     It is pure, and its work is bounded: a run that could go on is left `paused`, and the next `Tick` continues it.
     Raises a CloudlessError if the event is refused.
@@ -103,8 +104,8 @@ def _drain(draft: RunDraft, crowded: bool) -> bool:
 
 
 def _large_fan_outs(draft: RunDraft) -> set[int]:
-    """In a large run, the fan-outs with a queued or running task. Their other items wait for it instead of raising a
-    capacity incident."""
+    """Returns the fan-outs of a large run that have a queued or running task. Their other items wait for it instead of
+    raising a capacity incident."""
     if draft.header.value_bytes <= limits.BYTES_PER_ADVANCE:
         return set()
     busy = (token for token in draft.tokens.values() if token.status in (Status.QUEUED, Status.RUNNING))

@@ -1,4 +1,4 @@
-"""The limits of workflows and runs. A call that exceeds one is refused; a run that does gets an incident."""
+"""Defines the limits of workflows and runs. A call that exceeds one is refused; a run that does gets an incident."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The expression languages of workflows. Each evaluation is deterministic, and counts its work against a limit.
+"""Implements the expression languages of workflows. Each evaluation is deterministic, and its work is limited.
 
 context   what an expression can read
 meter     the limit, and the conversion of a result to JSON

@@ -1,4 +1,4 @@
-"""What an expression can read."""
+"""Defines what an expression can read."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ class ExpressionError(ValueError):
 
 @dataclass(frozen=True, slots=True)
 class LargeValue:
-    """An output that is stored outside the run. CEL can pass it on, and take the size of a list."""
+    """Stands for an output that is stored outside the run. CEL can pass it on, and take the size of a list."""
 
     reference: dict[str, Any]
     length: int  # 0: unknown
@@ -28,22 +28,22 @@ class LargeValue:
 
 
 class Context(Protocol):
-    """Values are decoded on demand, and shared: never change one. Unknown names raise KeyError."""
+    """Gives expressions their values, which are shared: never change one. Unknown names raise KeyError."""
 
     now_ms: int
 
     def variable(self, name: str) -> object:
-        """`vars.NAME` in CEL, `NAME` in FEEL."""
+        """Returns the variable that is `vars.NAME` in CEL, and `NAME` in FEEL."""
 
     def variable_names(self) -> list[str]: ...
 
     def step(self, name: str) -> dict[str, Any]:
-        """`steps.NAME`: its `state`, `output` and `error`, from the innermost scope that has such a step."""
+        """Returns the `state`, `output` and `error` of `steps.NAME`, from the innermost scope that has such a step."""
 
     def step_names(self) -> list[str]: ...
 
     def fact(self, name: str) -> object:
-        """`input`, `run`, `step`, `item`, `index`, `output`, `previous`, `error` or `event`."""
+        """Returns the value of `input`, `run`, `step`, `item`, `index`, `output`, `previous`, `error` or `event`."""
 
     def charge(self, cost: int) -> None:
         """Counts work, in about microseconds. It must follow from the inputs, never from a clock."""
@@ -51,7 +51,7 @@ class Context(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class References:
-    """The names that an expression spells out. One that it computes, as in `steps[item]`, is not among them."""
+    """Holds the names that an expression spells out. One that it computes, as in `steps[item]`, is not among them."""
 
     steps: frozenset[str] = frozenset()
     variables: frozenset[str] = frozenset()
@@ -62,16 +62,16 @@ class References:
 
     @staticmethod
     def union(all_of: Iterable[References]) -> References:
-        each = list(all_of)
+        parts = list(all_of)
         return References(
-            frozenset(name for one in each for name in one.steps),
-            frozenset(name for one in each for name in one.variables),
-            frozenset(name for one in each for name in one.facts),
+            frozenset(name for part in parts for name in part.steps),
+            frozenset(name for part in parts for name in part.variables),
+            frozenset(name for part in parts for name in part.facts),
         )
 
 
 class Detached:
-    """The `Context` where no run exists, as for a start event."""
+    """Implements `Context` where no run exists, as for a start event."""
 
     def __init__(self, now_ms: int, variables: Mapping[str, Any]) -> None:
         self.now_ms, self._variables = now_ms, variables

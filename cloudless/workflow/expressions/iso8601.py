@@ -1,4 +1,4 @@
-"""Durations and instants of ISO 8601, for timers and FEEL. Invalid text gives None."""
+"""Parses durations and instants of ISO 8601, for timers and FEEL. Invalid text gives None."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ class Duration(NamedTuple):
 def duration(text: str) -> Duration | None:
     if (found := _DURATION.fullmatch(text)) is None:
         return None
-    years, months, weeks, days, hours, minutes, seconds = (int(each or 0) for each in found.groups()[1:8])
+    years, months, weeks, days, hours, minutes, seconds = (int(group or 0) for group in found.groups()[1:8])
     seconds += (((weeks * 7 + days) * 24 + hours) * 60 + minutes) * 60
     sign = -1 if found[1] else 1
     microseconds = seconds * 10**6 + _microseconds(found[9])
@@ -52,7 +52,8 @@ def day(text: str) -> date | None:
 
 
 def time_of_day(text: str) -> time | None:
-    """With an offset, a zone as FEEL's `@Europe/Berlin`, or Java's `+01:00[Europe/Berlin]`, whose offset counts."""
+    """Parses a time, also with an offset, FEEL's `@Europe/Berlin`, or Java's `+01:00[Europe/Berlin]`, whose offset
+    counts."""
     if (found := _TIME.fullmatch(text)) is None or (found[5] and found[6]):
         return None
     try:
@@ -74,13 +75,13 @@ def _offset(text: str) -> tzinfo:
 
 
 def instant(text: str) -> datetime | None:
-    """It has no zone if the text names none."""
+    """Parses a date and time, which has no zone if the text names none."""
     first, second = day(text[:10]), time_of_day(text[11:])
     return datetime.combine(first, second) if first and second is not None and text[10] in "Tt" else None
 
 
 def add_months(start: _Day, months: int) -> _Day:
-    """January 31 and one month is the last day of February. Raises OverflowError."""
+    """Adds months to a date; January 31 and one month is the last day of February. Raises OverflowError."""
     year, month = divmod(start.year * 12 + start.month - 1 + months, 12)
     if not 1 <= year <= 9999:
         raise OverflowError("the year is out of range")

@@ -29,7 +29,7 @@ class Meter:
         self._result_chars = self._reported = 0
 
     def spend(self, cost: int) -> None:
-        """Call it before the work."""
+        """Counts work before it is done. Raises LimitExceeded beyond the limit."""
         self.cost += cost
         if self.cost > self.limit:
             self.cost = self.limit + 1
@@ -39,16 +39,18 @@ class Meter:
             self._reported = self.cost
 
     def text(self, chars: int) -> None:
+        """Charges for processing this many characters."""
         self.spend(1 + chars // CHARS_PER_COST)
 
     def descend(self, depth: int) -> int:
+        """Returns `depth` plus one. Raises LimitExceeded beyond DEPTH_MAX."""
         if depth >= DEPTH_MAX:
             raise LimitExceeded(f"a value is nested more than {DEPTH_MAX} levels deep")
         return depth + 1
 
     def json(self, value: Any, convert: Callable[[Any], Any], depth: int = 0) -> Any:
-        """The value as JSON; `convert` is for a language's own types. A part that the value holds many times counts
-        each time, as it will when it is encoded."""
+        """Returns the value as JSON data; `convert` is for a language's own types. A part that the value holds many
+        times counts each time, as it will when it is encoded."""
         kind = type(value)
         if kind is str:
             self._result_chars += len(value)
@@ -58,13 +60,13 @@ class Meter:
         if kind is list:
             self.spend(1 + len(value))
             depth = self.descend(depth)
-            return [self.json(each, convert, depth) for each in value]
+            return [self.json(item, convert, depth) for item in value]
         if kind is dict:
             self.spend(1 + len(value))
             depth = self.descend(depth)
             if not all(type(key) is str for key in value):
                 raise ExpressionError("the keys of a JSON object must be strings")
-            return {self.json(key, convert): self.json(each, convert, depth) for key, each in value.items()}
+            return {self.json(key, convert): self.json(item, convert, depth) for key, item in value.items()}
         if kind is float and not math.isfinite(value):
             raise ExpressionError("the result is infinite or not a number, which JSON cannot hold")
         if kind is int and value.bit_length() > 64:

@@ -1,4 +1,4 @@
-"""Regular expressions through RE2, whose time is at most the size of the pattern times that of the text."""
+"""Runs regular expressions through RE2, whose time is at most the size of the pattern times that of the text."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ _STEPS_PER_COST: Final = 100
 
 
 def compiled(pattern: str, meter: Meter) -> Any:
-    """Raises ExpressionError."""
+    """Compiles a pattern, and charges the meter once for it. Raises ExpressionError."""
     if pattern in meter.patterns:
         return meter.patterns[pattern]
     if len(pattern) > CHARS_MAX:

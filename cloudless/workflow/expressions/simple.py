@@ -1,4 +1,4 @@
-"""The `${...}` expressions of Camunda 7: the operators of Jakarta Expression Language, without calls.
+"""Evaluates the `${...}` expressions of Camunda 7: the operators of Jakarta Expression Language, without calls.
 
 As there, an unknown variable is an error, a missing field is null, and a string beside a number is read as a number.
 """
@@ -69,6 +69,7 @@ class _Parser(Cursor):
         return _SPELLED.get(self.peek().text, self.peek().text)
 
     def choice(self) -> Tree:
+        """Parses a whole expression, which may be a conditional `a ? b : c`."""
         with self.nested():
             condition = self._operations(0)
             if not self.accept("?"):
@@ -120,7 +121,7 @@ class _Parser(Cursor):
 
 
 def evaluate(text: str, context: Context, meter: Meter) -> object:
-    """A JSON value. Raises ExpressionError."""
+    """Evaluates an expression to a JSON value. Raises ExpressionError."""
     try:
         return meter.json(_Interpreter(context, meter).value(parse(text).tree), to_json)
     except ArithmeticError:
@@ -142,7 +143,7 @@ class _Interpreter:
             case "choice":
                 return self.value(node.parts[1 if _boolean(self.value(node.parts[0])) else 2])
             case "text":
-                return "".join(text_of(each, self._meter) for each in map(self.value, node.parts) if each is not None)
+                return "".join(text_of(part, self._meter) for part in map(self.value, node.parts) if part is not None)
             case "unary":
                 return _unary(node.value, self.value(node.parts[0]))
             case "binary":

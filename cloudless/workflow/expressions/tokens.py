@@ -1,4 +1,4 @@
-"""What the parsers of FEEL and of `${...}` share: a tree, and a cursor over tokens."""
+"""Provides what the parsers of FEEL and of `${...}` share: a tree, and a cursor over tokens."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ _T = TypeVar("_T")
 
 
 def cached(parse: Callable[[str], _T]) -> Callable[[str], _T]:
-    """A tree takes up to 100 bytes for each character, so few long ones are kept."""
+    """Wraps a parser with a cache. A tree takes up to 100 bytes for each character, so few long ones are kept."""
     short, long = lru_cache(1024)(parse), lru_cache(32)(parse)
     return lambda text: (short if len(text) <= SHORT_CHARS_MAX else long)(text)
 
@@ -69,7 +69,7 @@ class Cursor:
         return token
 
     def accept(self, *texts: str) -> str:
-        """The next token if it is one of these, else nothing."""
+        """Takes and returns the next token's text if it is one of these, and otherwise returns an empty string."""
         return self.take().text if self.peek().text in texts else ""
 
     def expect(self, *texts: str) -> str:

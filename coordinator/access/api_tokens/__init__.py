@@ -1,1 +1,1 @@
-"""API tokens: storage, verification and API. They have no manifest, so they are not a registered kind."""
+"""Stores, verifies and serves API tokens. They have no manifest, so they are not a registered kind."""

@@ -1,4 +1,4 @@
-"""ApiTokenService."""
+"""Implements ApiTokenService."""
 
 from __future__ import annotations
 
@@ -74,6 +74,8 @@ class ApiTokens(BaseHandlers):
 
 
 def _manages(caller: Principal, token: ApiToken) -> bool:
+    """Returns whether the caller may list and revoke the token: as an admin, as its owner in person, or with that
+    token."""
     if caller.may(Role.ADMIN, EVERYWHERE):
         return True
     return token.owner == caller.actor if caller.in_person else token.id == caller.token_id

@@ -74,7 +74,8 @@ def verifier(backend: Backend) -> Verifier:
 
 
 def verify(state: State, text: str, now_ms: int) -> Principal:
-    """Raises Unauthenticated: TokenUnknown, TokenExpired, UserRevoked, NotLoggedIn."""
+    """Returns the principal of an API token. Raises Unauthenticated: TokenUnknown, TokenExpired, UserRevoked,
+    NotLoggedIn."""
     token_id, _, secret = text.removeprefix(PREFIX).partition("_")
     secret, in_session, logouts = secret.partition(".")
     token = find(state, token_id)

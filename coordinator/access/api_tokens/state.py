@@ -74,8 +74,8 @@ def find(state: State, token_id: str) -> ApiToken | None:
 
 
 def owner_bindings(state: State, token: ApiToken) -> tuple[RoleBinding, ...] | None:
-    """The most that the token may grant now; None if its owner was revoked. The roles of an external identity are known
-    only at its login."""
+    """Returns the most that the token may grant now; None if its owner was revoked. The roles of an external identity
+    are known only at its login."""
     if not token.owner.startswith(_USER):
         return None if accounts.is_removed(state, token.owner) else token.bindings
     user = state.users.get(token.owner.removeprefix(_USER))
@@ -83,7 +83,7 @@ def owner_bindings(state: State, token: ApiToken) -> tuple[RoleBinding, ...] | N
 
 
 def granted(token: ApiToken, held: tuple[RoleBinding, ...]) -> tuple[RoleBinding, ...]:
-    """`held`: from `owner_bindings`."""
+    """Returns the bindings that a token grants, given `held` from `owner_bindings`."""
     return held if token.purpose == SESSION else rbac.limited(token.bindings, held)
 
 
@@ -111,14 +111,14 @@ def create_api_token(t: Transition, command: CreateApiToken) -> ApplyResult:
     if find(t.state, token.id) is not None:
         raise AlreadyExists(f"API token {token.id} exists", reason="ApiTokenExists")
     own = []
-    for other in sorted(t.state.table(ApiToken).values(), key=lambda each: (each.revision, each.id)):
+    for other in sorted(t.state.table(ApiToken).values(), key=lambda stored: (stored.revision, stored.id)):
         if not is_usable(t.state, other, t.now_ms):
             t.remove(TABLE, TABLE.key(other))
         elif other.owner == token.owner:
             own.append(other)
     if len(own) >= TOKENS_PER_OWNER_MAX:
         # Evict the oldest session: a user who cannot log in could not revoke one.
-        sessions = [each for each in own if each.purpose in (SESSION, SITE) or not each.owner.startswith(_USER)]
+        sessions = [stored for stored in own if stored.purpose in (SESSION, SITE) or not stored.owner.startswith(_USER)]
         if sessions:
             t.remove(TABLE, TABLE.key(sessions[0]))
         elif not token.purpose:
@@ -149,7 +149,7 @@ def end_console_sessions(t: Transition, command: EndConsoleSessions) -> ApplyRes
 
 
 def not_found() -> NotFound:
-    """Does not quote the id: the token itself may have been given in its place."""
+    """Returns the NotFound error, which does not quote the id: the token itself may have been given in its place."""
     return NotFound(
         "there is no API token with this id", reason="ApiTokenNotFound", remedy="see `cloudlessctl auth token list`"
     )
@@ -165,7 +165,7 @@ def _too_many(who_has: str) -> ResourceExhausted:
 
 COMMANDS: Final = (
     CommandType(
-        CreateApiToken, create_api_token, since=15, needs=lambda each: GROUPS_SCHEMA if each.token.groups else 15
+        CreateApiToken, create_api_token, since=15, needs=lambda command: GROUPS_SCHEMA if command.token.groups else 15
     ),
     CommandType(RevokeApiToken, revoke_api_token, since=15),
     CommandType(EndConsoleSessions, end_console_sessions, since=17),

@@ -28,7 +28,7 @@ _CLIENTS_MAX: Final = 10_000
 
 @dataclass(slots=True)
 class _Group:
-    """`count` calls are not recorded yet; `first` is the earliest of them."""
+    """Counts a group of identical calls. `count` of them are not recorded yet, and `first` is the earliest of those."""
 
     first: AuditRecord
     due_ms: int
@@ -48,7 +48,7 @@ class RepeatCounter:
         return len(self._groups)
 
     def count(self, record: AuditRecord) -> bool:
-        """Counts the record's calls, if identical ones are being counted."""
+        """Counts the record's calls if identical ones are being counted, and returns whether it did."""
         group = self._groups.get(_identity(record))
         if group is None:
             return False
@@ -119,7 +119,7 @@ class FailureLimiter:
         return records + self._rest.due(now_ms, everything=everything)
 
     def _within_budget(self, record: AuditRecord, now_ms: int) -> bool:
-        """Charges the budgets for the record, or counts it in a summary."""
+        """Charges the budgets for the record and returns True, or else counts it in a summary and returns False."""
         if not self._clients.take(f"{record.actor} {record.source}", now_ms):
             summary = replace(_summary(record), actor=record.actor, source=record.source)
             if self._summaries.count(summary):
@@ -140,6 +140,7 @@ class FailureLimiter:
 
 
 def _identity(record: AuditRecord) -> AuditRecord:
+    """Returns the record without its time, request id and count, so that identical calls compare equal."""
     return replace(record, time_ms=0, request_id="", count=0)
 
 

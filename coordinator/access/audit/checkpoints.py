@@ -30,7 +30,7 @@ PRUNE_MAX: Final = 50_000  # most records that one checkpoint deletes
 
 
 class Checkpoints(LeaderLoop):
-    """The leader signs periodically. Any coordinator signs for an export. Event loop only."""
+    """Signs checkpoints: periodically on the leader, and on any coordinator for an export. Event loop only."""
 
     def __init__(self, store: Store[State], signer: Signer, config: AuditConfig, *, coordinator_id: str) -> None:
         period_s = config.checkpoint_interval_ms / 1000
@@ -82,7 +82,7 @@ class Checkpoints(LeaderLoop):
             return new.first_sequence - old.first_sequence
 
     async def damaged(self) -> bool:
-        """Whether an altered record prevents the next checkpoint, or the next pruning."""
+        """Tries to sign and prune, and returns whether an altered record prevents either."""
         try:
             await self.sign(prune=True)
         except Corrupt:
@@ -90,7 +90,8 @@ class Checkpoints(LeaderLoop):
         return False
 
     async def _pruned(self, checkpoint: AuditCheckpoint) -> AuditCheckpoint:
-        """The last record always stays, because the next hash derives from it."""
+        """Returns the checkpoint with its start moved past excess and expired records. The last record always stays,
+        because the next hash derives from it."""
         start = checkpoint.first_sequence - 1
         most = min(start + PRUNE_MAX, checkpoint.sequence - 1)
         excess = min(most, checkpoint.sequence - self._config.max_records)
@@ -129,6 +130,7 @@ class Checkpoints(LeaderLoop):
 
 
 def _altered(sequence: int) -> Corrupt:
+    """Sets the broken-chain gauge, and returns the error for a missing or altered record."""
     BROKEN.value = 1
     return Corrupt(
         f"audit record {sequence} is missing or altered in this coordinator's table file",

@@ -21,7 +21,8 @@ _TEXT_MAX: Final = 16 * 1024
 
 @dataclass(frozen=True, slots=True)
 class Filter:
-    """Empty values match everything. `namespaces` is None for all records, including those without a namespace."""
+    """Selects audit records; empty values match everything. `namespaces` is None for all records, including those
+    without a namespace."""
 
     namespaces: Collection[str] | None = None
     since_ms: int = 0
@@ -49,8 +50,8 @@ class Filter:
 
 
 async def newest(store: Store[State], wanted: Filter, *, before: int, limit: int) -> tuple[list[AuditRecord], int]:
-    """Matching records with a sequence below `before` (0: any), newest first, and the `before` of the next page, which
-    is 0 after the last page."""
+    """Returns the matching records with a sequence below `before` (0: any), newest first, and the `before` of the next
+    page, which is 0 after the last page."""
     state = store.snapshot.state
     first, end = state.audit_checkpoint.first_sequence, state.audit_sequence + 1
     stop = min(before or end, end)
@@ -66,7 +67,7 @@ async def newest(store: Store[State], wanted: Filter, *, before: int, limit: int
 
 
 async def rows(store: Store[State], first: int, last: int) -> AsyncIterator[list[Row]]:
-    """The stored records from `first` to `last`, in batches."""
+    """Yields the stored records from `first` to `last`, in batches."""
     while first <= last:
         batch = await store.tables.read(partial(_batch, RECORDS, first, last))
         if not batch:
@@ -76,7 +77,7 @@ async def rows(store: Store[State], first: int, last: int) -> AsyncIterator[list
 
 
 async def checkpoints(store: Store[State], first: int, last: int) -> AsyncIterator[AuditCheckpoint]:
-    """The stored checkpoints of the records from `first` to `last`."""
+    """Yields the stored checkpoints of the records from `first` to `last`."""
     while first <= last and (batch := await store.tables.read(partial(_batch, CHECKPOINTS, first, last))):
         for row in batch:
             checkpoint = AuditCheckpoint(*typed(CHECKPOINTS, row))
@@ -89,7 +90,8 @@ def _batch(table: DiskTable, first: int, last: int, view: View) -> list[Row]:
 
 
 def typed(table: DiskTable, row: Row) -> Row:
-    """SQLite accepts any type in any column. An edited value must fail verification, not the call."""
+    """Returns the row with each value coerced to its column's type. SQLite accepts any type in any column, and an
+    edited value must fail verification, not the call."""
     types = tuple(table.columns.values())
     if tuple(map(type, row)) == types:
         return row

@@ -37,7 +37,7 @@ _TICK_S: Final = 1.0
 
 
 class Recorder:
-    """One per coordinator. `run` does the writing. Event loop only."""
+    """Queues one coordinator's audit records, which `run` writes. Event loop only."""
 
     def __init__(self, store: Store[State], clock: Clock, *, coordinator_id: str) -> None:
         self.coordinator_id = coordinator_id
@@ -54,7 +54,7 @@ class Recorder:
 
     @property
     def stalled(self) -> bool:
-        """Whether records have been waiting for too long, or are too many."""
+        """Returns whether records have been waiting for too long, or are too many."""
         if not self._queue:
             return False
         return len(self._queue) > QUEUE_MAX // 2 or self._clock.monotonic_ms() - self._waiting_since_ms > STALLED_MS
@@ -73,7 +73,7 @@ class Recorder:
         self._woken.set()
 
     def add_read(self, record: AuditRecord) -> None:
-        """As `add`, but identical reads share a record."""
+        """Queues a record as `add` does, but identical reads share a record."""
         if self._reads.count(record):
             AGGREGATED.inc()
         else:
@@ -81,7 +81,7 @@ class Recorder:
             self.add(record)
 
     def add_failure(self, record: AuditRecord, *, authenticated: bool) -> None:
-        """As `add`, within the budgets for calls that any client can cause."""
+        """Queues a record as `add` does, within the budgets for calls that any client can cause."""
         if self._failures[authenticated].add(record, self._clock.monotonic_ms()):
             self.add(record)
         else:
@@ -126,7 +126,7 @@ class Recorder:
                 self.add(record)
 
     async def _write(self) -> bool:
-        """Whether all records that were queued are committed now."""
+        """Proposes the queued records in batches, and returns whether all of them are committed now."""
         async with self._writing:
             remaining = len(self._queue)
             while remaining > 0:

@@ -1,4 +1,4 @@
-"""What the fabric stores about a person beside the roles: the hash of a password, or that the person was removed."""
+"""Stores what the fabric knows of a user beside the roles: the hash of a password, or that the user was removed."""
 
 from __future__ import annotations
 
@@ -27,12 +27,12 @@ class Account:
 
 
 def folded(actor: str) -> str:
-    """Sites admit an e-mail address in any capitalisation, so a removal must cover them all."""
+    """Lowers the case of an e-mail address. Sites admit one in any capitalisation, so a removal must cover them all."""
     return actor.lower() if "@" in actor else actor
 
 
 def key_of(actor: str) -> Key:
-    """Hashed, because an external identity may contain any character."""
+    """Returns an actor's key in the table, which is hashed because an external identity may contain any character."""
     return "", hashlib.sha256(folded(actor).encode()).hexdigest()[:32]
 
 
@@ -41,7 +41,7 @@ TABLE: Final = Table(
     record=Account,
     field="accounts",
     since=12,
-    metadata=lambda each: Metadata(key_of(each.actor)[1], ""),
+    metadata=lambda account: Metadata(key_of(account.actor)[1], ""),
 )
 
 
@@ -56,12 +56,13 @@ def password_hash(state: State, actor: str) -> str:
 
 
 def is_removed(state: State, actor: str) -> bool:
-    """For an external identity."""
+    """Returns whether an external identity was removed from the fabric."""
     account = find(state, actor)
     return account is not None and account.removed_at_ms > 0
 
 
 def removed(actor: str) -> PermissionDenied:
+    """Returns the error for an actor who was removed."""
     return PermissionDenied(
         f"{actor} was removed from this fabric", reason="UserRevoked", remedy="ask an administrator"
     )

@@ -1,4 +1,4 @@
-"""The on-disk tables and the commands of the audit log."""
+"""Declares the on-disk tables and the commands of the audit log."""
 
 from __future__ import annotations
 
@@ -40,6 +40,7 @@ def _columns(cls: Any) -> dict[str, type]:
 
 
 def _chained(last: Row | None, record: Any) -> Row:
+    """Returns a record's row, with a hash that chains it to the `last` row."""
     fields = astuple(record)[:-1]
     return (*fields, chain_hash("" if last is None else last[-1], fields))
 

@@ -46,10 +46,12 @@ def record(t: Transition, command: RecordCertificates) -> ApplyResult:
 
 
 def _make_room(t: Transition, new: MemberCertificate) -> None:
-    own = [each for each in t.state.table(MemberCertificate).values() if each.member == new.member]
+    """Evicts a user's earliest-expiring key at the limit, unless it is still needed. Raises ResourceExhausted for too
+    many."""
+    own = [cert for cert in t.state.table(MemberCertificate).values() if cert.member == new.member]
     if len(own) < KEYS_PER_USER_MAX:
         return
-    oldest = min(own, key=lambda each: (each.expires_at_ms, each.public_key_sha256))
+    oldest = min(own, key=lambda cert: (cert.expires_at_ms, cert.public_key_sha256))
     # Without its record, a valid key would escape the revocation of its maker, or be refused as unrecorded.
     is_needed = oldest.made_with or t.state.users[new.member.removeprefix("user/")].unrecorded_since_ms
     if not is_needed or oldest.expires_at_ms <= t.now_ms:

@@ -14,12 +14,13 @@ LINKS_MAX: Final = 16
 
 
 def derived_id(text: str) -> str:
-    """For a credential that has no id of its own."""
+    """Derives an id from a text, for a credential that has no id of its own."""
     return hashlib.sha256(text.encode()).hexdigest()[:16]
 
 
 def extended(earlier: tuple[CredentialUse, ...], use: CredentialUse) -> tuple[CredentialUse, ...]:
-    """The lineage of a new credential. A long one loses its middle, which its ancestors' own records still have."""
+    """Returns the lineage of a new credential. A long one loses its middle, which its ancestors' own records still
+    have."""
     links, half = (*earlier, use), LINKS_MAX // 2
     return links if len(links) <= LINKS_MAX else (*links[:half], *links[-half:])
 

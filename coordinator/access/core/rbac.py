@@ -1,4 +1,4 @@
-"""RBAC: the permissions that role bindings grant, per namespace or fabric-wide. Each role includes the lower ones."""
+"""Evaluates role bindings (RBAC), per namespace or fabric-wide. Each role includes the lower ones."""
 
 from __future__ import annotations
 
@@ -12,7 +12,8 @@ _RANK: Final[Mapping[Role, int]] = {Role.TASKS: 0, Role.VIEWER: 1, Role.OPERATOR
 
 
 def grants(bindings: Iterable[RoleBinding], role: Role, namespace: str) -> bool:
-    """Whether a binding grants `role` or higher in `namespace`. Only a `*` binding grants `*` (cluster-wide)."""
+    """Returns whether a binding grants `role` or higher in `namespace`. Only a `*` binding grants `*`
+    (cluster-wide)."""
     needed = _RANK[role]
     for binding in bindings:  # runs on every call, and `any` would double the cost
         if binding.namespace in (namespace, EVERYWHERE) and binding.role is not None and _RANK[binding.role] >= needed:
@@ -25,7 +26,7 @@ def grants_somewhere(bindings: Iterable[RoleBinding], role: Role) -> bool:
 
 
 def highest(bindings: Iterable[RoleBinding], namespace: str) -> Role | None:
-    """The highest role that the bindings grant in the namespace; None: they grant none there."""
+    """Returns the highest role that the bindings grant in the namespace, or None if they grant none there."""
     best = None
     for binding in bindings:
         if (role := binding.role) is not None and binding.namespace in (namespace, EVERYWHERE):
@@ -34,16 +35,16 @@ def highest(bindings: Iterable[RoleBinding], namespace: str) -> Role | None:
 
 
 def limited(bindings: Iterable[RoleBinding], limit: Sequence[RoleBinding]) -> tuple[RoleBinding, ...]:
-    """The intersection of `bindings` and `limit`: only the access that both grant."""
+    """Returns the intersection of `bindings` and `limit`: only the access that both grant."""
     common: dict[RoleBinding, None] = {}
-    for one in bindings:
+    for binding in bindings:
         for other in limit:
-            namespace = other.namespace if one.namespace == EVERYWHERE else one.namespace
-            if one.role is not None and other.role is not None and other.namespace in (namespace, EVERYWHERE):
-                common[RoleBinding(min(one.role, other.role, key=_RANK.__getitem__), namespace)] = None
+            namespace = other.namespace if binding.namespace == EVERYWHERE else binding.namespace
+            if binding.role is not None and other.role is not None and other.namespace in (namespace, EVERYWHERE):
+                common[RoleBinding(min(binding.role, other.role, key=_RANK.__getitem__), namespace)] = None
     return tuple(common)
 
 
 def is_cluster_admin(user: User) -> bool:
-    """Whether the user may manage users, and can therefore grant any access."""
+    """Returns whether the user may manage users, and can therefore grant any access."""
     return not user.revoked and grants(user.bindings, Role.ADMIN, EVERYWHERE)

@@ -1,1 +1,1 @@
-"""The HostGrant kind: storage and API."""
+"""Implements the HostGrant kind: its storage and its API."""

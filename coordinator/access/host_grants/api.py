@@ -1,4 +1,4 @@
-"""HostGrantService."""
+"""Serves HostGrantService."""
 
 from __future__ import annotations
 

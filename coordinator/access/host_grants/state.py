@@ -58,10 +58,11 @@ def delete_host_grant(t: Transition, command: DeleteHostGrant) -> ApplyResult:
 
 
 def _changed(t: Transition, key: Key, *, before: tuple[NodeGrant, ...], after: tuple[NodeGrant, ...]) -> None:
+    """Advances the policy epoch, stops the replicas that lose access, and emits a security event."""
     t.set_epoch(POLICIES, t.index)  # writes and plans in flight are decided again, as after a change of a policy
     now = {grant.node: grant for grant in after}
     for grant in before:
-        _stop_users(t, key, had=grant, has=now.get(grant.node, NodeGrant()))
+        _stop_revoked_replicas(t, key, had=grant, has=now.get(grant.node, NodeGrant()))
     described = "; ".join(f"on {grant.node}: {' '.join(flags_of(grant))}" for grant in after)
     t.emit(
         "security.host_granted" if after else "security.host_grant_revoked",
@@ -72,7 +73,8 @@ def _changed(t: Transition, key: Key, *, before: tuple[NodeGrant, ...], after: t
     )
 
 
-def _stop_users(t: Transition, key: Key, *, had: NodeGrant, has: NodeGrant) -> None:
+def _stop_revoked_replicas(t: Transition, key: Key, *, had: NodeGrant, has: NodeGrant) -> None:
+    """Stops the grantee's replicas on the node that use a right which `had` allows and `has` does not."""
     for replica in tuple(t.state.replicas_on(had.node)):
         record = t.state.workloads.get((replica.namespace, replica.workload))
         if record is None or (replica.namespace, grantee(record.metadata)) != key:

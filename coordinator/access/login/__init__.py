@@ -1,4 +1,4 @@
-"""Login through an OpenID Connect provider, which yields an API token.
+"""Implements login through an OpenID Connect provider, which yields an API token.
 
 The coordinator is the provider's client: `provider` makes its requests, `id_tokens` validates the answer, and
 `identity` maps the claims to a name and roles. A login in progress is stored nowhere; `tickets` seals it for the caller

@@ -1,4 +1,4 @@
-"""LoginService."""
+"""Serves LoginService."""
 
 from __future__ import annotations
 
@@ -113,7 +113,7 @@ class Logins:
         return listed or _LOOPBACK_REDIRECT.fullmatch(uri) is not None
 
     async def _authorization(self, provider: Provider, redirect_uri: str) -> tuple[str, dict[str, str]]:
-        """The URL for the browser, and the secrets that `_redeem` needs."""
+        """Returns the authorization URL for the browser, and the secrets that `_redeem` needs."""
         endpoint = await provider.endpoint("authorization_endpoint")
         state, nonce, verifier = (secrets.token_urlsafe(32) for _ in range(3))
         shared = {"state": state, "nonce": nonce, "redirect_uri": redirect_uri}
@@ -137,7 +137,7 @@ class Logins:
     async def _redeem(
         self, provider: Provider, login: dict[str, str], *, code: str, state: str, iss: str
     ) -> tuple[dict[str, object], str]:
-        """The token endpoint's answer to the code of a redirect, and the nonce that its ID token must have."""
+        """Redeems a redirect's code. Returns the token endpoint's answer, and the nonce that its ID token must have."""
         expected, nonce = login.pop("state"), login.pop("nonce")
         if iss not in ("", self._config.issuer) or not id_tokens.is_same(state, expected) or not _is_code(code):
             raise Unauthenticated(
@@ -159,6 +159,7 @@ class Logins:
 
     @contextmanager
     def _limited(self, context: ServerCall) -> Iterator[Provider]:
+        """Yields the provider under the caller's rate limit. Raises FailedPrecondition if none is configured."""
         if self._provider is None:
             raise FailedPrecondition(
                 "this coordinator has no identity provider",
@@ -173,9 +174,11 @@ class Logins:
         return tickets.Tickets(self._backend.signer.derive("cloudless login tickets"))
 
     def _seal(self, flow: str, values: Mapping[str, str], ttl_ms: int) -> str:
+        """Returns an encrypted ticket that holds the login's values for `ttl_ms`."""
         return self._tickets().seal(flow, values, expires_at_ms=self._backend.clock.now_ms() + ttl_ms)
 
     def _open(self, flow: str, ticket: str) -> dict[str, str]:
+        """Decrypts a ticket of this flow and returns the login's values."""
         return self._tickets().open(flow, ticket, now_ms=self._backend.clock.now_ms())
 
     async def _complete(
@@ -198,12 +201,13 @@ class Logins:
         return result_of(self._backend, token, text)
 
     async def _claims(self, provider: Provider, answer: Mapping[str, Any], nonce: str) -> dict[str, Any]:
-        """The user's claims, from the token endpoint's answer."""
+        """Returns the user's claims from the validated ID token in `answer`, completed from UserInfo if necessary."""
         if "error" in answer:
             raise _refusal(answer)
         token = answer.get("id_token")
 
         def validated(keys: list[dict[str, object]]) -> dict[str, Any]:
+            """Validates the ID token against `keys` and returns its claims."""
             config, now_ms = self._config, self._backend.clock.now_ms()
             return id_tokens.validate(
                 token, keys, issuer=config.issuer, client_id=config.client_id, nonce=nonce, now_ms=now_ms
@@ -216,6 +220,7 @@ class Logins:
 
 
 def result_of(backend: Backend, token: ApiToken, text: str) -> pb.LoginResult:
+    """Builds the result of a login: the token, its bearer text, the coordinators' addresses and the trust bundle."""
     return pb.LoginResult(
         token=to_proto(replace(token, secret_sha256=""), auth_pb2.ApiToken),
         bearer_token=text,
@@ -225,13 +230,13 @@ def result_of(backend: Backend, token: ApiToken, text: str) -> pb.LoginResult:
 
 
 def _challenge(verifier: str) -> dict[str, str]:
-    """RFC 7636, section 4.2."""
+    """Returns the PKCE challenge parameters for a verifier (RFC 7636, section 4.2)."""
     digest = base64.urlsafe_b64encode(hashlib.sha256(verifier.encode()).digest())
     return {"code_challenge": digest.rstrip(b"=").decode(), "code_challenge_method": "S256"}
 
 
 def _refusal(answer: Mapping[str, object]) -> CloudlessError:
-    """For an error of RFC 6749, section 5.2, or RFC 8628, section 3.5."""
+    """Converts the provider's error answer (RFC 6749, section 5.2, or RFC 8628, section 3.5) to an exception."""
     error, again = answer["error"], tickets.LOG_IN_AGAIN
     if error == "expired_token":
         return tickets.expired()
@@ -247,6 +252,7 @@ def _is_code(value: object) -> bool:
 
 
 def _duration_ms(seconds: object, *, default_ms: int) -> int:
+    """Converts the provider's seconds to ms, at most `LOGIN_MS`; `default_ms` unless they are a positive integer."""
     return min(seconds * 1000, LOGIN_MS) if isinstance(seconds, int) and seconds > 0 else default_ms
 
 

@@ -1,4 +1,4 @@
-"""Whom the login of an ingress admits. Pure.
+"""Decides whom the login of an ingress admits. Its functions are pure.
 
 `user/NAME` is one of the fabric's own users, and `oidc/NAME` a person of the provider. A bare name keeps the meaning
 that it had when the login was added (`Ingress.own_names`), so neither a new user nor a new provider gets in unasked.
@@ -24,7 +24,7 @@ _ORIGIN: Final = re.compile(r"https?://([a-z0-9._-]{1,253})(:[0-9]{1,5})?")
 
 
 def ingress_of(state: State, name: str, *, origin: str) -> Ingress:
-    """`name`: NAMESPACE/NAME. Raises NotFound unless it has a login, and serves the origin."""
+    """Returns the ingress NAMESPACE/NAME. Raises NotFound unless it has a login and serves the origin."""
     namespace, _, name = name.partition("/")
     found, parsed = state.table(Ingress).get((namespace, name)), _ORIGIN.fullmatch(origin)
     if found and found.spec.login and parsed and {parsed[1], wildcard_of(parsed[1])} & {*hosts_of(found.spec)}:
@@ -33,7 +33,7 @@ def ingress_of(state: State, name: str, *, origin: str) -> Ingress:
 
 
 def names(ingress: Ingress, config: OidcConfig) -> list[str]:
-    """`login.users`, each with its prefix. Without a provider, its people are left out."""
+    """Returns `login.users`, each with its prefix. Without a provider, its users are left out."""
     found = []
     for name in (ingress.spec.login or IngressLogin()).users:
         if name.startswith(OWN) or (ingress.own_names and is_dns_label(name)):
@@ -44,11 +44,12 @@ def names(ingress: Ingress, config: OidcConfig) -> list[str]:
 
 
 def has_own_people(ingress: Ingress, config: OidcConfig) -> bool:
+    """Returns whether the ingress's login lists one of the fabric's own users."""
     return any(name.startswith(OWN) for name in names(ingress, config))
 
 
 def of_provider(ingress: Ingress, config: OidcConfig) -> IngressLogin | None:
-    """The part of the login that is for the provider's people; None if there is none."""
+    """Returns the part of the login that is for the provider's users, or None if there is none."""
     users = tuple(name for name in names(ingress, config) if name.startswith(PROVIDED))
     groups = ingress.spec.login.groups if ingress.spec.login and config.issuer else ()
     return IngressLogin(users, groups) if users or groups else None
@@ -64,7 +65,8 @@ def admits(ingress: Ingress, actor: str, groups: Collection[str], config: OidcCo
 
 
 def name_for_site(ingress: Ingress, actor: str, config: OidcConfig) -> str:
-    """What the application is told. It has the prefix only where a person of the provider could have the same name."""
+    """Returns the user name that the application receives. It has the prefix only where a user of the provider could
+    have the same name."""
     if not actor.startswith(OWN):
         return actor.removeprefix(PROVIDED)
     is_ambiguous = config.user_claim != "email" and of_provider(ingress, config) is not None

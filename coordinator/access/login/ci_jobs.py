@@ -30,7 +30,7 @@ class Job:
 
 
 class CiJobs:
-    """The constructor raises InvalidArgument (BadSetting)."""
+    """Identifies CI jobs by their ID tokens. The constructor raises InvalidArgument (BadSetting)."""
 
     def __init__(self, config: OidcConfig, clock: Clock) -> None:
         if config.ci_rules and not config.ci_audience:
@@ -48,8 +48,8 @@ class CiJobs:
             self._providers[issuer] = Provider(settings, clock, ca_setting="oidc.ci_ca_file")
 
     async def identify(self, token: str) -> Job:
-        """Contacts only issuers that a rule names. Raises FailedPrecondition (LoginNotConfigured), and as `job_of`,
-        `id_tokens.validate` and `Provider`."""
+        """Validates a CI system's ID token and returns its job. Contacts only issuers that a rule names. Raises
+        FailedPrecondition (LoginNotConfigured), and as `job_of`, `id_tokens.validate` and `Provider`."""
         remedy = "ask an administrator to add a rule to oidc.ci_rules"
         if not self._rules:
             raise FailedPrecondition("this coordinator trusts no CI system", reason="LoginNotConfigured", remedy=remedy)
@@ -58,6 +58,7 @@ class CiJobs:
             raise Unauthenticated(f"the issuer {quoted(issuer)} is not trusted", reason="IdTokenInvalid", remedy=remedy)
 
         def validated(keys: list[dict[str, object]]) -> dict[str, object]:
+            """Validates the ID token against `keys` and returns its claims."""
             now_ms = self._clock.now_ms()
             return id_tokens.validate(
                 token, keys, issuer=issuer, client_id=self._audience, nonce="", now_ms=now_ms, any_party=True
@@ -67,7 +68,8 @@ class CiJobs:
 
 
 def job_of(claims: Mapping[str, object], rules: Mapping[str, CiRule]) -> Job:
-    """The job has the roles of all matching rules, and the first of their names. Raises PermissionDenied (NoCiRule)."""
+    """Returns a job with the roles of all matching rules and the first of their names. Raises PermissionDenied
+    (NoCiRule)."""
     rules = {name: rule for name, rule in rules.items() if rule.issuer == claims["iss"]}
     matching = sorted(
         name for name, rule in rules.items() if all(_matches(claims.get(key), rule.claims[key]) for key in rule.claims)
@@ -86,7 +88,7 @@ def job_of(claims: Mapping[str, object], rules: Mapping[str, CiRule]) -> Job:
 
 
 def _matches(claim: object, patterns: list[str]) -> bool:
-    """Only `*` is special: an actor may be named `dependabot[bot]`."""
+    """Returns whether the claim matches a pattern. Only `*` is special: an actor may be named `dependabot[bot]`."""
     if not isinstance(claim, str | int):
         return False
     text = str(claim).lower() if isinstance(claim, bool) else str(claim)

@@ -28,8 +28,9 @@ def validate(
     now_ms: int,
     any_party: bool = False,
 ) -> dict[str, Any]:
-    """The claims. `nonce` is empty if none was sent. Raises Unauthenticated: IdTokenSignature if none of the JWKs
-    `keys` has signed it, else IdTokenInvalid. `any_party` accepts a token that another party requested for us."""
+    """Validates an ID token and returns its claims. `nonce` is empty if none was sent. Raises Unauthenticated:
+    IdTokenSignature if none of the JWKs `keys` has signed it, else IdTokenInvalid. `any_party` accepts a token that
+    another party requested for us."""
     claims = _verified(token, keys)
     if claims.get("iss") != issuer:
         raise _invalid(f"its issuer is {quoted(claims.get('iss'))}, not {issuer!r}")
@@ -41,9 +42,9 @@ def validate(
         raise _invalid(f"it was issued to {quoted(claims.get('azp'))}, not to {client_id!r}")
     if not isinstance(claims.get("sub"), str) or not claims["sub"]:
         raise _invalid("it has no subject")
-    if _time_ms(claims, "exp") + CLOCK_SKEW_MS <= now_ms:
+    if _time_claim_ms(claims, "exp") + CLOCK_SKEW_MS <= now_ms:
         raise _invalid("it has expired by the coordinator's clock")
-    if max(_time_ms(claims, name) for name in {"iat"} | ({"nbf"} & claims.keys())) - CLOCK_SKEW_MS > now_ms:
+    if max(_time_claim_ms(claims, name) for name in {"iat"} | ({"nbf"} & claims.keys())) - CLOCK_SKEW_MS > now_ms:
         raise _invalid("it is not valid yet by the coordinator's clock")
     if nonce and not is_same(claims.get("nonce"), nonce):
         raise _invalid("its nonce is not that of this login")
@@ -64,10 +65,12 @@ async def with_keys_of(
 
 
 def is_same(given: object, secret: str) -> bool:
+    """Returns whether `given` is an ASCII string equal to `secret`, comparing in constant time."""
     return isinstance(given, str) and given.isascii() and hmac.compare_digest(given, secret)
 
 
 def _verified(token: Any, keys: Sequence[Mapping[str, object]]) -> dict[str, object]:
+    """Verifies only the token's signature and returns its claims. Raises Unauthenticated."""
     try:
         header = jwt.get_unverified_header(token)
     except (jwt.PyJWTError, ValueError, RecursionError):
@@ -90,7 +93,7 @@ def _verified(token: Any, keys: Sequence[Mapping[str, object]]) -> dict[str, obj
     raise _invalid("no key that the provider publishes has signed it", reason=UNKNOWN_KEY)
 
 
-def _time_ms(claims: Mapping[str, object], name: str) -> int:
+def _time_claim_ms(claims: Mapping[str, object], name: str) -> int:
     seconds = claims.get(name)
     if isinstance(seconds, bool) or not isinstance(seconds, int | float) or not 0 <= seconds < 2**53:
         raise _invalid(f"its claim {name} is not a time")

@@ -17,7 +17,7 @@ _VERIFICATIONS: Final = ("email_verified", "xms_edov")  # Entra ID has only the 
 
 
 def actor_of(claims: Mapping[str, object], config: OidcConfig) -> str:
-    """Raises Unauthenticated: UserClaimInvalid, EmailNotVerified."""
+    """Returns the actor `oidc/NAME` for the claims. Raises Unauthenticated: UserClaimInvalid, EmailNotVerified."""
     name = _claim(claims, config.user_claim)
     if not isinstance(name, str) or not 0 < len(name) <= NAME_LENGTH_MAX or not name.isprintable():
         raise Unauthenticated(
@@ -43,7 +43,7 @@ def actor_of(claims: Mapping[str, object], config: OidcConfig) -> str:
 
 
 def bindings_of(claims: Mapping[str, object], config: OidcConfig, *, actor: str) -> tuple[RoleBinding, ...]:
-    """The roles of all the user's groups. Raises PermissionDenied (NoMappedGroup)."""
+    """Returns the role bindings of all the user's groups. Raises PermissionDenied (NoMappedGroup)."""
     groups = _groups(claims, config)
     granted = {pair for group in config.roles.keys() & groups for pair in parse_roles(config.roles[group])}
     if not granted:
@@ -58,13 +58,13 @@ def bindings_of(claims: Mapping[str, object], config: OidcConfig, *, actor: str)
 
 
 def groups_of(claims: Mapping[str, object], config: OidcConfig) -> tuple[str, ...]:
-    """The user's groups that a task can name. Above `GROUPS_MAX`, groups with roles are kept first."""
+    """Returns the user's groups that a task can name. Above `GROUPS_MAX`, groups with roles are kept first."""
     groups = {group for group in _groups(claims, config) if len(group) <= NAME_LENGTH_MAX and group.isprintable()}
     return tuple(sorted(groups, key=lambda group: (group not in config.roles, group))[:GROUPS_MAX])
 
 
 def is_complete(claims: Mapping[str, object], config: OidcConfig) -> bool:
-    """Whether an ID token makes a request for UserInfo unnecessary."""
+    """Returns whether an ID token has all needed claims, so that no request for UserInfo is necessary."""
     if config.user_claim == "email" and _email_verified(claims) is None:
         return False
     return all(_claim(claims, name) is not None for name in (config.user_claim, config.groups_claim))
@@ -82,7 +82,8 @@ def completed(claims: Mapping[str, Any], user_info: Mapping[str, Any]) -> dict[s
 
 
 def _email_verified(claims: Mapping[str, object]) -> bool | None:
-    """None if the provider does not say. Cognito and Entra ID may send a string."""
+    """Returns whether the e-mail address is verified, or None if the provider does not say. Cognito and Entra ID may
+    send a string."""
     return next((str(claims[name]).lower() in ("true", "1") for name in _VERIFICATIONS if name in claims), None)
 
 
@@ -92,7 +93,7 @@ def _groups(claims: Mapping[str, object], config: OidcConfig) -> list[str]:
 
 
 def _claim(claims: Mapping[str, object], name: str) -> object:
-    """The claim of this name, or else the nested one of a path such as `realm_access.roles`."""
+    """Returns the claim of this name, or else the nested one at a path such as `realm_access.roles`, or None."""
     if name in claims:
         return claims[name]
     value: Any = claims

@@ -18,7 +18,7 @@ SOURCES_MAX: Final = 10_000
 
 
 class LoginLimit:
-    """A token bucket for each source address."""
+    """Limits login calls with a token bucket for each source address, and caps concurrent calls."""
 
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
@@ -27,7 +27,7 @@ class LoginLimit:
 
     @contextmanager
     def call(self, source: str) -> Iterator[None]:
-        """Raises ResourceExhausted (TooManyLogins)."""
+        """Admits one login call, and charges more if it fails. Raises ResourceExhausted (TooManyLogins)."""
         now_ms = self._clock.monotonic_ms()
         full = self._buckets.left(source, now_ms) < 1
         if full or self._running >= CONCURRENT_MAX:

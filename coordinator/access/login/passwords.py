@@ -26,7 +26,7 @@ _MEMORY_KIB, _ITERATIONS = 19 * 1024, 2  # OWASP's recommendation; a small coord
 
 
 class Passwords:
-    """Event loop only."""
+    """Hashes and checks passwords, one at a time. Use it only on the event loop."""
 
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
@@ -35,29 +35,30 @@ class Passwords:
         self._hashing = asyncio.Lock()  # bounds the memory and the cores that strangers can use
 
     async def hashed(self, password: str) -> str:
-        """Raises InvalidArgument (WeakPassword)."""
+        """Returns the hash of a new password. Raises InvalidArgument (WeakPassword)."""
         check_password(password)
         async with self._hashing:
             return await asyncio.to_thread(_hash, password)
 
     async def matches(self, password: str, stored: str, *, name: str, source: str) -> bool:
-        """Takes as long if `stored` is empty, which hides the names that exist. Raises ResourceExhausted."""
+        """Returns whether the password matches the hash `stored`. Takes as long if that is empty, which hides the names
+        that exist. Raises ResourceExhausted after too many failures."""
         buckets, now_ms = ((self._by_source, f"{source} {name}"), (self._by_name, name)), self._clock.monotonic_ms()
-        if any(each.left(key, now_ms) < 1 for each, key in buckets):
+        if any(bucket.left(key, now_ms) < 1 for bucket, key in buckets):
             raise ResourceExhausted(
                 "too many wrong passwords for this name", reason="TooManyLogins", remedy="try again in a minute"
             )
-        for each, key in buckets:  # in advance, so that concurrent guesses count
-            each.charge(key, 1, now_ms)
+        for bucket, key in buckets:  # in advance, so that concurrent guesses count
+            bucket.charge(key, 1, now_ms)
         async with self._hashing:
             is_right = await asyncio.to_thread(_verify, password[: PASSWORD_LENGTH_MAX + 1], stored)
-        for each, key in buckets if is_right else ():
-            each.charge(key, -1, self._clock.monotonic_ms())
+        for bucket, key in buckets if is_right else ():
+            bucket.charge(key, -1, self._clock.monotonic_ms())
         return is_right
 
 
 def _encoded(password: str) -> bytes:
-    """Keyboards differ in how they compose accented letters."""
+    """Encodes the password after NFKC normalization: keyboards differ in how they compose accented letters."""
     return unicodedata.normalize("NFKC", password).encode()
 
 

@@ -1,4 +1,4 @@
-"""Requests to the OpenID provider: discovery, signing keys, device authorization, tokens and UserInfo."""
+"""Sends requests to the OpenID provider: discovery, signing keys, device authorization, tokens and UserInfo."""
 
 from __future__ import annotations
 
@@ -24,8 +24,8 @@ _CLIENT_ERRORS: Final = ("invalid_request", "invalid_client")
 
 
 class Provider:
-    """Requests raise Unavailable (ProviderUnreachable) and FailedPrecondition (ProviderMisconfigured). The constructor
-    raises InvalidArgument (BadSetting)."""
+    """Sends requests to one OpenID provider. Requests raise Unavailable (ProviderUnreachable) and FailedPrecondition
+    (ProviderMisconfigured). The constructor raises InvalidArgument (BadSetting)."""
 
     def __init__(self, config: OidcConfig, clock: Clock, *, ca_setting: str = "oidc.ca_file") -> None:
         self._ca_setting = ca_setting
@@ -46,7 +46,7 @@ class Provider:
             raise InvalidArgument(f"{ca_setting}: no certificates in {config.ca_file}", reason="BadSetting") from None
 
     async def metadata(self) -> Mapping[str, Any]:
-        """The discovery document (OpenID Connect Discovery 1.0, section 4)."""
+        """Returns the cached or fetched discovery document (OpenID Connect Discovery 1.0, section 4)."""
         if not self._metadata or self._clock.monotonic_ms() >= self._metadata_until_ms:
             found = await self._get(self._config.issuer.rstrip("/") + "/.well-known/openid-configuration")
             if found.get("issuer") != self._config.issuer:
@@ -55,6 +55,8 @@ class Provider:
         return self._metadata
 
     async def endpoint(self, name: str) -> str:
+        """Returns an endpoint's URL from the discovery document. Raises FailedPrecondition if it is absent or
+        unsafe."""
         url = (await self.metadata()).get(name)
         if url is None and name == "device_authorization_endpoint":
             raise FailedPrecondition(
@@ -67,8 +69,8 @@ class Provider:
         return str(url)
 
     async def keys(self, *, instead_of: list[dict[str, Any]] | None = None) -> list[dict[str, Any]]:
-        """The signing keys as JWKs. `instead_of` is an earlier result that lacked a key: the keys are then fetched
-        again, at most once per `REFETCH_MS`."""
+        """Returns the signing keys as JWKs. `instead_of` is an earlier result that lacked a key: the keys are then
+        fetched again, at most once per `REFETCH_MS`."""
         async with self._fetching:
             if self._keys is instead_of or self._clock.monotonic_ms() >= self._keys_until_ms or not self._keys:
                 await asyncio.sleep(max(0, self._next_fetch_ms - self._clock.monotonic_ms()) / 1000)
@@ -81,7 +83,7 @@ class Provider:
             return self._keys
 
     async def post(self, endpoint: str, form: Mapping[str, str]) -> dict[str, Any]:
-        """The answer to a request that is authenticated as the client. A refusal has the key `error`."""
+        """Posts a form, authenticated as the client, and returns the answer. A refusal has the key `error`."""
         url, client_id = await self.endpoint(endpoint), self._config.client_id
         named, secret = {**form, "client_id": client_id}, self._client_secret()
         if not secret:
@@ -101,7 +103,8 @@ class Provider:
         return answer if again.get("error") == "invalid_request" else again
 
     async def user_info(self, access_token: object, *, subject: str) -> dict[str, Any]:
-        """The user's claims (OpenID Connect Core 1.0, section 5.3); empty if the provider has no such endpoint."""
+        """Fetches the user's claims (OpenID Connect Core 1.0, section 5.3); empty if the provider has no such
+        endpoint."""
         if not isinstance(access_token, str) or "userinfo_endpoint" not in await self.metadata():
             return {}
         claims = await self._get(await self.endpoint("userinfo_endpoint"), {"Authorization": f"Bearer {access_token}"})
@@ -155,7 +158,8 @@ class Provider:
         return got.status, answer
 
     def _client_secret(self) -> str:
-        """Read for each request, so that it can be replaced without a restart."""
+        """Reads the client secret; empty if none is set. It is read for each request, so replacing it needs no
+        restart."""
         if not self._config.client_secret_file.name:
             return ""
         try:

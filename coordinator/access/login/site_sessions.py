@@ -1,4 +1,4 @@
-"""The sessions of sites: `ID_SECRET`. Pure.
+"""Checks the login sessions of sites, which have the form `ID_SECRET`. Its functions are pure.
 
 A session is stored as an API token without roles, so it is listed, revoked and expired like one. Its hash covers the
 site's origin, so it is valid at no other site. The hashed text has a dot, at which the API cuts a secret off, so no
@@ -23,6 +23,7 @@ def secret_sha256(secret: str, *, origin: str) -> str:
 
 
 def session_of(state: State, text: str, *, origin: str, now_ms: int) -> ApiToken | None:
+    """Returns the token of the session `text` if it is valid at the origin now, else None."""
     token_id, _, secret = text.partition("_")
     token = find(state, token_id)
     if token is None or not hmac.compare_digest(token.secret_sha256, secret_sha256(secret, origin=origin)):
@@ -31,8 +32,8 @@ def session_of(state: State, text: str, *, origin: str, now_ms: int) -> ApiToken
 
 
 def check_capacity(state: State, now_ms: int) -> None:
-    """Raises ResourceExhausted (TooManySessions)."""
+    """Raises ResourceExhausted (TooManySessions) if sites have `SESSIONS_MAX` unexpired sessions."""
     tokens = state.table(ApiToken).values()
-    if sum(not each.bindings and now_ms < each.expires_at_ms for each in tokens) >= SESSIONS_MAX:
+    if sum(not token.bindings and now_ms < token.expires_at_ms for token in tokens) >= SESSIONS_MAX:
         remedy = "ask an administrator to revoke some, or to shorten oidc.token_ttl"
         raise ResourceExhausted(f"sites have {SESSIONS_MAX} sessions", reason="TooManySessions", remedy=remedy)

@@ -23,7 +23,7 @@ class Tickets:
         return self._fernet.encrypt(json.dumps([flow, expires_at_ms, values]).encode()).decode()
 
     def open(self, flow: str, ticket: str, *, now_ms: int) -> dict[str, str]:
-        """Raises Unauthenticated: LoginUnknown, LoginExpired."""
+        """Decrypts a ticket of this flow and returns its values. Raises Unauthenticated: LoginUnknown, LoginExpired."""
         try:
             sealed_flow, expires_at_ms, values = json.loads(self._fernet.decrypt(ticket))
         except (InvalidToken, ValueError):
@@ -36,4 +36,5 @@ class Tickets:
 
 
 def expired() -> Unauthenticated:
+    """Returns the error for a login that was not completed in time."""
     return Unauthenticated("the login was not completed in time", reason="LoginExpired", remedy=LOG_IN_AGAIN)

@@ -1,2 +1,1 @@
-"""The Policy kind: storage and its API. `access.core.policy` evaluates policies, for admission and for the
-scheduler."""
+"""Stores policies and serves their API. `access.core.policy` evaluates them, for admission and for the scheduler."""

@@ -1,4 +1,4 @@
-"""PolicyService: writes and reads policies, and tests workloads against them."""
+"""Serves PolicyService, which writes and reads policies, and tests workloads against them."""
 
 from __future__ import annotations
 
@@ -109,8 +109,8 @@ class Policies(BaseHandlers):
         return pb.TestPoliciesResponse(verdicts=verdicts, policies=len(asked))
 
     def _actor(self, asked: str, metadata: Metadata) -> tuple[str, str]:
-        """The actor to test the workload for, and its role in the namespace. Raises PermissionDenied for an actor other
-        than the caller, unless the caller is a fabric administrator."""
+        """Returns the actor to test the workload for, and its role in the namespace. Raises PermissionDenied for an
+        actor other than the caller, unless the caller is a fabric administrator."""
         caller = current().caller
         if asked in ("", caller.actor):
             return caller.actor, role_in(caller, metadata.namespace)
@@ -128,6 +128,7 @@ class Policies(BaseHandlers):
 def _verdicts(
     state: State, policies: PolicySet, asking: list[tuple[Metadata, WorkloadSpec, str, str]]
 ) -> list[pb.PolicyVerdict]:
+    """Evaluates the policies and host grants for each (metadata, spec, actor, role), and returns the verdicts."""
     verdicts = []
     for metadata, spec, actor, role in asking:
         decision = with_grants(state, metadata, spec, policies.evaluate(metadata, spec, actor=actor, role=role))
@@ -158,7 +159,9 @@ def _policy(message: pb.PutPolicyRequest, path: str = "") -> tuple[Metadata, Pol
     if _has_unknown_fields(message.spec):
         remedy = "upgrade the coordinators, or remove the unsupported fields"
         violations.append(Violation("spec", "the policy has fields that this version does not support", remedy))
-    refuse_violations(Violation(f"{path}{v.path}", v.message, v.remedy) for v in violations)
+    refuse_violations(
+        Violation(f"{path}{violation.path}", violation.message, violation.remedy) for violation in violations
+    )
     return metadata, spec
 
 
@@ -176,12 +179,13 @@ def _has_unknown_fields(message: Message) -> bool:
 def _workload(message: types_pb2.Workload, path: str) -> tuple[Metadata, WorkloadSpec]:
     """Converts a workload and fills in its defaults. Only violations in its metadata are rejected."""
     metadata, spec = defaults.apply(from_proto(message.metadata, Metadata), from_proto(message.spec, WorkloadSpec))
-    found = (v for v in validate(metadata, spec) if v.path.startswith("metadata."))
-    refuse_violations(Violation(f"{path}{v.path}", v.message, v.remedy) for v in found)
+    found = (violation for violation in validate(metadata, spec) if violation.path.startswith("metadata."))
+    refuse_violations(Violation(f"{path}{violation.path}", violation.message, violation.remedy) for violation in found)
     return metadata, spec
 
 
 def _find(state: State, namespace: str, name: str) -> Policy:
+    """Returns the stored policy. Raises NotFound (PolicyNotFound)."""
     found = None
     if is_dns_label(name) and (not namespace or is_dns_label(namespace)):
         found = state.table(Policy).get((namespace, name))
@@ -205,16 +209,18 @@ def _to_proto(policy: Policy) -> pb.Policy:
 
 
 def _put_namespaces(request: pb.PutPolicyRequest) -> Iterable[str]:
-    """A policy without a namespace is fabric-wide, so writing it needs the role in every namespace."""
+    """Returns the namespace in which the writer needs its role: all of them for a fabric-wide policy."""
     return (request.metadata.namespace or EVERYWHERE,)
 
 
 def _delete_namespaces(request: pb.DeletePolicyRequest) -> Iterable[str]:
+    """Returns the namespace in which the caller needs its role to delete: all of them for a fabric-wide policy."""
     return (request.namespace or EVERYWHERE,)
 
 
 def _get_namespaces(request: pb.GetPolicyRequest) -> Iterable[str]:
-    """Every user may read a fabric-wide policy, because it may deny their workloads."""
+    """Returns the namespace in which the reader needs a role. Every user may read a fabric-wide policy, because it may
+    deny their workloads."""
     return (request.namespace,) if request.namespace else ()
 
 

@@ -40,7 +40,7 @@ class DeletePolicy(Command):
     expected_revision: int | None = None
 
 
-def _invariants(policies: Map[Key, Policy], epoch: int) -> None:
+def _check_invariants(policies: Map[Key, Policy], epoch: int) -> None:
     for key, policy in policies.items():
         assert 0 < policy.revision <= epoch, f"{key} is newer than {epoch}"
 
@@ -48,7 +48,12 @@ def _invariants(policies: Map[Key, Policy], epoch: int) -> None:
 # The epoch is the log index of the newest change of any policy; 0: there has never been a policy. Commands that
 # policies admitted carry it as `policies_revision`, and are rejected if it has changed (`fsm.apply.admission`).
 TABLE: Final = Table(
-    kind="policy", record=Policy, field="policies", epoch_field="policies_revision", since=4, invariants=_invariants
+    kind="policy",
+    record=Policy,
+    field="policies",
+    epoch_field="policies_revision",
+    since=4,
+    invariants=_check_invariants,
 )
 
 
@@ -95,13 +100,14 @@ def _store(t: Transition, policy: Policy) -> None:
     t.set_epoch(TABLE, t.index)
 
 
-def _schema(command: PutPolicy) -> int:
+def _required_schema(command: PutPolicy) -> int:
     if any(rule.host_access is not None for rule in command.spec.rules):
         return 14
     return 9 if any(rule.egress is not None for rule in command.spec.rules) else 1
 
 
 def _name(namespace: str, name: str) -> str:
+    """Formats `policy NAMESPACE/NAME` for messages."""
     return f"policy {namespace}/{name}" if namespace else f"policy {name}"
 
 
@@ -113,6 +119,6 @@ def _emit(
 
 
 COMMANDS: Final = (
-    CommandType(PutPolicy, put_policy, since=4, needs=_schema),
+    CommandType(PutPolicy, put_policy, since=4, needs=_required_schema),
     CommandType(DeletePolicy, delete_policy, since=4),
 )

@@ -1,1 +1,1 @@
-"""The Quota kind: storage and API."""
+"""Implements the Quota kind: its storage and its API."""

@@ -1,4 +1,4 @@
-"""QuotaService."""
+"""Serves QuotaService."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ class Quotas(KindHandlers[Quota, QuotaSpec]):
         use = namespace_use(state, namespace, hard)
         if RUNS in hard:
             versions = state.table(WorkflowVersion).values()
-            use[RUNS] = sum(each.live_runs for each in versions if each.namespace == namespace)
+            use[RUNS] = sum(version.live_runs for version in versions if version.namespace == namespace)
         return replace(record, status=QuotaStatus({name: format_amount(name, use[name]) for name in hard}))
 
 

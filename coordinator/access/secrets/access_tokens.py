@@ -1,4 +1,4 @@
-"""The replicated records of access tokens: use counts and revocation. Pure.
+"""Maintains the replicated records of access tokens: use counts and revocation. Its functions are pure.
 
 A token is valid only while its record exists. Deleting a secret deletes the records, so no token outlives its secret.
 """
@@ -53,7 +53,7 @@ TABLE: Final = Table(kind="secrettokens", record=SecretTokens, field="secret_tok
 
 
 def tokens_of(state: State, key: Key) -> tuple[AccessToken, ...]:
-    """The tokens of a secret, by id. Includes expired tokens until they are garbage-collected."""
+    """Returns the tokens of a secret, sorted by id. Includes expired tokens until they are garbage-collected."""
     found = state.table(SecretTokens).get(key)
     return () if found is None else found.tokens
 
@@ -65,7 +65,7 @@ def find(state: State, key: Key, token_id: str) -> AccessToken | None:
 
 
 def check(state: State, key: Key, token_id: str, *, now_ms: int) -> tuple[AccessToken, SecretRecord]:
-    """The token's record and its secret, if the token may read that now. Raises PermissionDenied, and
+    """Returns the token's record and its secret, if the token may read that now. Raises PermissionDenied, and
     FailedPrecondition (SecretExpired)."""
     token, record = find(state, key, token_id), state.table(SecretRecord).get(key)
     if token is None or record is None:
@@ -83,6 +83,7 @@ def check(state: State, key: Key, token_id: str, *, now_ms: int) -> tuple[Access
 
 
 def unknown() -> PermissionDenied:
+    """Returns the error for an access token that has no record."""
     return _refused("is no longer valid: its secret was deleted, or it was used up or revoked", "TokenUnknown")
 
 
@@ -97,7 +98,7 @@ def refuse_expired(secret: Secret, *, now_ms: int) -> None:
 
 def create(t: Transition, command: CreateAccessToken) -> ApplyResult:
     key, token = (command.namespace, command.secret), command.token
-    secret = _secret(t.state, key)
+    secret = _require_secret(t.state, key)
     refuse_expired(secret, now_ms=t.now_ms)
     if token.audience not in secret.audiences:
         has = f"its audiences are {', '.join(secret.audiences)}" if secret.audiences else "it has no audiences"
@@ -110,11 +111,11 @@ def create(t: Transition, command: CreateAccessToken) -> ApplyResult:
         raise InvalidArgument("the token's id is empty or in use", reason="BadToken")
     _collect(t)
     tokens = tokens_of(t.state, key)
-    others = sum(len(each.tokens) for each in t.state.table(SecretTokens).values()) - len(tokens)
+    others = sum(len(record.tokens) for record in t.state.table(SecretTokens).values()) - len(tokens)
     capacity = min(TOKENS_PER_SECRET_MAX, TOKENS_MAX - others)
     if len(tokens) >= capacity:
         # Drop revoked and used-up tokens: their records only make the error message more precise.
-        tokens = tuple(each for each in tokens if not each.revoked and not _used_up(each))
+        tokens = tuple(old for old in tokens if not old.revoked and not _used_up(old))
     if len(tokens) >= capacity:
         raise ResourceExhausted(
             f"the limit of {TOKENS_PER_SECRET_MAX} valid access tokens for a secret, or {TOKENS_MAX} for the fabric, "
@@ -129,19 +130,20 @@ def create(t: Transition, command: CreateAccessToken) -> ApplyResult:
 
 
 def use(t: Transition, command: UseAccessToken) -> ApplyResult:
+    """Checks that the token may read its secret, and counts one use."""
     key = (command.namespace, command.secret)
     token, _ = check(t.state, key, command.token_id, now_ms=t.now_ms)
-    _store(t, key, (replace(each, uses=each.uses + 1) if each is token else each for each in tokens_of(t.state, key)))
+    _store(t, key, (replace(old, uses=old.uses + 1) if old is token else old for old in tokens_of(t.state, key)))
     return t.accepted("updated")
 
 
 def revoke(t: Transition, command: RevokeAccessTokens) -> ApplyResult:
     key, token_id = (command.namespace, command.secret), command.token_id
-    _secret(t.state, key)
+    _require_secret(t.state, key)
     if token_id and find(t.state, key, token_id) is None:
         raise NotFound(f"secret {key[0]}/{key[1]} has no access token {token_id}", reason="TokenUnknown")
     before = tokens_of(t.state, key)
-    after = tuple(replace(each, revoked=True) if token_id in ("", each.id) else each for each in before)
+    after = tuple(replace(token, revoked=True) if token_id in ("", token.id) else token for token in before)
     if after == before:
         return t.accepted("unchanged")
     _store(t, key, after)
@@ -154,20 +156,21 @@ def remove_all(t: Transition, key: Key) -> None:
 
 def _collect(t: Transition) -> None:
     """Removes the expired tokens of all secrets."""
-    for key in sorted(key for key, each in t.state.table(SecretTokens).items() if each.first_expiry_ms <= t.now_ms):
+    for key in sorted(key for key, record in t.state.table(SecretTokens).items() if record.first_expiry_ms <= t.now_ms):
         _store(t, key, tokens_of(t.state, key))
 
 
 def _store(t: Transition, key: Key, tokens: Iterable[AccessToken]) -> None:
+    """Stores the unexpired ones of `tokens` as the secret's tokens, or removes the record if there are none."""
     now_ms = t.now_ms
-    kept = tuple([each for each in tokens if each.expires_at_ms > now_ms])
+    kept = tuple([token for token in tokens if token.expires_at_ms > now_ms])
     if kept:
-        t.put(TABLE, SecretTokens(Metadata(key[1], key[0]), kept, min([each.expires_at_ms for each in kept])))
+        t.put(TABLE, SecretTokens(Metadata(key[1], key[0]), kept, min([token.expires_at_ms for token in kept])))
     elif key in t.state.table(SecretTokens):
         t.remove(TABLE, key)
 
 
-def _secret(state: State, key: Key) -> Secret:
+def _require_secret(state: State, key: Key) -> Secret:
     record = state.table(SecretRecord).get(key)
     if record is None:
         raise NotFound(f"secret {key[0]}/{key[1]} does not exist", reason="SecretMissing")

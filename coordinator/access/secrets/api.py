@@ -1,4 +1,4 @@
-"""The RPCs of SecretService that manage secrets. Their requests carry values; their responses never do."""
+"""Serves the RPCs of SecretService that manage secrets. Their requests carry values; their responses never do."""
 
 from __future__ import annotations
 
@@ -85,6 +85,7 @@ class Secrets:
         expected = expected_revision(request)
 
         def update(state: State, envelope: Envelope) -> PutSecret:
+            """Validates the requested change against the stored secret, and returns the command that applies it."""
             before = self._find(request.namespace, name)
             expect_revision(before.secret, expected, resource=f"secret {before.secret.metadata.namespace}/{name}")
             wanted = _updated(before.secret, request)
@@ -119,7 +120,7 @@ class Secrets:
         self, request: pb.ListSecretVersionsRequest, context: object
     ) -> pb.ListSecretVersionsResponse:
         record = self._find(request.namespace, required(request.name, "name"))
-        return pb.ListSecretVersionsResponse(versions=[_to_proto(v.secret) for v in kept_versions(record)])
+        return pb.ListSecretVersionsResponse(versions=[_to_proto(version.secret) for version in kept_versions(record)])
 
     async def GetSecret(self, request: pb.GetSecretRequest, context: object) -> pb.GetSecretResponse:
         record = self._find(request.namespace, required(request.name, "name"))
@@ -139,6 +140,7 @@ class Secrets:
         return pb.DeleteSecretResponse()
 
     async def _write(self, seal: Callable[[State, Envelope], Command]) -> ApplyResult:
+        """Proposes the command that `seal` encrypts for the current state, and returns its result."""
         if master_keys.keys_of(self._backend.state).candidate is not None:
             # A migration may have begun. Even a rejected entry would leave values under the former key in the log.
             await self._backend.store.read_barrier()
@@ -147,7 +149,8 @@ class Secrets:
     def _violations(
         self, wanted: Secret, data: Mapping[str, bytes] | None, before: SecretRecord | None
     ) -> Iterator[Violation]:
-        """`data` is None if the values are unchanged."""
+        """Yields the violations in a secret's metadata, values, audiences and expiry. `data` is None if the values are
+        unchanged."""
         if data is None:
             yield from validate_metadata(wanted.metadata, dotted=True)
         else:
@@ -161,6 +164,7 @@ class Secrets:
                 yield Violation("expiresAt", "the time is after the year 9999", "give an earlier time, or none")
 
     def _find(self, namespace: str, name: str) -> SecretRecord:
+        """Returns the stored secret. Raises NotFound (SecretMissing)."""
         namespace = namespace_or_default(namespace)
         found = self._backend.state.table(SecretRecord).get((namespace, name))
         if found is None:
@@ -169,6 +173,7 @@ class Secrets:
 
 
 def _wanted(request: pb.CreateSecretRequest | pb.PutSecretRequest, type: str) -> Secret:
+    """Returns the secret that the request describes, without its values."""
     metadata = from_proto(request.metadata, Metadata)
     return Secret(
         replace(metadata, namespace=namespace_or_default(metadata.namespace)),
@@ -180,6 +185,7 @@ def _wanted(request: pb.CreateSecretRequest | pb.PutSecretRequest, type: str) ->
 
 
 def _updated(secret: Secret, request: pb.UpdateSecretRequest) -> Secret:
+    """Returns the secret with the request's changes to labels, audiences, immutability and expiry."""
     # A misspelt audience must not leave the caller believing that it is gone.
     if unknown := sorted(set(request.remove_audiences) - set(secret.audiences)):
         what, has = f"the secret has no audience {unknown[0][:80]!r}", ", ".join(secret.audiences) or "none"
@@ -196,6 +202,7 @@ def _updated(secret: Secret, request: pb.UpdateSecretRequest) -> Secret:
 
 
 def _put(state: State, envelope: Envelope, wanted: Secret, data: Mapping[str, bytes]) -> PutSecret:
+    """Builds the command that stores `wanted` with its values encrypted."""
     return proposals.put_secret(
         state,
         envelope,
@@ -209,7 +216,7 @@ def _put(state: State, envelope: Envelope, wanted: Secret, data: Mapping[str, by
 
 
 def _shown(state: State, wanted: Secret, result: ApplyResult) -> pb.Secret:
-    """The secret after a write; it may have been deleted since."""
+    """Returns the secret after a write: the stored one, or `wanted` if it has been deleted since."""
     stored = state.table(SecretRecord).get((wanted.metadata.namespace, wanted.metadata.name))
     return _to_proto(replace(wanted, revision=result.revision) if stored is None else stored.secret)
 

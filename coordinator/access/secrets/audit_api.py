@@ -1,4 +1,4 @@
-"""The RPC of SecretService that lists the audit records of one secret."""
+"""Serves the RPC of SecretService that lists the audit records of one secret."""
 
 from __future__ import annotations
 

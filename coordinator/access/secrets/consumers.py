@@ -1,4 +1,4 @@
-"""The workloads that use a secret: which may have it, and which restart when it changes. Pure.
+"""Decides which workloads may have a secret, and restarts those that use it when it changes. It is pure.
 
 A workload's audience is its name. Names are unique in a namespace, so no workload can claim the audience of another.
 """
@@ -18,6 +18,7 @@ from cloudless.core.spec import WorkloadSpec
 
 
 def admits(secret: Secret, workload: str) -> bool:
+    """Returns whether the workload is among the secret's audiences, or the secret has none."""
     return not secret.audiences or workload in secret.audiences
 
 
@@ -26,8 +27,7 @@ def pull_secret_names(spec: WorkloadSpec) -> set[str]:
 
 
 def outsiders(state: State, node_id: str, secret: Secret, named: Callable[[WorkloadSpec], Iterable[str]]) -> list[str]:
-    """The sorted workloads that have a replica on the node and reference the secret, but are not among its
-    audiences."""
+    """Returns the sorted workloads with a replica on the node that reference the secret but are not its audiences."""
     if not secret.audiences:
         return []
     return sorted(
@@ -42,8 +42,8 @@ def outsiders(state: State, node_id: str, secret: Secret, named: Callable[[Workl
 
 
 def restart(t: Transition, secret: Secret) -> None:
-    """Starts a rollout of each workload that asks for one. It is part of the entry that writes the version, so it
-    happens exactly once, whichever coordinator leads."""
+    """Starts a rollout of each workload that uses the secret and sets `restartOnSecretChange`. It is part of the entry
+    that writes the version, so it happens exactly once, whichever coordinator leads."""
     namespace, name = secret.metadata.namespace, secret.metadata.name
     for workload in sorted(t.state.links.find("Workload", namespace, ("Secret", name))):
         if not (record := t.state.workloads[namespace, workload]).spec.rollout.restart_on_secret_change:

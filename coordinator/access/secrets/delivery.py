@@ -1,4 +1,4 @@
-"""The RPCs of SessionService that deliver secret values to the nodes whose replicas use them."""
+"""Serves the RPCs of SessionService that deliver secret values to the nodes whose replicas use them."""
 
 from __future__ import annotations
 
@@ -67,12 +67,12 @@ class Delivery:
                 )
             # A node shares pulls and credentials between its replicas.
             self._check(record.secret, consumers.outsiders(state, node, record.secret, consumers.pull_secret_names))
-            for registry, found in (registry_credentials.of_secret(self._envelope.open(record)) or {}).items():
+            for registry, login in (registry_credentials.of_secret(self._envelope.open(record)) or {}).items():
                 answer.credentials.add(
                     registry=registry,
-                    username=found.username,
-                    password=found.password,
-                    identity_token=found.identity_token,
+                    username=login.username,
+                    password=login.password,
+                    identity_token=login.identity_token,
                 )
         GIVEN.labels("given").inc()
         log.info("security.secrets_given", node=node, namespace=namespace, secrets=names)
@@ -96,18 +96,20 @@ class Delivery:
     async def GetSecretRevisions(
         self, request: pb.GetSecretRevisionsRequest, context: object
     ) -> pb.GetSecretRevisionsResponse:
-        """Needs a quorum, because a node erases its copies on this answer. Raises InvalidArgument."""
+        """Returns each secret's revision: 0 if it is missing, `REFUSED` if the node may not have it. Needs a quorum,
+        because a node erases its copies on this answer. Raises InvalidArgument."""
         if len(request.secrets) > offline_boot.USES_MAX:
             raise InvalidArgument(f"ask for at most {offline_boot.USES_MAX} secrets", reason="TooMany")
         node, answer = current().caller.name, pb.GetSecretRevisionsResponse()
-        for each in request.secrets:
+        for use in request.secrets:
             try:
-                answer.revisions.append(self._deliverable(node, each).secret.revision)
+                answer.revisions.append(self._deliverable(node, use).secret.revision)
             except CloudlessError as error:
                 answer.revisions.append(0 if isinstance(error, NotFound) else offline_boot.REFUSED)
         return answer
 
     def _deliverable(self, node: str, request: pb.GetSecretDataRequest) -> SecretRecord:
+        """Returns the requested secret's record. Raises unless it exists, is unexpired, and the node may have it."""
         state, namespace, name = self._backend.state, request.namespace, request.name
         if not may_have_data(state, node, namespace=namespace, name=name, replica_id=request.replica_id):
             raise PermissionDenied(f"no replica assigned to node {node} uses this secret", reason="SecretNotAssigned")
@@ -130,6 +132,7 @@ class Delivery:
         return record
 
     def _check(self, secret: Secret, outsiders: Sequence[str]) -> None:
+        """Checks the secret's audiences and expiry as `_refuse` does, and counts a denial in the metric."""
         try:
             self._refuse(secret, outsiders)
         except CloudlessError:
@@ -137,7 +140,7 @@ class Delivery:
             raise
 
     def _refuse(self, secret: Secret, outsiders: Sequence[str]) -> None:
-        """`outsiders`: the workloads that would get the values, and are not among the audiences."""
+        """Raises if the secret has expired, or there are `outsiders`: receiving workloads outside its audiences."""
         if outsiders:
             raise PermissionDenied(
                 f"workload {outsiders[0]} is not an audience of secret {secret.metadata.namespace}/"

@@ -30,7 +30,7 @@ _GIVEN_BYTES_MAX: Final = 64 * 2**10
 def credentials(
     state: State, envelope: Envelope, namespace: str, to: SnapshotDestination, *, now_ms: int
 ) -> dict[str, bytes]:
-    """Raises FailedPrecondition, and the errors of `Envelope.open`."""
+    """Returns a destination's decrypted credentials. Raises FailedPrecondition, and the errors of `Envelope.open`."""
     if to.is_sealed:
         if (key := sealed_keys.find(state, to.secret)) is None:
             raise FailedPrecondition("the credentials of the bucket were removed", reason="SecretMissing")
@@ -46,7 +46,7 @@ def credentials(
 
 
 def given(values: Mapping[str, bytes]) -> dict[str, bytes]:
-    """The credentials of a request. Raises FailedPrecondition."""
+    """Validates and returns the credentials that a request carries. Raises FailedPrecondition."""
     known = {key: values[key] for key in (*_REQUIRED, "CA_PEM") if key in values}
     if sum(map(len, known.values())) > _GIVEN_BYTES_MAX:
         raise FailedPrecondition("the credentials exceed 64 KiB", reason="BadCredentials", remedy="give only one CA")
@@ -54,7 +54,7 @@ def given(values: Mapping[str, bytes]) -> dict[str, bytes]:
 
 
 def sealed(state: State, envelope: Envelope, name: str, values: Mapping[str, bytes]) -> SealedKey:
-    """Unlike a secret, no workload can mount it, and no call returns it."""
+    """Encrypts credentials as a sealed key. Unlike a secret, no workload can mount it, and no call returns it."""
     data = SecretData(entries=values).SerializeToString(deterministic=True)
     return envelope.seal_key(data, name=name, namespace="", master_key=master_key_of(state))
 
@@ -64,8 +64,8 @@ def unsealed(envelope: Envelope, key: SealedKey) -> dict[str, bytes]:
 
 
 def credentials_of(data: Mapping[str, bytes], what: str, *, remedy: str) -> dict[str, bytes]:
-    """A secret's values without what editors add to a file, which must not change the key of the snapshots. Raises
-    FailedPrecondition."""
+    """Validates credentials and returns them without a BOM and surrounding whitespace, which editors add and which must
+    not change the key of the snapshots. Raises FailedPrecondition."""
     values = {key: value.removeprefix(codecs.BOM_UTF8).strip() for key, value in data.items()}
     if lacking := [key for key in _REQUIRED if not values.get(key)]:
         raise FailedPrecondition(f"{what} has no {', '.join(lacking)}", reason="BadCredentials", remedy=remedy)
@@ -80,7 +80,8 @@ def credentials_of(data: Mapping[str, bytes], what: str, *, remedy: str) -> dict
 
 
 def opened(to: SnapshotDestination, repository: str, values: Mapping[str, bytes]) -> OpenVolumeTaskResponse:
-    """`values` are from `credentials`. Call it in a thread: deriving the key takes a while."""
+    """Returns the repository's S3 location and key, for `values` from `credentials`. Call it in a thread: deriving the
+    key takes a while."""
     at = dataclasses.asdict(location(to, values, repository))
     return OpenVolumeTaskResponse(repository_key=external_key(values["PASSWORD"], repository), **at)
 

@@ -1,4 +1,4 @@
-"""Envelope encryption of secrets: AES-256-GCM with one data key per version, wrapped by a master key.
+"""Implements envelope encryption of secrets: AES-256-GCM with one data key per version, wrapped by a master key.
 
 Master keys are derived (HKDF, RFC 5869) from a root key that every coordinator has and the log does not contain: the
 join token signing key, or an external one (`cluster.keyring`).
@@ -55,14 +55,14 @@ class Envelope:
             raise _unreadable(record.secret) from None
 
     def rewrapped(self, record: SecretRecord, *, master_key: int) -> bytes:
-        """The record's data key under another master key; its data stays as it is. Raises as `open`."""
+        """Returns the record's data key under another master key; its data stays as it is. Raises as `open`."""
         return self._wrap(record.secret, self.data_key(record), master_key)
 
     def _wrap(self, secret: Secret, data_key: bytes, number: int) -> bytes:
         return _encrypt(self._master_key(number), data_key, _context(secret, f"key/{number}"))
 
     def data_key(self, record: SecretRecord) -> bytes:
-        """Raises as `open`."""
+        """Decrypts and returns the record's data key. Raises as `open`."""
         sealed = record.sealed
         return _decrypt(self._master_key(sealed.master_key), sealed.data_key, record.secret, f"key/{sealed.master_key}")
 
@@ -71,7 +71,7 @@ class Envelope:
         return SealedKey(name, namespace, _encrypt(self._master_key(master_key), key, context), master_key)
 
     def open_key(self, sealed: SealedKey) -> bytes:
-        """Raises Corrupt (KeyUnreadable)."""
+        """Decrypts a sealed key. Raises Corrupt (KeyUnreadable)."""
         nonce, ciphertext = sealed.ciphertext[:_NONCE_BYTES], sealed.ciphertext[_NONCE_BYTES:]
         context = _key_context(sealed.name, sealed.namespace, sealed.master_key)
         try:
@@ -89,7 +89,7 @@ class Envelope:
 
 
 def _context(secret: Secret, part: str) -> bytes:
-    """The associated data that a ciphertext is bound to. None of the names can contain a slash."""
+    """Returns the associated data that a ciphertext is bound to. None of the names can contain a slash."""
     metadata = secret.metadata
     return f"cloudless secret v1/{metadata.namespace}/{metadata.name}/{secret.version}/{part}".encode()
 

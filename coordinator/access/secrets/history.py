@@ -21,7 +21,7 @@ POOL_BYTES: Final = 128 * 2**20
 
 
 def succeed(state: State, before: SecretRecord | None, new: SecretRecord, *, history_max: int) -> SecretRecord:
-    """`new` with the newest earlier versions that fit. Raises ResourceExhausted if it does not fit without them."""
+    """Returns `new` with the newest earlier versions that fit. Raises ResourceExhausted if it does not fit alone."""
     earlier: tuple[SecretVersion, ...] = ()
     if before is not None:
         # A lagging coordinator may still propose entries without `history_max` after an upgrade has finished.
@@ -29,8 +29,8 @@ def succeed(state: State, before: SecretRecord | None, new: SecretRecord, *, his
     record = replace(new, history=earlier)
     if _size_bytes(record) <= ALLOWANCE_BYTES:
         return record
-    others = (each for each in state.table(SecretRecord).values() if each is not before)
-    free_bytes = POOL_BYTES - sum(max(0, _size_bytes(each) - ALLOWANCE_BYTES) for each in others)
+    others = (other for other in state.table(SecretRecord).values() if other is not before)
+    free_bytes = POOL_BYTES - sum(max(0, _size_bytes(other) - ALLOWANCE_BYTES) for other in others)
     bytes_max = min(RECORD_BYTES_MAX, ALLOWANCE_BYTES + max(0, free_bytes))
     while _size_bytes(record) > bytes_max:
         if not record.history:
@@ -44,9 +44,10 @@ def succeed(state: State, before: SecretRecord | None, new: SecretRecord, *, his
 
 
 def _archived(record: SecretRecord) -> SecretVersion:
+    """Returns the record as an earlier version, without labels and annotations."""
     metadata = record.secret.metadata
     return SecretVersion(replace(record.secret, metadata=Metadata(metadata.name, metadata.namespace)), record.sealed)
 
 
 def _size_bytes(record: SecretRecord) -> int:
-    return len(record.sealed.data) + sum(len(each.sealed.data) for each in record.history)
+    return len(record.sealed.data) + sum(len(version.sealed.data) for version in record.history)

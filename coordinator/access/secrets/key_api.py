@@ -1,4 +1,4 @@
-"""The RPCs of SecretService that show, rotate and migrate the master key. `key_controller` does the work."""
+"""Serves the RPCs of SecretService that show, rotate and migrate the master key. `key_controller` does the work."""
 
 from __future__ import annotations
 
@@ -57,7 +57,7 @@ class MasterKey(BaseHandlers):
             rotating=keys.rotating,
             migrating=keys.migrating,
             unpurged_coordinators=silent_coordinators(state, keys.purged) if keys.purge_index else (),
-            remaining_copies=sorted(f"{each.coordinator_id}: {each.text}" for each in keys.purged if each.text),
+            remaining_copies=sorted(f"{report.coordinator_id}: {report.text}" for report in keys.purged if report.text),
             problem=backend.keyring.problem,
             notice=backend.keyring.notice,
         )
@@ -104,6 +104,7 @@ async def migrate(backend: Backend, *, actor: str, delete_backups: bool) -> bool
     await store.propose(OfferExternalKey(key), actor=actor)
 
     def decided(state: State) -> bool:
+        """Returns whether all coordinators have answered the offer of the key, or the offer was replaced."""
         keys = keys_of(state)
         return keys.candidate != key or not silent_coordinators(state, keys.answers)
 
@@ -117,7 +118,8 @@ async def migrate(backend: Backend, *, actor: str, delete_backups: bool) -> bool
 
 
 async def adopt_at_first_start(backend: Backend) -> None:
-    """A failure leaves the fabric with the derived key, which status and doctor report."""
+    """Migrates a new fabric to the configured root key. A failure is logged and leaves the derived key in use, which
+    status and doctor report."""
     try:
         await migrate(backend, actor="system/master-key", delete_backups=False)
     except CloudlessError as error:
@@ -144,6 +146,7 @@ async def _check_readable(backend: Backend) -> None:
 
 
 async def _until(backend: Backend, condition: Callable[[State], bool], timeout_ms: int) -> bool:
+    """Polls until `condition` holds for the state. Returns False after the timeout."""
     try:
         async with asyncio.timeout(timeout_ms / 1000):
             while not condition(backend.state):  # noqa: ASYNC110 (rare, and a watch would have to survive snapshots)

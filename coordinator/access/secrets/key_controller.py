@@ -1,4 +1,5 @@
-"""Each coordinator's part in rotations and migrations. Level-triggered, so any coordinator can continue them."""
+"""Runs each coordinator's part in rotations and migrations. It is level-triggered, so any coordinator can continue
+them."""
 
 from __future__ import annotations
 
@@ -31,7 +32,7 @@ log = structlog.get_logger(__name__)
 
 
 class KeyController(LeaderLoop):
-    """The leader rotates. Every coordinator reports on its own keys and purges its own files."""
+    """Rotates the master key on the leader. Every coordinator reports on its own keys and purges its own files."""
 
     def __init__(self, backend: Backend, backups: ScheduledBackups, *, ready: Callable[[], Awaitable[None]]) -> None:
         backoff = Backoff(first_s=2 * LOOK_INTERVAL_S, max_s=_RETRY_S_MAX)
@@ -45,13 +46,14 @@ class KeyController(LeaderLoop):
         self._seen = (0, 0)  # the record's revision, and since when (monotonic)
 
     async def run(self) -> None:
-        """Starts after `ready`, because a replayed log passes through finished migrations."""
+        """Runs the loops once `ready` returns, because a replayed log passes through finished migrations."""
         await self._ready()
         for name, step in (("answer", self._answer), ("purge", self._purge)):
             self.spawn(self._repeat(name, step), ends_with_term=False)
         await super().run()
 
     async def lead(self, term: int) -> None:
+        """Continues a rotation in progress, or begins one that is due."""
         if keys_of(self._backend.state).rotating:
             await self._rotate()
         elif self._due():
@@ -76,6 +78,7 @@ class KeyController(LeaderLoop):
         self._report("rotate", error)
 
     async def _repeat(self, name: str, step: Callable[[], Awaitable[None]]) -> None:
+        """Runs `step` periodically and forever, with backoff and a warning after a failure."""
         backoff = Backoff(first_s=LOOK_INTERVAL_S, max_s=_RETRY_S_MAX)
         while True:
             await asyncio.sleep(backoff.delay_s)
@@ -89,17 +92,20 @@ class KeyController(LeaderLoop):
                 self._causes.pop(name, None)
 
     def _report(self, step: str, error: Exception) -> None:
+        """Logs a step's failure, unless it repeats the last one or is a DecidedBefore conflict."""
         if str(error) != self._causes.get(step) and getattr(error, "reason", "") != DECIDED_BEFORE:
             log.warning("master_key.step_failed", step=step, cause=str(error))
         self._causes[step] = str(error)
 
     async def _answer(self) -> None:
+        """Tries to load the offered root key and reports the result, unless this coordinator has answered."""
         keys = keys_of(self._backend.state)
-        if keys.candidate is not None and all(each.coordinator_id != self._id for each in keys.answers):
+        if keys.candidate is not None and all(answer.coordinator_id != self._id for answer in keys.answers):
             problem = await self._backend.keyring.load(keys.candidate)
             await self._propose(ReportMasterKey(CoordinatorReport(self._id, problem), check=keys.candidate.check))
 
     async def _rotate(self) -> None:
+        """Reseals all stale versions and keys under the current master key, then finishes the rotation."""
         state = self._backend.state
         number = master_key_of(state)
         for batch in resealing.batches(state, self._envelope):
@@ -110,6 +116,7 @@ class KeyController(LeaderLoop):
         log.warning("security.master_key_rotated", master_key=number, secrets=len(state.table(SecretRecord)))
 
     def _due(self) -> bool:
+        """Returns whether a scheduled rotation is due."""
         backend = self._backend
         state, interval_ms = backend.state, backend.config.master_key.rotation_interval_ms
         sealed = len(state.table(SecretRecord)) + len(state.table(SealedKey))
@@ -118,8 +125,9 @@ class KeyController(LeaderLoop):
         return backend.store.now_ms() >= keys_of(state).rotated_at_ms + interval_ms
 
     async def _purge(self) -> None:
+        """Purges the log and backups from before a migration, once, and reports the copies that remain."""
         keys = keys_of(self._backend.state)
-        if not keys.purge_index or any(each.coordinator_id == self._id for each in keys.purged):
+        if not keys.purge_index or any(report.coordinator_id == self._id for report in keys.purged):
             return
         left = [*await self._backend.store.purge(keys.purge_index)]
         left += await self._backups.purge(keys.purge_index, delete=keys.delete_backups)

@@ -1,4 +1,4 @@
-"""The commands that rotate the master key in steps and change its root key. Pure.
+"""Defines the commands that rotate the master key in steps and change its root key. It is pure.
 
     OfferExternalKey, ReportMasterKey    a migration only: every coordinator confirms that it has the new root key
     BeginRotation                        new versions use the next master key
@@ -45,7 +45,7 @@ class OfferExternalKey(Command):
 
 @quick_frozen
 class ReportMasterKey(Command):
-    """A coordinator's answer to the offer of the key with this `check`, or its report of the purge to `purge_index`."""
+    """Records a coordinator's answer to the offer of the key with this `check`, or its purge to `purge_index`."""
 
     report: CoordinatorReport = CoordinatorReport()
     check: bytes = b""
@@ -60,7 +60,8 @@ class BeginRotation(Command):
 
 @quick_frozen
 class ResealedVersion:
-    """The nonce identifies the version. Its whole wrapped key would carry old key material into a new entry."""
+    """Holds a version's new wrapped key. The nonce identifies the version, as its whole former wrapped key would carry
+    old key material into a new entry."""
 
     namespace: str = ""
     name: str = ""
@@ -93,20 +94,23 @@ def keys_of(state: State) -> MasterKeys:
 
 
 def stale_versions(state: State) -> Iterator[SecretRecord]:
-    """The kept versions that are under an earlier master key."""
+    """Yields the kept versions that are under an earlier master key."""
     current = master_key_of(state)
     for record in state.table(SecretRecord).values():
-        yield from (each for each in kept_versions(record) if each.sealed.master_key != current)
+        yield from (version for version in kept_versions(record) if version.sealed.master_key != current)
 
 
 def needs_new_data_key(keys: MasterKeys, sealed: SealedData) -> bool:
-    """Whether a copy of this data key, as in an old backup, can be unwrapped with a former root key."""
+    """Returns whether a copy of this data key, as in an old backup, can be unwrapped with a former root key."""
     return bool(keys.external) and sealed.master_key < keys.external[-1].first_master_key
 
 
 def silent_coordinators(state: State, reports: tuple[CoordinatorReport, ...]) -> list[str]:
-    reported = {each.coordinator_id for each in reports}
-    return sorted(each.id for each in state.coordinators.values() if not each.removed and each.id not in reported)
+    """Returns the sorted ids of the coordinators that have no report among `reports`."""
+    reported = {report.coordinator_id for report in reports}
+    return sorted(
+        member.id for member in state.coordinators.values() if not member.removed and member.id not in reported
+    )
 
 
 def offer_external_key(t: Transition, command: OfferExternalKey) -> ApplyResult:
@@ -133,7 +137,8 @@ def report_master_key(t: Transition, command: ReportMasterKey) -> ApplyResult:
 
 
 def _with(reports: tuple[CoordinatorReport, ...], report: CoordinatorReport) -> tuple[CoordinatorReport, ...]:
-    return (*(each for each in reports if each.coordinator_id != report.coordinator_id), report)
+    """Returns `reports` with `report` in place of any earlier one of its coordinator."""
+    return (*(other for other in reports if other.coordinator_id != report.coordinator_id), report)
 
 
 def begin_rotation(t: Transition, command: BeginRotation) -> ApplyResult:
@@ -152,7 +157,8 @@ def begin_rotation(t: Transition, command: BeginRotation) -> ApplyResult:
 
 
 def _check_confirmed(state: State, keys: MasterKeys) -> None:
-    problems = [f"{each.coordinator_id}: {each.text}" for each in keys.answers if each.text]
+    """Raises FailedPrecondition unless every coordinator has confirmed that it has the offered key."""
+    problems = [f"{answer.coordinator_id}: {answer.text}" for answer in keys.answers if answer.text]
     problems += [f"{name}: no answer" for name in silent_coordinators(state, keys.answers)]
     if problems:
         raise FailedPrecondition(
@@ -163,12 +169,14 @@ def _check_confirmed(state: State, keys: MasterKeys) -> None:
 
 
 def reseal_secrets(t: Transition, command: ResealSecrets) -> ApplyResult:
-    """Skips versions that were deleted or resealed meanwhile. A secret keeps its revision: the API shows no change."""
+    """Stores resealed versions and keys, skipping those that were deleted or resealed meanwhile. A secret keeps its
+    revision: the API shows no change."""
     keys, number = keys_of(t.state), command.master_key
     if not keys.rotating or number != master_key_of(t.state):
         raise sealed_before("the master key")
 
     def resealed(version: V, new: ResealedVersion) -> V:
+        """Returns the version with the ciphertexts of `new`, or unchanged if `new` does not apply to it."""
         old = version.sealed
         if old.master_key == number or old.data_key[:NONCE_BYTES] != new.nonce or not new.data_key:
             return version
@@ -179,13 +187,13 @@ def reseal_secrets(t: Transition, command: ResealSecrets) -> ApplyResult:
     records = t.state.table(SecretRecord)
     for new in command.versions:
         if (record := records.get((new.namespace, new.name))) is not None:
-            history = tuple(resealed(each, new) for each in record.history)
+            history = tuple(resealed(version, new) for version in record.history)
             records = records.set((new.namespace, new.name), replace(resealed(record, new), history=history))
     t.rewrite(secrets.TABLE, records)
-    for each in command.keys:
-        key = sealed_keys.find(t.state, each.name)
-        if key is not None and key.master_key != number and key.ciphertext[:NONCE_BYTES] == each.nonce:
-            sealed_keys.store(t, SealedKey(key.name, key.namespace, each.ciphertext, number))
+    for new_key in command.keys:
+        key = sealed_keys.find(t.state, new_key.name)
+        if key is not None and key.master_key != number and key.ciphertext[:NONCE_BYTES] == new_key.nonce:
+            sealed_keys.store(t, SealedKey(key.name, key.namespace, new_key.ciphertext, number))
     t.put(TABLE, keys)  # its revision shows the other coordinators that the rotation advances
     return t.accepted("updated")
 

@@ -35,8 +35,8 @@ def put_secret(
     immutable: bool = False,
     expires_at_ms: int = 0,
 ) -> PutSecret:
-    """The next version; or the stored one with these settings, if its values are the same. Comparing the decrypted
-    values avoids storing a hash of them."""
+    """Builds the command for the next version, or for the stored one with these settings if its values are the same.
+    Comparing the decrypted values avoids storing a hash of them."""
     before = state.table(SecretRecord).get((metadata.namespace, metadata.name))
     wanted = Secret(metadata, type, audiences=_sorted(audiences), immutable=immutable, expires_at_ms=expires_at_ms)
     keeps_history = versions.schema_of_all(state) >= 15
@@ -56,7 +56,7 @@ def put_secret(
 
 
 def create_secret(state: State, envelope: Envelope, wanted: Secret, data: Mapping[str, bytes]) -> PutSecret:
-    """Raises AlreadyExists."""
+    """Builds the command that creates a secret. Raises AlreadyExists."""
     metadata = wanted.metadata
     if (metadata.namespace, metadata.name) in state.table(SecretRecord):
         raise AlreadyExists(
@@ -69,8 +69,8 @@ def create_secret(state: State, envelope: Envelope, wanted: Secret, data: Mappin
 
 
 def update_settings(before: Secret, wanted: Secret, *, now_ms: int) -> PutSecret:
-    """Changes the settings and keeps the values. The caller has not proved that it knows them, so the change must not
-    widen access. Raises FailedPrecondition (ValuesRequired, SecretExpired)."""
+    """Builds the command that changes the settings and keeps the values. The caller has not proved that it knows them,
+    so the change must not widen access. Raises FailedPrecondition (ValuesRequired, SecretExpired)."""
     if not set(wanted.audiences) <= set(before.audiences) or (before.audiences and not wanted.audiences):
         raise FailedPrecondition(
             "adding an audience, or removing the last one, gives more readers access and requires the secret's values",
@@ -83,8 +83,9 @@ def update_settings(before: Secret, wanted: Secret, *, now_ms: int) -> PutSecret
 
 
 def values_to_keep(envelope: Envelope, record: SecretRecord, wanted: Secret, *, now_ms: int) -> Mapping[str, bytes]:
-    """For a change of single values, by a caller that may not know the others. With audiences, a new host beside the
-    old password would get around them. Raises FailedPrecondition (ValuesRequired, SecretExpired)."""
+    """Returns the decrypted values, for a change of single ones by a caller that may not know the others. Refuses a
+    secret with audiences: a new host beside the old password would get around them. Raises FailedPrecondition
+    (ValuesRequired, SecretExpired)."""
     if record.secret.audiences or wanted.audiences:
         remedy = "write the secret again, with all its values"
         raise FailedPrecondition("a secret with audiences changes as a whole", reason="ValuesRequired", remedy=remedy)
@@ -93,13 +94,13 @@ def values_to_keep(envelope: Envelope, record: SecretRecord, wanted: Secret, *, 
 
 
 def roll_back(state: State, envelope: Envelope, record: SecretRecord, version: int, *, now_ms: int) -> PutSecret:
-    """A new version with the values of an earlier one (0: the previous one). It gets that version's audiences and
-    expiry too: with the current audiences, a writer could add one to dummy values and then read the earlier ones.
-    Raises NotFound (VersionNotKept), FailedPrecondition (SecretExpired)."""
+    """Builds the command for a new version with the values of an earlier one (0: the previous one). It gets that
+    version's audiences and expiry too: with the current audiences, a writer could add one to dummy values and then read
+    the earlier ones. Raises NotFound (VersionNotKept), FailedPrecondition (SecretExpired)."""
     metadata, earlier = record.secret.metadata, kept_versions(record)[:-1]
-    source = next((each for each in reversed(earlier) if version in (0, each.secret.version)), None)
+    source = next((old for old in reversed(earlier) if version in (0, old.secret.version)), None)
     if source is None:
-        kept = ", ".join(str(each.secret.version) for each in earlier) or "none"
+        kept = ", ".join(str(old.secret.version) for old in earlier) or "none"
         raise NotFound(
             f"secret {metadata.namespace}/{metadata.name} has no earlier version{f' {version}' if version else ''}",
             reason="VersionNotKept",
@@ -119,6 +120,7 @@ def roll_back(state: State, envelope: Envelope, record: SecretRecord, version: i
 def _next_version(
     state: State, envelope: Envelope, before: SecretRecord | None, wanted: Secret, data: Mapping[str, bytes]
 ) -> PutSecret:
+    """Builds the command that stores `data`, encrypted, as the version after `before`."""
     same = _same_since(envelope, before, data) if before and versions.schema_of_all(state) >= 18 else {}
     entries = tuple(SecretEntry(key, len(data[key]), same.get(key, 0)) for key in sorted(data))
     secret = replace(wanted, version=1 if before is None else before.secret.version + 1, entries=entries)
@@ -126,13 +128,14 @@ def _next_version(
 
 
 def _same_since(envelope: Envelope, before: SecretRecord, data: Mapping[str, bytes]) -> dict[str, int]:
-    """Of the values that stay. A writer outside the audiences must not learn that a guess was right."""
+    """Maps each key whose value stays to the version since which it has had it. Empty for a secret with audiences: a
+    writer outside them must not learn that a guess was right."""
     try:
         old = {} if before.secret.audiences else envelope.open(before)
     except Corrupt:
         return {}
-    kept = (each for each in before.secret.entries if each.key in old and data.get(each.key) == old[each.key])
-    return {each.key: each.same_since or before.secret.version for each in kept}
+    kept = (entry for entry in before.secret.entries if entry.key in old and data.get(entry.key) == old[entry.key])
+    return {entry.key: entry.same_since or before.secret.version for entry in kept}
 
 
 def _sorted(audiences: Iterable[str]) -> tuple[str, ...]:
@@ -151,6 +154,7 @@ def rotate_master_key(state: State, envelope: Envelope) -> RotateMasterKey:
 
 
 def _holds(envelope: Envelope, record: SecretRecord, data: Mapping[str, bytes]) -> bool:
+    """Returns whether the record's decrypted values equal `data`; False if it is unreadable."""
     try:
         return envelope.open(record) == data
     except Corrupt as error:

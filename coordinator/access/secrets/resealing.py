@@ -26,8 +26,8 @@ ENTRY_BYTES_MAX: Final = 512 * 2**10  # of ciphertext; a larger version has an e
 
 
 def batches(state: State, envelope: Envelope) -> Iterator[ResealSecrets]:
-    """Raises Unavailable (MasterKeyUnavailable); Corrupt (SecretUnreadable) after the entries for all other
-    versions; Corrupt (KeyUnreadable)."""
+    """Yields the commands that reseal all stale versions and keys. Raises Unavailable (MasterKeyUnavailable); Corrupt
+    (SecretUnreadable) after the entries for all other versions; Corrupt (KeyUnreadable)."""
     keys, number = keys_of(state), master_key_of(state)
     batch: list[ResealedVersion] = []
     size_bytes, unreadable = 0, None
@@ -55,7 +55,8 @@ def batches(state: State, envelope: Envelope) -> Iterator[ResealSecrets]:
 
 
 def _key_batches(state: State, envelope: Envelope, number: int) -> Iterator[ResealSecrets]:
-    """A key keeps its value, also in a migration: stored data and clients depend on it."""
+    """Yields the commands that reseal stale keys. A key keeps its value, also in a migration: stored data and clients
+    depend on it."""
     stale = list(stale_keys(state))
     for start in range(0, len(stale), ENTRY_VERSIONS_MAX):
         batch = []
@@ -66,7 +67,7 @@ def _key_batches(state: State, envelope: Envelope, number: int) -> Iterator[Rese
 
 
 def check_readable(record: SecretRecord, envelope: Envelope) -> None:
-    """Raises as `batches` would for the data keys of this secret."""
+    """Checks that the data keys of all versions of this secret can be decrypted. Raises as `batches` would."""
     for version in kept_versions(record):
         try:
             envelope.data_key(version)

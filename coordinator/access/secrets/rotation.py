@@ -1,4 +1,4 @@
-"""The command that rotates the master key in one entry, before log schema 15 (see `master_keys`). Pure."""
+"""Defines the pure command that rotates the master key in one entry, before log schema 15 (see `master_keys`)."""
 
 from __future__ import annotations
 
@@ -17,8 +17,7 @@ from cloudless.core.secret import SecretRecord
 
 @quick_frozen
 class RewrappedKey:
-    """The data key of a secret under the next master key; `revision` is that of the secret when the key was
-    rewrapped."""
+    """Holds a secret's data key under the next master key, and the secret's `revision` when it was rewrapped."""
 
     namespace: str = ""
     name: str = ""
@@ -36,12 +35,12 @@ class RotateMasterKey(Command):
 
 def rotate_master_key(t: Transition, command: RotateMasterKey) -> ApplyResult:
     """Replaces all data keys atomically, so that no secret ever depends on a retired master key."""
-    given = {(each.namespace, each.name): each for each in command.data_keys}
+    given = {(wrapped.namespace, wrapped.name): wrapped for wrapped in command.data_keys}
     known = {key: record.secret.revision for key, record in t.state.table(SecretRecord).items()}
     if (
         command.master_key != master_key_of(t.state) + 1
-        or {key: each.revision for key, each in given.items()} != known
-        or not all(each.data_key for each in command.data_keys)
+        or {key: wrapped.revision for key, wrapped in given.items()} != known
+        or not all(wrapped.data_key for wrapped in command.data_keys)
     ):
         raise sealed_before("a secret or the master key")
     secrets = t.state.table(SecretRecord).mutate()

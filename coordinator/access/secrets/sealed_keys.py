@@ -26,14 +26,15 @@ def find(state: State, name: str) -> SealedKey | None:
 
 
 def add(t: Transition, key: SealedKey | None, *, name: str, namespace: str) -> None:
-    """Raises Conflict (DecidedBefore) unless it was sealed for this name and namespace, with the current master key."""
+    """Stores a key. Raises Conflict (DecidedBefore) unless it was sealed for this name and namespace, with the current
+    master key."""
     if key is None or (key.name, key.namespace, key.master_key) != (name, namespace, master_key_of(t.state)):
         raise sealed_before(f"{name} or the master key")
     store(t, key)
 
 
 def store(t: Transition, key: SealedKey) -> None:
-    """The API does not show sealed keys, so they have no revisions and no watch events."""
+    """Stores a key without a revision or a watch event, because the API does not show sealed keys."""
     t.rewrite(TABLE, t.state.table(SealedKey).set(TABLE.key(key), key))
 
 

@@ -83,7 +83,7 @@ def put_secret(t: Transition, command: PutSecret) -> ApplyResult:
 
 
 def _same_data(t: Transition, before: SecretRecord, secret: Secret) -> ApplyResult:
-    """The values are the stored ones; only the metadata, audiences, immutability and expiry can be new."""
+    """Updates a secret whose values stay; only its metadata, audiences, immutability and expiry can change."""
     known = before.secret
     after = replace(
         known,
@@ -104,6 +104,7 @@ def _same_data(t: Transition, before: SecretRecord, secret: Secret) -> ApplyResu
 
 
 def immutable(metadata: Metadata) -> FailedPrecondition:
+    """Returns the error for a change to an immutable secret."""
     return FailedPrecondition(
         f"secret {metadata.namespace}/{metadata.name} is immutable: only its labels and annotations can change",
         reason="Immutable",
@@ -129,6 +130,7 @@ def _emit(
 
 
 def _schema_of(command: PutSecret) -> int:
+    """Returns the log schema that the command needs."""
     if command.history_max or command.based_on is not None or has_fields_of_15(command.secret):
         return 15
     # Older coordinators reject names that are not DNS labels.

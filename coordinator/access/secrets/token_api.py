@@ -1,4 +1,4 @@
-"""The RPCs of SecretService that issue and revoke access tokens, and return values to their bearers."""
+"""Serves the RPCs of SecretService that issue and revoke access tokens, and return values to their bearers."""
 
 from __future__ import annotations
 
@@ -71,8 +71,10 @@ class AccessTokens:
         key, state, now_ms = _key(request), self._backend.state, self._backend.clock.now_ms()
         if key not in state.table(SecretRecord):
             raise NotFound(f"secret {key[0]}/{key[1]} does not exist", reason="SecretMissing")
-        tokens = sorted(access_tokens.tokens_of(state, key), key=lambda each: each.created_at_ms)
-        return pb.ListAccessTokensResponse(tokens=[_to_proto(each) for each in tokens if each.expires_at_ms > now_ms])
+        tokens = sorted(access_tokens.tokens_of(state, key), key=lambda token: token.created_at_ms)
+        return pb.ListAccessTokensResponse(
+            tokens=[_to_proto(token) for token in tokens if token.expires_at_ms > now_ms]
+        )
 
     async def RevokeAccessToken(
         self, request: pb.RevokeAccessTokenRequest, context: object
@@ -118,6 +120,7 @@ class AccessTokens:
         return call.caller
 
     def _check(self, caller: Principal) -> tuple[AccessToken, SecretRecord]:
+        """Returns the records of the caller's token and its secret. Raises unless the token may read it now."""
         claims: Claims = caller.claims
         key, now_ms = (claims.namespace, claims.secret), self._backend.clock.now_ms()
         token, record = access_tokens.check(self._backend.state, key, caller.token_id, now_ms=now_ms)
@@ -127,6 +130,7 @@ class AccessTokens:
         return token, record
 
     def _values(self, record: SecretRecord, key: str) -> Mapping[str, bytes]:
+        """Returns the decrypted values: all of them, or only that of `key`. Raises NotFound for an unknown key."""
         data = self._cache.open(record)
         if not key:
             return data
@@ -140,6 +144,7 @@ class AccessTokens:
 
 
 def _key(request: Named) -> Key:
+    """Returns the validated (namespace, name) of the request's secret."""
     namespace, name = namespace_or_default(request.namespace), required(request.name, "name")
     if not (is_dns_label(namespace) and is_dns_name(name)):
         raise InvalidArgument("the name or the namespace of the secret is not valid", reason="BadName")

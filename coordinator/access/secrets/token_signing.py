@@ -35,7 +35,8 @@ class Claims(NamedTuple):
 
 
 class AccessTokenSigner:
-    """`derive` gives 32 bytes for a purpose, the same on every coordinator until the root key changes."""
+    """Signs and verifies access tokens. `derive` gives 32 bytes for a purpose, the same on every coordinator until the
+    root key changes."""
 
     def __init__(self, derive: Callable[[str], bytes], *, trust_domain: str, clock: Clock) -> None:
         self._derive = derive
@@ -45,7 +46,8 @@ class AccessTokenSigner:
         self.prefix = self._encode({}, bytes(32)).partition(".")[0] + "."  # the header, which all access tokens share
 
     def key(self) -> bytes:
-        """Raises Unavailable (MasterKeyUnavailable), without details: the caller may be unauthenticated."""
+        """Returns the signing key. Raises Unavailable (MasterKeyUnavailable), without details: the caller may be
+        unauthenticated."""
         try:
             return self._derive("cloudless secrets, access tokens")
         except Unavailable as error:
@@ -69,8 +71,8 @@ class AccessTokenSigner:
         )
 
     def verify(self, text: str) -> Principal:
-        """The token's bearer, with `Claims`. Whether the token is revoked or used up is not checked here. Raises
-        Unauthenticated (TokenAltered, TokenExpired)."""
+        """Verifies a token and returns its bearer, with `Claims`. Whether the token is revoked or used up is not
+        checked here. Raises Unauthenticated (TokenAltered, TokenExpired)."""
         digest = hashlib.sha256(self.key() + text.encode()).digest()
         principal = self._verified.get(digest)
         if principal is None:

@@ -15,7 +15,7 @@ SECRET_BYTES_MAX: Final = 16 * 2**10
 
 
 class ValueCache:
-    """Entries are keyed by record object, so every write of the secret invalidates them. The cache does no access
+    """Caches decrypted values by record object, so every write of the secret invalidates them. The cache does no access
     control."""
 
     def __init__(self, envelope: Envelope) -> None:
@@ -24,7 +24,8 @@ class ValueCache:
         self._opened: dict[int, tuple[SecretRecord, Mapping[str, bytes]]] = {}
 
     def open(self, record: SecretRecord) -> Mapping[str, bytes]:
-        """As `Envelope.open`. Needs a running event loop."""
+        """Returns the record's values from the cache, or decrypts them as `Envelope.open`. Needs a running event
+        loop."""
         if (cached := self._opened.get(id(record))) is not None:
             return cached[1]
         data = self._envelope.open(record)

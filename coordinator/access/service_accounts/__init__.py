@@ -1,1 +1,1 @@
-"""The ServiceAccount kind: storage and API."""
+"""Implements the ServiceAccount kind: its storage and its API."""

@@ -1,4 +1,4 @@
-"""ServiceAccountService."""
+"""Serves ServiceAccountService."""
 
 from __future__ import annotations
 

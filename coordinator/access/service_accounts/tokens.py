@@ -54,7 +54,7 @@ class ReplicaTokens:
         return pb.IssueReplicaTokenResponse(bearer_token=f"{claims}_{self._mac(claims, replica)}", ttl_ms=ttl_ms)
 
     def verify(self, text: str) -> Principal:
-        """Raises Unauthenticated: TokenUnknown, TokenExpired."""
+        """Verifies a replica's token and returns its principal. Raises Unauthenticated: TokenUnknown, TokenExpired."""
         state = self._backend.state
         claims, _, mac = text.rpartition("_")
         replica_id, _, expiry = claims.removeprefix(PREFIX).rpartition("_")
@@ -100,13 +100,14 @@ class ReplicaTokens:
             )
 
     def _mac(self, claims: str, replica: Replica) -> str:
-        """Also covers the assignment, in case an id is used again."""
+        """Returns the HMAC of the claims and of the replica's assignment, which matters if an id is used again."""
         message = f"{claims}\0{replica.node_id}\0{replica.created_at_ms}"
         return hmac.digest(self._key, message.encode(), "sha256").hex()
 
 
 def _account_name(state: State, replica: Replica) -> str:
-    """Empty if the replica has none, or no longer runs. One that is stopping keeps it, for its shutdown."""
+    """Returns the replica's service account; empty if it has none or no longer runs. A stopping replica keeps it, for
+    its shutdown."""
     spec = state.spec_of(replica)
     if spec is None or replica.node_id not in state.nodes or replica.status.phase in _OVER:
         return ""
@@ -114,7 +115,8 @@ def _account_name(state: State, replica: Replica) -> str:
 
 
 def _is_builtin_worker(state: State, replica: Replica) -> bool:
-    """Its account is not a resource and has no role: it can only work on its namespace's built-in tasks."""
+    """Returns whether the replica is a running built-in worker. Its account is not a resource and has no role: it can
+    only work on its namespace's built-in tasks."""
     spec = state.spec_of(replica)
     return spec is not None and bool(_account_name(state, replica)) and builtin.is_worker(replica.workload, spec)
 

@@ -1,1 +1,1 @@
-"""Pure decisions about apps."""
+"""Makes the decisions about apps. Pure."""

@@ -77,6 +77,7 @@ def to_remember(
 
 
 def _guards(change: Change, difference: Difference, host: str, opened: Collection[object]) -> tuple[HostGuard, ...]:
+    """Returns the guards that a host keeps after the change, for live and removed routes; none if none restricts."""
     earlier, routes = difference.before.guards(host), difference.after.routes(host)
     live = {
         path: continued(earlier.get(path), guard)
@@ -103,8 +104,9 @@ def _guards(change: Change, difference: Difference, host: str, opened: Collectio
 
 
 def _with_bypasses(change: Change, difference: Difference, guard: HostGuard, opened: Collection[object]) -> HostGuard:
-    """The planner has accepted each new bypass. One that nobody has agreed to is kept only while it exists, or while
-    its app is away, so that the unchanged app can return."""
+    """Returns the guard with its known bypasses brought up to date. The planner has accepted each new bypass. One that
+    nobody has agreed to is kept only while it exists, or while its app is away, so that the unchanged app can
+    return."""
     known = [bypass for bypass in guard.bypasses if bypass.agreed]
     # Only a deployment can agree to older bypasses too. Any other consent is for what that change itself opens.
     intent = change.intent

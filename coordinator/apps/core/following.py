@@ -1,4 +1,4 @@
-"""Who owns the source of an app that follows a repository."""
+"""Decides who owns the source of an app that follows a repository."""
 
 from __future__ import annotations
 
@@ -12,7 +12,8 @@ from cloudless.resources.app.model import App
 
 
 def source_put(t: Transition, before: AppGitSource | None, app: App, role: str) -> None:
-    """Part of PutApp. Whoever changes the source becomes its owner, so that nobody can borrow another's rights."""
+    """Records a change of the app's git source, as part of PutApp. Whoever changes the source becomes its owner, so
+    that nobody can borrow another's rights."""
     source = app.spec.git
     if source == before:
         return
@@ -25,7 +26,7 @@ def source_put(t: Transition, before: AppGitSource | None, app: App, role: str) 
 
 
 def request_poll(t: Transition, app: App, git: AppGitState, role: str) -> None:
-    """With a `role`, the entry's actor becomes the owner."""
+    """Makes the app's follower fetch its repository again. With a `role`, the entry's actor becomes the owner."""
     source, namespace = app.spec.git, app.metadata.namespace
     assert source is not None
     if role:
@@ -36,6 +37,6 @@ def request_poll(t: Transition, app: App, git: AppGitState, role: str) -> None:
 
 
 def secret_version(state: State, namespace: str, name: str) -> str:
-    """Changes with the values, also if the secret is deleted and created again. Empty if there is no such secret."""
+    """Returns a text that changes with the secret's values, also if it is created again; empty if it does not exist."""
     record = state.table(SecretRecord).get((namespace, name))
     return "" if record is None else f"{record.secret.created_at_ms}.{record.secret.version}"

@@ -22,7 +22,8 @@ _FORMER_MAX: Final = 50  # of an app
 
 
 def remember_route(t: Transition, ingress: Ingress) -> None:
-    """An open route is recorded too while its app has a restricted one, or it would return with that restriction."""
+    """Records a deleted ingress among its app's former routes. An open route is recorded too while its app has a
+    restricted one, or it would return with that restriction."""
     namespace, name = ingress.metadata.namespace, ingress.metadata.name
     app = t.state.table(App).get((namespace, ingress.metadata.labels.get(APP, "")))
     if app is None or versions.level(t.state) != REVISIONS_SCHEMA:
@@ -32,20 +33,20 @@ def remember_route(t: Transition, ingress: Ingress) -> None:
     route = AppRoute(
         name, protection.copied(protection.undeclared(stored), source=stored, target=bare).spec, app.current.number
     )
-    former = (*(each for each in app.former_routes if each.name != name), route)
+    former = (*(earlier for earlier in app.former_routes if earlier.name != name), route)
     own = (
-        _resource(each)
-        for key, each in t.state.table(Ingress).items()
+        _resource(other)
+        for key, other in t.state.table(Ingress).items()
         if key[0] == namespace
-        and protection.is_restricted(each.spec)
-        and each.metadata.labels.get(APP) == app.metadata.name
+        and protection.is_restricted(other.spec)
+        and other.metadata.labels.get(APP) == app.metadata.name
     )
-    restricted = [each for each in former if protection.is_restricted(each.spec)]
+    restricted = [earlier for earlier in former if protection.is_restricted(earlier.spec)]
     if not (restricted or any(map(protection.undeclared, own))):
         former = ()
     if len(former) > _FORMER_MAX:  # to forget an open one widens nothing
-        dropped = next((each for each in former if each not in restricted), former[0])
-        former = tuple(each for each in former if each is not dropped)
+        dropped = next((earlier for earlier in former if earlier not in restricted), former[0])
+        former = tuple(earlier for earlier in former if earlier is not dropped)
     if former != app.former_routes:
         t.put(TABLE, replace(app, former_routes=former))
 

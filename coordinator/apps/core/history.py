@@ -1,4 +1,4 @@
-"""The table of apps, and their revisions."""
+"""Defines the table of apps, and manages their revisions."""
 
 from __future__ import annotations
 
@@ -20,18 +20,18 @@ ROLLBACK: Final = "rollback to "  # how the cause of a revision from `app rollba
 
 
 def find_app(state: State, namespace: str, name: str) -> App:
-    """Raises NotFound (AppNotFound)."""
+    """Returns the app. Raises NotFound (AppNotFound)."""
     if (app := state.table(App).get((namespace, name))) is None:
         raise NotFound(f"app {namespace}/{name} does not exist", reason="AppNotFound")
     return app
 
 
 def find_revision(app: App, number: int) -> AppRevision:
-    """Raises NotFound (RevisionNotKept)."""
+    """Returns the revision with this number from the app's history. Raises NotFound (RevisionNotKept)."""
     for revision in app.history:
         if revision.number == number:
             return revision
-    kept = ", ".join(str(each.number) for each in app.history) or "none"
+    kept = ", ".join(str(revision.number) for revision in app.history) or "none"
     what = f"revision {number}" if number > 0 else "earlier revision" if app.history else "revision"
     raise NotFound(f"app {app.metadata.name} has no {what}", reason="RevisionNotKept", remedy=f"its revisions: {kept}")
 
@@ -42,22 +42,23 @@ def kept_revisions(state: State, app: App) -> list[AppRevision]:
 
 
 def unjudged(revision: AppRevision) -> AppRevision:
-    """Without what describes only the change that made it."""
+    """Returns the revision without its outcome and the other fields that describe only the change that made it."""
     return replace(revision, outcome="", failure="", watched=(), watched_routes=(), unattended=False, returns_to=0)
 
 
 def judged_history(app: App) -> tuple[AppRevision, ...]:
-    """The revisions, with the verdicts of the updates that made or undid them."""
+    """Returns the app's revisions, with the verdicts of the updates that made or undid them."""
     updates = app.update.updates if app.update else ()
-    made = {each.number: each.revision for each in updates}
-    healthy = {each.revision for each in updates if each.phase is AppUpdatePhase.SUCCEEDED}
+    made = {update.number: update.revision for update in updates}
+    healthy = {update.revision for update in updates if update.phase is AppUpdatePhase.SUCCEEDED}
     failed = {
-        each.revision or each.undoes_revision or made.get(each.undoes): each.cause
-        for each in reversed(updates)
-        if each.cause
+        update.revision or update.undoes_revision or made.get(update.undoes): update.cause
+        for update in reversed(updates)
+        if update.cause
     }
 
     def judged(revision: AppRevision) -> AppRevision:
+        """Returns the revision with the outcome that the app's updates give it."""
         if revision.number in failed and revision.outcome != FAILED:
             return replace(revision, outcome=FAILED, failure=failed[revision.number])
         if revision.outcome == VERIFYING and revision is not app.current:  # an update has ended its trial
@@ -68,9 +69,9 @@ def judged_history(app: App) -> tuple[AppRevision, ...]:
 
 
 def rollback_target(app: App, *, before: int = 0) -> AppRevision:
-    """The newest revision that has not failed, before this number or else the current one. Raises NotFound
+    """Returns the newest revision that has not failed, before this number or else the current one. Raises NotFound
     (RevisionNotKept) and FailedPrecondition (RevisionFailed)."""
-    earlier = [each for each in judged_history(app) if each.number < (before or app.current.number)]
+    earlier = [revision for revision in judged_history(app) if revision.number < (before or app.current.number)]
     for revision in reversed(earlier):
         if revision.outcome != FAILED:
             return revision
@@ -83,11 +84,13 @@ def rollback_target(app: App, *, before: int = 0) -> AppRevision:
 
 
 def _retained(revisions: tuple[AppRevision, ...]) -> tuple[AppRevision, ...]:
-    """Failures do not displace the target of a rollback, nor changes by hand the last commit."""
+    """Trims the history to `REVISIONS_MAX`, but keeps the target of a rollback and the last commit."""
     earlier = revisions[:-1]
-    needed = [each for each in earlier if each.outcome != FAILED][-1:] + [e for e in revisions if e.unattended][-1:]
-    dropped = [each for each in earlier if each not in needed][: max(0, len(revisions) - REVISIONS_MAX)]
-    return tuple(each for each in revisions if each not in dropped)
+    needed = [revision for revision in earlier if revision.outcome != FAILED][-1:] + [
+        revision for revision in revisions if revision.unattended
+    ][-1:]
+    dropped = [revision for revision in earlier if revision not in needed][: max(0, len(revisions) - REVISIONS_MAX)]
+    return tuple(revision for revision in revisions if revision not in dropped)
 
 
 def add_revision(t: Transition, app: App, revision: AppRevision) -> App:
@@ -100,7 +103,9 @@ def add_revision(t: Transition, app: App, revision: AppRevision) -> App:
     added = replace(revision, created_at_ms=t.now_ms, actor=revision.actor or t.actor)
     before = app.current.images
     # A pulled image waits only while the revisions keep the digest that it is newer than.
-    pulled = {tag: each for tag, each in app.pulled_images.items() if added.images.get(tag) in (None, before.get(tag))}
+    pulled = {
+        tag: image for tag, image in app.pulled_images.items() if added.images.get(tag) in (None, before.get(tag))
+    }
     app = replace(app, history=_retained((*app.history, added)), pulled_images=pulled, updated_at_ms=t.now_ms)
     t.put(TABLE, app)
     emit(t, app, "applied", f"revision {added.number}" + (f": {added.cause}" if added.cause else ""))
@@ -108,7 +113,7 @@ def add_revision(t: Transition, app: App, revision: AppRevision) -> App:
 
 
 def require_no_update(app: App) -> None:
-    """Raises FailedPrecondition (UpdateInProgress). An update's rollback relies on the app staying as it is."""
+    """Raises FailedPrecondition (UpdateInProgress) during an update, whose rollback relies on an unchanged app."""
     if app.update is not None and (running := app.update.running) is not None:
         step = describe_step(running, running.phase)
         raise in_progress(app.metadata.namespace, app.metadata.name, step)

@@ -20,16 +20,16 @@ _KEEP: Final = ("helm.sh/resource-policy", "keep")
 
 
 def is_kept(name: Name, record: object) -> bool:
-    """Whether only a user's explicit request removes the resource."""
+    """Returns whether only a user's explicit request removes the resource."""
     return name[0] in DATA or _KEEP in metadata_of(record).annotations.items()
 
 
 def orphans(leftovers: Members, staying: Iterable[WorkloadRecord]) -> set[Name]:
-    """The leftover workloads, and the leftovers that serve only them. The others go even if orphans are kept: a route
-    that was removed from a service must stop answering."""
+    """Returns the leftover workloads, and the leftovers that serve only them. The others go even if orphans are kept: a
+    route that was removed from a service must stop answering."""
     workloads = {name: record for (kind, name), record in leftovers.items() if kind == "Workload"}
-    theirs = [replica_labels(each.metadata, each.spec) for each in workloads.values()]
-    others = [replica_labels(each.metadata, each.spec) for each in staying]
+    theirs = [replica_labels(workload.metadata, workload.spec) for workload in workloads.values()]
+    others = [replica_labels(workload.metadata, workload.spec) for workload in staying]
     services = {
         name
         for (kind, name), record in leftovers.items()
@@ -41,6 +41,7 @@ def orphans(leftovers: Members, staying: Iterable[WorkloadRecord]) -> set[Name]:
     }
 
     def serves_them(kind: str, name: str, spec: Any) -> bool:
+        """Returns whether the resource is a leftover workload, or serves only such workloads."""
         match kind:
             case "Workload" | "Service":
                 return kind == "Workload" or name in services
@@ -49,9 +50,11 @@ def orphans(leftovers: Members, staying: Iterable[WorkloadRecord]) -> set[Name]:
             case "Autoscaler":
                 return spec.workload in workloads
             case "Ingress":
-                return {each.service for each in (*spec.rules, spec.default_backend) if each} <= services
+                return {backend.service for backend in (*spec.rules, spec.default_backend) if backend} <= services
             case "NetworkPolicy" | "DisruptionBudget":
-                selected = [any(selects(spec.selector, labels) for labels in each) for each in (theirs, others)]
+                selected = [
+                    any(selects(spec.selector, labels) for labels in label_sets) for label_sets in (theirs, others)
+                ]
                 return selected == [True, False]
         return False
 
@@ -59,21 +62,25 @@ def orphans(leftovers: Members, staying: Iterable[WorkloadRecord]) -> set[Name]:
 
 
 def in_use(state: State, resources: Members, app: App) -> set[Name]:
-    """The configuration that a replica, a route, a backup or a rollback still needs. A replica of an earlier generation
-    may restart before its rollout ends."""
+    """Returns the config maps and secrets that a replica, a route, a backup or a rollback still needs. A replica of an
+    earlier generation may restart before its rollout ends."""
     revisions = kept_revisions(state, app)
     used = {(member.kind, member.name) for revision in revisions for member in revision.members if member.stored}
     for (kind, name), record in resources.items():
         if kind == "Workload" and not record.deleting:
             running = {replica.generation for replica in state.replicas_of(app.metadata.namespace, name)}
-            for spec in (record.spec, *(each.spec for each in record.history if each.generation in running)):
-                used.update(("ConfigMap", each) for each in references.config_map_names(spec))
-                used.update(("Secret", each) for each in references.secret_names(spec))
-                used.update(("Secret", each.name) for each in spec.image_pull_secrets)
+            for spec in (record.spec, *(past.spec for past in record.history if past.generation in running)):
+                used.update(("ConfigMap", config_map) for config_map in references.config_map_names(spec))
+                used.update(("Secret", secret) for secret in references.secret_names(spec))
+                used.update(("Secret", secret.name) for secret in spec.image_pull_secrets)
         elif kind == "Ingress":
-            used.update(("Secret", each.secret) for each in (*record.spec.tls, record.spec.basic_auth) if each)
+            used.update(("Secret", setting.secret) for setting in (*record.spec.tls, record.spec.basic_auth) if setting)
         elif kind == "ProxyConfig":
-            used.update(("Secret", each.basic_auth.secret) for each in record.spec.middlewares if each.basic_auth)
+            used.update(
+                ("Secret", middleware.basic_auth.secret)
+                for middleware in record.spec.middlewares
+                if middleware.basic_auth
+            )
         elif kind in ("Volume", "Bucket") and record.spec.snapshots and record.spec.snapshots.destination:
             used.add(("Secret", record.spec.snapshots.destination.secret))
     for schedule in schedules_in(state, app.metadata.namespace):

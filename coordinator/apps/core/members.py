@@ -1,4 +1,4 @@
-"""Which resources belong to an app."""
+"""Finds the resources that belong to an app."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ def metadata_of(record: Any) -> Metadata:
 
 
 class Namespace(Mapping[Name, Any]):
-    """The resources of a namespace that an app could own. Only an iteration reads all of them."""
+    """Maps kind and name to each resource of a namespace that an app could own. Only an iteration reads all."""
 
     def __init__(self, state: State, name: str) -> None:
         self.state, self.name = state, name
@@ -51,7 +51,7 @@ class Namespace(Mapping[Name, Any]):
         return sorted((kind, key[1]) for kind, found in self._tables.items() for key in found if key[0] == self.name)
 
     def linked(self, links: Collection[Link], kinds: Iterable[str] = MEMBER_KINDS) -> dict[Name, Any]:
-        """Returns those that have one of these links, in the order of their kinds and names."""
+        """Returns the resources that have one of these links, in the order of their kinds and names."""
         find = self.state.links.find
         names = {(kind, name) for kind in kinds for link in links for name in find(kind, self.name, link)}
         return {name: self[name] for name in sorted(names)}
@@ -62,7 +62,7 @@ def resources_in(state: State, namespace: str) -> Namespace:
 
 
 def owned(resources: Namespace, app: Metadata, kinds: Iterable[str] = MEMBER_KINDS) -> dict[Name, Any]:
-    """The app's resources, without those that are being deleted."""
+    """Returns the app's resources, without those that are being deleted."""
     links = (APP, app.name), (COMPOSE_PROJECT, app.labels.get(COMPOSE_PROJECT, ""))
     return {
         name: record
@@ -72,27 +72,34 @@ def owned(resources: Namespace, app: Metadata, kinds: Iterable[str] = MEMBER_KIN
 
 
 def without_one_offs(resources: Members) -> dict[Name, Any]:
-    """The job of a `compose run` is in no revision, but it is no orphan: only the app's deletion ends it."""
-    return {name: each for name, each in resources.items() if metadata_of(each).labels.get(COMPOSE_ONE_OFF) != "True"}
+    """Drops the jobs of `compose run`. They are in no revision, but are no orphans: only the app's deletion ends
+    them."""
+    return {
+        name: record for name, record in resources.items() if metadata_of(record).labels.get(COMPOSE_ONE_OFF) != "True"
+    }
 
 
 def is_domain(record: Any) -> bool:
-    """It is in no revision either."""
+    """Returns whether the resource belongs to a domain of its app, and is therefore in no revision."""
     return DOMAIN in metadata_of(record).annotations
 
 
 def workloads_of(state: State, app: Metadata) -> list[WorkloadRecord]:
-    """In the order of their names, without those that are being deleted."""
+    """Returns the app's workloads in the order of their names, without those that are being deleted."""
     return list(owned(Namespace(state, app.namespace), app, ["Workload"]).values())
 
 
 def volumes_of(state: State, app: Metadata) -> list[PersistentVolume]:
-    """The volumes that the app owns, and those of its workloads' `perReplica` templates, in the order of their names.
-    A volume that the app only mounts is not among them."""
+    """Returns the volumes that the app owns, and those of its workloads' `perReplica` templates, in the order of their
+    names. A volume that the app only mounts is not among them."""
     templates = [
-        (each.metadata.name, replace(each.spec, volumes=per_replica))
-        for each in workloads_of(state, app)
-        if (per_replica := tuple(v for v in each.spec.volumes if v.persistent and v.persistent.per_replica))
+        (workload.metadata.name, replace(workload.spec, volumes=per_replica))
+        for workload in workloads_of(state, app)
+        if (
+            per_replica := tuple(
+                volume for volume in workload.spec.volumes if volume.persistent and volume.persistent.per_replica
+            )
+        )
     ]
     found = {name: volume for (_, name), volume in owned(Namespace(state, app.namespace), app, ["Volume"]).items()}
     for (namespace, name), volume in state.table(PersistentVolume).items() if templates else ():

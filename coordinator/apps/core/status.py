@@ -1,4 +1,4 @@
-"""One status for all workloads of an app."""
+"""Derives an app's status from all its workloads."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from cloudless.resources.volume.model import full_percent
 
 
 def app_status(state: State, app: App, resources: Namespace) -> AppStatus:
-    """`resources` are those of the app's namespace."""
+    """Returns the app's phase, message, readiness counts and orphans. `resources` are those of its namespace."""
     own = without_one_offs(owned(resources, app.metadata))
     wanted = [member.name for member in app.current.members if member.kind == "Workload"]
     orphans = tuple(AppMember(kind, name) for kind, name in own if kind == "Workload" and name not in wanted)
@@ -49,16 +49,16 @@ def app_status(state: State, app: App, resources: Namespace) -> AppStatus:
 
 
 def _is_ready(record: WorkloadRecord, status: WorkloadStatus) -> bool:
-    """A cron is ready while a run is active too."""
+    """Returns whether the workload is available or sleeping. A cron is ready while a run is active too."""
     is_between_runs = record.spec.type is WorkloadType.CRON and status.phase is WorkloadPhase.PROGRESSING
     return is_between_runs or status.phase in (WorkloadPhase.AVAILABLE, WorkloadPhase.SLEEPING)
 
 
 def _full_volume(state: State, records: Iterable[WorkloadRecord], resources: Members) -> str:
-    """The fullest of the volumes that the replicas mount, if it is nearly full."""
-    names = {each.volume for record in records for replica in _replicas(state, record) for each in replica.volumes}
+    """Returns a message on the fullest volume that the replicas mount, or "" unless it is nearly full."""
+    names = {mount.volume for record in records for replica in _replicas(state, record) for mount in replica.volumes}
     volumes = ((name, resources.get(("Volume", name))) for name in names)
-    percent, name = max(((full_percent(each.status), name) for name, each in volumes if each), default=(0, ""))
+    percent, name = max(((full_percent(volume.status), name) for name, volume in volumes if volume), default=(0, ""))
     return f"volume {name} is {percent}% full" if percent else ""
 
 
@@ -67,20 +67,27 @@ def _replicas(state: State, record: WorkloadRecord) -> Iterable[Replica]:
 
 
 def _failure(state: State, record: WorkloadRecord, status: WorkloadStatus) -> str:
-    """Why a workload that is not ready makes no progress; empty if it does. A replica on an absent node counts unless
-    its replacement has a node."""
+    """Returns why a workload that is not ready makes no progress, or "" if it does. A replica on an absent node counts
+    unless its replacement has a node."""
     message = status.message or str(status.phase).lower()
     if status.phase in (WorkloadPhase.DEGRADED, WorkloadPhase.FAILED):
         return message
-    needed = (r for r in _replicas(state, record) if not r.finished and (status.pending or not r.stopping))
-    away = min((r.node_id for r in needed if r.node_id and not state.is_ready(r.node_id)), default="")
+    needed = (
+        replica
+        for replica in _replicas(state, record)
+        if not replica.finished and (status.pending or not replica.stopping)
+    )
+    away = min(
+        (replica.node_id for replica in needed if replica.node_id and not state.is_ready(replica.node_id)), default=""
+    )
     if away and "unreachable" not in message:
         return f"node {away} is unreachable; {message}"
     return away and message
 
 
 def _summary(state: State, workloads: Sequence[tuple[WorkloadRecord, WorkloadStatus]]) -> tuple[str, str]:
-    active = [each for each in workloads if each[1].phase is not WorkloadPhase.STOPPED]
+    """Returns the app's phase and message that follow from the statuses of its workloads."""
+    active = [pair for pair in workloads if pair[1].phase is not WorkloadPhase.STOPPED]
     stopped = [record.metadata.name for record, status in workloads if status.phase is WorkloadPhase.STOPPED]
     note = f"stopped: {', '.join(stopped[:5])}" if stopped else ""
     waiting = [(record, status) for record, status in active if not _is_ready(record, status)]
@@ -90,7 +97,9 @@ def _summary(state: State, workloads: Sequence[tuple[WorkloadRecord, WorkloadSta
     if waiting:
         record, status = waiting[0]
         return "Progressing", f"{record.metadata.name}: {status.message or str(status.phase).lower()}"
-    if any(status.phase is WorkloadPhase.SLEEPING for _, status in active) and not any(s.running for _, s in active):
+    if any(status.phase is WorkloadPhase.SLEEPING for _, status in active) and not any(
+        status.running for _, status in active
+    ):
         return "Sleeping", note
     if not workloads or any(status.running or record.spec.type is WorkloadType.CRON for record, status in active):
         return "Running", note
@@ -99,14 +108,18 @@ def _summary(state: State, workloads: Sequence[tuple[WorkloadRecord, WorkloadSta
 
 
 def apps_touched(before: State, after: State, changes: Iterable[Change]) -> Iterable[tuple[str, str]]:
-    """The apps whose status may have changed with a workload, a replica or a node's readiness."""
+    """Returns the apps whose status may have changed with a workload, a replica or a node's readiness."""
     changes = tuple(changes)
     keys = {
         (change.namespace, change.workload or change.key)
         for change in changes
         if change.kind in ("workload", "replica")
     }
-    nodes = (c.key for c in changes if c.kind == "node" and before.is_ready(c.key) != after.is_ready(c.key))
+    nodes = (
+        change.key
+        for change in changes
+        if change.kind == "node" and before.is_ready(change.key) != after.is_ready(change.key)
+    )
     keys |= {(replica.namespace, replica.workload) for node_id in nodes for replica in after.replicas_on(node_id)}
     records = [record for key in keys for state in (before, after) if (record := state.workloads.get(key))]
     found = set[tuple[str, str]]()

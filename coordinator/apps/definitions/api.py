@@ -1,4 +1,4 @@
-"""AppService."""
+"""Implements AppService."""
 
 from __future__ import annotations
 
@@ -92,8 +92,8 @@ class Apps(KindHandlers[App, AppSpec]):
         self, request: pb.PullAppImagesRequest, context: object
     ) -> AsyncIterator[pb.PullAppImagesResponse]:
         async with aclosing(pull_app_images(self._backend, request)) as reports:
-            async for each in reports:
-                yield each
+            async for report in reports:
+                yield report
 
     async def GetAppContent(self, request: pb.GetAppContentRequest, context: object) -> pb.GetAppContentResponse:
         state = self._backend.state
@@ -111,7 +111,8 @@ class Apps(KindHandlers[App, AppSpec]):
     async def _change(
         self, key: tuple[str, str], write: Callable[[Stage], Awaitable[Outcome]], *, dry_run: bool
     ) -> dict[str, Any]:
-        """The fields of the response. A retry of a call that has committed gets no list of changes."""
+        """Runs `write` as one transaction, and returns the fields of the response. A retry of a call that has committed
+        gets no list of changes."""
         outcome, state = await transact(self._backend, write, dry_run=dry_run, alone=ALONE)
         outcome = outcome or Outcome("updated")
         app = self.renderer(state)(find_app(state, *key))

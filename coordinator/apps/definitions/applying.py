@@ -66,8 +66,8 @@ class Outcome:
 
 
 class Applying:
-    """One attempt of an ApplyApp. `earlier` is the revision that a rollback returns to. From an `unattended`
-    revision the app returns by itself if it fails."""
+    """Runs one attempt of an ApplyApp. `earlier` is the revision that a rollback returns to. If an `unattended`
+    revision fails, the app rolls back automatically."""
 
     def __init__(
         self, stage: Stage, request: pb.ApplyAppRequest, *, earlier: AppRevision | None = None, unattended: bool = False
@@ -79,7 +79,7 @@ class Applying:
         asked = defaults.metadata_of(from_proto(request.metadata, Metadata))
         self._before: App | None = stage.state.table(App).get((asked.namespace, asked.name))
         self._wanted = resources.by_name(request.content, asked)
-        self._metadata = self._merged(asked)
+        self._metadata = self._merged_metadata(asked)
         self._existing = members.resources_in(stage.state, asked.namespace)
         stage.intent = Intent(
             app=self._metadata,
@@ -93,12 +93,13 @@ class Applying:
             last_revision=self._last_workloads,
             unselected={
                 (kind, asked.namespace, name)
-                for (kind, name), each in self._wanted.items()
-                if kind == "Workload" and each.HasField("stored")
+                for (kind, name), resource in self._wanted.items()
+                if kind == "Workload" and resource.HasField("stored")
             },
         )
 
     async def run(self) -> Outcome:
+        """Stages the app, its resources, the removal of leftovers and the new revision, and returns the outcome."""
         request, outcome = self._request, self._outcome
         require_no_update(self._before or App())
         git = self._before.spec.git if self._before and not (request.HasField("commit") or self._earlier) else None
@@ -144,10 +145,11 @@ class Applying:
 
     @property
     def _has_no_client(self) -> bool:
-        """Whether it is a commit or a rollback, whose mounted files no client has compared."""
+        """Returns whether this is a commit or a rollback, whose mounted files no client has compared."""
         return self._earlier is not None or self._request.HasField("commit")
 
     async def _compare_files(self) -> None:
+        """Adds findings and warnings on the mounted files of a commit or a rollback to the outcome."""
         if self._has_no_client and self._stage.commands:
             found = await mounted_files.findings(self._stage, members.workloads_of(self._stage.state, self._metadata))
             # A commit has waited for these. Its notes would outlast them, whereas the app's status does not.
@@ -165,14 +167,14 @@ class Applying:
             replaced = members.workloads_of(self._stage.before, self._metadata)
             self._outcome.warnings += mounted_files.not_rolled_back(self._request.content, replaced)
 
-    def _merged(self, asked: Metadata) -> Metadata:
+    def _merged_metadata(self, asked: Metadata) -> Metadata:
         before = self._before.metadata if self._before else asked
-        puts = (request_of(each) for each in self._wanted.values() if not each.HasField("stored"))
+        puts = (request_of(resource) for resource in self._wanted.values() if not resource.HasField("stored"))
         projects = {put.metadata.labels[COMPOSE_PROJECT] for put in puts if COMPOSE_PROJECT in put.metadata.labels}
         is_project = self._request.content.source.type == "compose" and len(projects) == 1
         labels = {**before.labels, **asked.labels, **({COMPOSE_PROJECT: min(projects)} if is_project else {})}
         annotations = {**before.annotations, **asked.annotations}
-        if not any(each.HasField("stored") for name, each in self._wanted.items() if name[0] == "Workload"):
+        if not any(resource.HasField("stored") for name, resource in self._wanted.items() if name[0] == "Workload"):
             annotations.pop(RESTRICTED_BY, None)  # the planner reads it in the state before
         elif self._before is not None:  # the new revision does not list what was deleted by hand
             app = Resource("App", before, self._before)
@@ -220,28 +222,32 @@ class Applying:
         await self._stage.backend.write(PutApp(self._metadata, spec, before.revision, role))
 
     def _is_foreign(self, name: Name) -> bool:
+        """Returns whether the resource exists and does not belong to this app."""
         record = self._existing.get(name)
         return record is not None and not members.belongs(members.metadata_of(record), self._metadata)
 
     def _is_shared(self, name: Name) -> bool:
-        """A Compose volume with `name:` that exists is used as it is, whoever created it."""
+        """Returns whether this is another owner's Compose volume with `name:`, which is used as it is."""
         resource = self._wanted[name]
         is_named = resource.HasField("volume") and COMPOSE_PROJECT not in resource.volume.metadata.labels
         return self._request.content.source.type == "compose" and is_named and self._is_foreign(name)
 
     def _stated(self, name: Name) -> Resource:
-        """Without its spec."""
+        """Returns a wanted resource with its metadata, but without its spec."""
         return Resource(name[0], defaults.metadata_of(from_proto(request_of(self._wanted[name]).metadata, Metadata)))
 
     def _check_owners(self) -> None:
-        """Before the writes, whose errors would mislead if they are about another's resource."""
+        """Refuses to write resources that have another owner. It runs before the writes, whose errors would mislead."""
         written = (
-            name for name, each in self._wanted.items() if not (each.HasField("stored") or self._is_shared(name))
+            name
+            for name, resource in self._wanted.items()
+            if not (resource.HasField("stored") or self._is_shared(name))
         )
-        stated = {each.key: each for each in map(self._stated, written)}
+        stated = {resource.key: resource for resource in map(self._stated, written)}
         accepted(owners.conflicts(Change(StoredState(self._stage.before), stated, self._stage.intent)))
 
     async def _follow_with_domains(self, own: Members) -> list[Finding]:
+        """Points the app's domains at renamed services, and returns a note for each that has moved."""
         if not any(map(members.is_domain, own.values())):
             return []
         earlier = resources.by_name(self._current_content(), self._metadata)
@@ -250,10 +256,13 @@ class Applying:
         return moved
 
     def _plan(self, notes: list[Finding]) -> None:
+        """Runs the planner on the staged change, and adds its findings and `notes` to the outcome."""
         stage, outcome, namespace = self._stage, self._outcome, self._metadata.namespace
         left = [(kind, namespace, name) for (kind, name), to in outcome.changes.items() if to in ("kept", "orphaned")]
         shared = [(kind, namespace, name) for kind, name in self._wanted if self._is_shared((kind, name))]
-        uploaded = {(kind, namespace, name) for (kind, name), each in self._wanted.items() if each.HasField("stored")}
+        uploaded = {
+            (kind, namespace, name) for (kind, name), resource in self._wanted.items() if resource.HasField("stored")
+        }
         rewritten = [
             (kind, namespace, name)
             for (kind, name), to in outcome.changes.items()
@@ -264,10 +273,11 @@ class Applying:
         )
         outcome.findings = [*stage.plan(), *notes]
         # For a client that knows no findings.
-        outcome.warnings += (str(each) for each in outcome.findings if each.reason != Reason.REACH_OPENED)
+        outcome.warnings += (str(finding) for finding in outcome.findings if finding.reason != Reason.REACH_OPENED)
 
     async def _remove(self, left: Members, orphans: set[Name]) -> None:
-        current = {(each.kind, each.name) for each in self._app.current.members}
+        """Deletes the leftovers, except for data, configuration and orphans, and records what is kept."""
+        current = {(member.kind, member.name) for member in self._app.current.members}
         for name in reversed(resources.in_order(left)):
             if leftovers.is_kept(name, left[name]):
                 self._outcome.changes |= {name: "kept"} if name in current else {}
@@ -281,6 +291,7 @@ class Applying:
         self._outcome.changes[name] = "deleted"
 
     def _labelled(self, name: Name) -> Any:
+        """Returns a copy of the resource's put request, with the app's label."""
         given = request_of(self._wanted[name])
         request = type(given)()
         request.CopyFrom(given)
@@ -295,7 +306,7 @@ class Applying:
 
     async def _put_resources(self) -> None:
         stage, changes = self._stage, self._outcome.changes
-        written = [name for name, each in self._wanted.items() if not each.HasField("stored")]
+        written = [name for name, resource in self._wanted.items() if not resource.HasField("stored")]
         workloads = [self._labelled(name) for name in written if name[0] == "Workload"]
         if self._before is not None and self._has_no_client:
             is_commit = stage.intent.is_commit
@@ -318,7 +329,7 @@ class Applying:
                 raise FailedPrecondition(what, reason="ContentMissing", remedy="apply the app from its source")
 
     async def _put_services(self, written: list[Name]) -> dict[Name, str]:
-        """One that takes a port from another of them is written after it."""
+        """Writes the services, and returns their changes. One that takes a port from another is written after it."""
         changes, left = {}, [name for name in written if name[0] == "Service"]
         order = list(left)
         while left:
@@ -336,7 +347,8 @@ class Applying:
         return {name: changes[name] for name in order}
 
     async def _start(self) -> None:
-        """In a later entry, a one-shot that this one creates might have finished already, and would run twice."""
+        """Starts the workloads that the request names, in the same log entry. In a later one, a new one-shot might have
+        finished already, and would run twice."""
         stage, namespace, names = self._stage, self._metadata.namespace, tuple(self._request.start)
         for name in (name for name in names if ("Workload", name) not in self._wanted):
             refuse_violations([Violation("start", f"{name[:70]!r} is no workload of the app", "omit it")])
@@ -349,6 +361,7 @@ class Applying:
                     self._outcome.changes["Workload", name] = "started"
 
     def _last_workloads(self) -> Indexed:
+        """Returns the workloads that the app's previous revision specified."""
         content = pb.AppContent()
         with suppress(FailedPrecondition):
             if self._before is not None and self._before.history:
@@ -360,7 +373,7 @@ class Applying:
         return Indexed(Resource("Workload", metadata, spec) for metadata, spec in stated)
 
     def _current_content(self) -> pb.AppContent:
-        """Empty if there is none."""
+        """Returns the content of the current revision, or an empty one if there is none."""
         with suppress(FailedPrecondition):
             return contents.opened(self._stage.state, self._envelope, self._app, self._app.current)
         return pb.AppContent()
@@ -370,18 +383,19 @@ class Applying:
         # A revision is whole even if this apply names only some services, so that a rollback restores them all.
         known = resources.by_name(before, self._metadata)
         whole = {
-            name: known.get(name, each) if each.HasField("stored") else each for name, each in self._wanted.items()
+            name: known.get(name, resource) if resource.HasField("stored") else resource
+            for name, resource in self._wanted.items()
         }
         content = pb.AppContent(source=request.content.source, resources=whole.values())
         if request.content.HasField("updates"):
             content.updates.CopyFrom(request.content.updates)
         owned = members.workloads_of(self._stage.state, self._metadata)
-        deployed = [each for each in owned if ("Workload", each.metadata.name) in whole]
+        deployed = [workload for workload in owned if ("Workload", workload.metadata.name) in whole]
         revision = replace(
             current,
             source_type=content.source.type,
             origin=content.source.origin[:_TEXT_MAX],
-            members=tuple(AppMember(*name, stored=each.HasField("stored")) for name, each in whole.items()),
+            members=tuple(AppMember(*name, stored=resource.HasField("stored")) for name, resource in whole.items()),
             images=agreed(deployed),
             commit=self._commit(),
         )
@@ -400,6 +414,7 @@ class Applying:
             await backend.write(command)
 
     async def _on_trial(self, revision: AppRevision, deployed: list[WorkloadRecord]) -> AppRevision:
+        """Stages the previous revision's verdict and the first starts, and returns the new revision with its trial."""
         stage, app = self._stage, self._app
         for command in (
             *trial.last_verdict(stage.before, app),
@@ -416,13 +431,14 @@ class Applying:
         return trial.on_trial(stage.before, revision, deployed)
 
     def _commit(self) -> AppCommit | None:
+        """Returns the request's git commit with its texts shortened, or None if it has none."""
         if not self._request.HasField("commit"):
             return None
         commit = self._request.commit
         return AppCommit(commit.id[:_TEXT_MAX], commit.subject[:_TEXT_MAX], commit.author[:_TEXT_MAX])
 
     async def _remove_configuration(self, left: Members) -> None:
-        """What replicas still use goes with a later apply."""
+        """Deletes the leftover configuration that is unused. What replicas still use goes with a later apply."""
         state = self._stage.state
         used = leftovers.in_use(state, members.resources_in(state, self._metadata.namespace).linked(left), self._app)
         for name, record in left.items():

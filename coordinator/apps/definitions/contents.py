@@ -25,8 +25,8 @@ _SALT_BYTES: Final = 16
 
 
 def seal(state: State, envelope: Envelope, app: Metadata, number: int, content: pb.AppContent) -> tuple[PutSecret, str]:
-    """The command that stores the content, and its digest. Viewers see the digest; the salt keeps them from guessing
-    the variables. Raises ResourceExhausted (TooLarge)."""
+    """Returns the command that stores the content in a secret, and its digest. Viewers see the digest; the salt keeps
+    them from guessing the variables. Raises ResourceExhausted (TooLarge)."""
     packed = zlib.compress(content.SerializeToString(deterministic=True))
     if len(packed) > _BYTES_MAX:
         raise ResourceExhausted(
@@ -41,8 +41,8 @@ def seal(state: State, envelope: Envelope, app: Metadata, number: int, content: 
 
 
 def opened(state: State, envelope: Envelope, app: App, revision: AppRevision) -> pb.AppContent:
-    """Raises FailedPrecondition (ContentMissing). A replaced secret is not used: an admin's rollback would apply what
-    an operator wrote."""
+    """Decrypts a revision's content. Raises FailedPrecondition (ContentMissing) if its secret was deleted or replaced,
+    because an admin's rollback would otherwise apply what an operator wrote."""
     record = state.table(SecretRecord).get((app.metadata.namespace, revision.content_secret))
     data = b"" if record is None else envelope.open(record).get("content", b"")
     if hashlib.sha256(data).hexdigest() != revision.content_digest:
@@ -57,8 +57,8 @@ def opened(state: State, envelope: Envelope, app: App, revision: AppRevision) ->
 
 
 def unused(state: State, app: Metadata) -> list[DeleteSecret]:
-    """The commands that remove the contents that no revision or restore point of the app needs."""
+    """Returns the commands that remove the contents that no revision or restore point of the app needs."""
     stored = state.table(App).get((app.namespace, app.name))
-    needed = {each.content_secret for each in kept_revisions(state, stored)} if stored else set()
+    needed = {revision.content_secret for revision in kept_revisions(state, stored)} if stored else set()
     names = state.links.find("Secret", app.namespace, (REVISION_OF, app.name))
     return [DeleteSecret(app.namespace, name) for name in sorted(names) if name not in needed]

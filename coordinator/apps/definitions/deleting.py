@@ -40,7 +40,7 @@ async def delete_app(stage: Stage, namespace: str, request: pb.DeleteAppRequest)
     volumes = members.volumes_of(stage.state, app.metadata)
     external = _external_volumes(stage, app) if request.volumes else set()
     own = members.owned(members.resources_in(stage.state, namespace), app.metadata)
-    current = {(each.kind, each.name) for each in app.current.members}
+    current = {(member.kind, member.name) for member in app.current.members}
     left = {name: record for name, record in members.without_one_offs(own).items() if name not in current}
     orphans = leftovers.orphans(left, ()) if request.keep_orphans else set()
 
@@ -61,7 +61,7 @@ async def delete_app(stage: Stage, namespace: str, request: pb.DeleteAppRequest)
         if (
             request.volumes
             and name[1] not in external
-            and all(each.deleting for each in mounting(stage.state, namespace, name[1]))
+            and all(workload.deleting for workload in mounting(stage.state, namespace, name[1]))
         ):
             await delete(name)
     remaining = members.resources_in(stage.state, namespace)
@@ -95,10 +95,10 @@ async def _remember_restrictions(stage: Stage, app: App) -> None:
 
 
 def _external_volumes(stage: Stage, app: App) -> set[str]:
-    """Those that its source mounts and does not declare. One that it once declared still has its label."""
-    specs: list[Any] = [each.spec for each in members.workloads_of(stage.state, app.metadata)]
+    """Returns the volumes that the app's source mounts and does not declare, even if they still have its label."""
+    specs: list[Any] = [workload.spec for workload in members.workloads_of(stage.state, app.metadata)]
     with suppress(FailedPrecondition):  # after `compose down`, only the revision has its workloads
         content = contents.opened(stage.state, Envelope.of(stage.backend.keyring), app, app.current)
-        specs += (each.workload.spec for each in content.resources if each.HasField("workload"))
+        specs += (resource.workload.spec for resource in content.resources if resource.HasField("workload"))
     mounted = {volume.persistent.name for spec in specs for volume in spec.volumes if volume.persistent}
-    return mounted - {each.name for each in app.current.members if each.kind == "Volume"}
+    return mounted - {member.name for member in app.current.members if member.kind == "Volume"}

@@ -56,16 +56,17 @@ def _backend(before: Stored, ingress: Resource, earlier: Content) -> tuple[str, 
     elif (stated := earlier.get(("Service", rule.service))) is not None:
         spec = from_proto(stated.service.spec, ServiceSpec)
     index = port_index(spec.ports, rule.port)
-    return ("", "") if index is None else (spec.workload, _target(spec.ports[index]))
+    return ("", "") if index is None else (spec.workload, _target_port(spec.ports[index]))
 
 
-def _target(port: ServicePort) -> str:
+def _target_port(port: ServicePort) -> str:
     return port.target_port or str(port.port)
 
 
 def _successor(name: str, earlier: Content, wanted: Content) -> str:
-    """A new workload succeeds one that has left only if it alone has the same images, commands, variables and mounts.
-    Anything less could publish what the user never meant to."""
+    """Returns the name of the workload that replaces this one, or else `name`. A new workload succeeds one that has
+    left only if it alone has the same images, commands, variables and mounts. Anything less could publish what the user
+    never meant to."""
     if ("Workload", name) in wanted or ("Workload", name) not in earlier:
         return name
     programs = _programs(earlier["Workload", name])
@@ -75,8 +76,9 @@ def _successor(name: str, earlier: Content, wanted: Content) -> str:
 
 
 def _programs(resource: pb.AppResource) -> list[object]:
-    """The name of a Compose mount stands for its source, except that of an anonymous volume, which has its service's.
-    The contents of uploaded files are left out, so that they may be edited."""
+    """Returns the image, settings and mounts of each container, by which a renamed workload is recognized. The name of
+    a Compose mount stands for its source, except that of an anonymous volume, which has its service's. The contents of
+    uploaded files are left out, so that they may be edited."""
     spec, programs = resource.workload.spec, list[object]()
     sources = {
         volume.name: (volume.name, volume.persistent.name, volume.host_path, volume.config_map.name, volume.secret.name)
@@ -91,7 +93,7 @@ def _programs(resource: pb.AppResource) -> list[object]:
 
 
 def _image(reference: str) -> str:
-    """A built image may be named after its service, and its tag stands for its sources."""
+    """Returns the reference, or only the tag of a built image, which may be named after its service."""
     return reference.rpartition(":")[2] if reference.startswith(BUILT_REGISTRY) else reference
 
 
@@ -104,16 +106,16 @@ def _leading_to(state: Stored, ingress: Resource, workload: Resource, port: str)
         (service.metadata.name, str(declared.port))
         for service in services
         for declared in service.spec.ports
-        if _target(declared) == port and not declared.node_only
+        if _target_port(declared) == port and not declared.node_only
     ]
     if own is not None and rule.service == name:
         yield own._replace(spec=replace(own.spec, workload=workload.metadata.name))
     elif fitting and (rule.service, rule.port) not in fitting:
-        yield _routed(ingress, *fitting[0])
+        yield _with_backend(ingress, *fitting[0])
     elif port.isdecimal() and not any(service.spec.ports for service in services):
         spec = ServiceSpec(workload=workload.metadata.name, ports=(ServicePort("http", int(port), port),))
         yield Resource("Service", ingress.metadata, spec)
-        yield _routed(ingress, name, port)
+        yield _with_backend(ingress, name, port)
     else:
         return
     if (policy := state.get(("NetworkPolicy", namespace, name))) is not None:
@@ -122,6 +124,6 @@ def _leading_to(state: Stored, ingress: Resource, workload: Resource, port: str)
         yield policy._replace(spec=replace(policy.spec, selector=selector))
 
 
-def _routed(ingress: Resource, service: str, port: str) -> Resource:
+def _with_backend(ingress: Resource, service: str, port: str) -> Resource:
     rule = replace(ingress.spec.rules[0], service=service, port=port)
     return ingress._replace(spec=replace(ingress.spec, rules=(rule,)))

@@ -35,7 +35,8 @@ _POLICY_S: Final = 5.0  # an unreachable registry delays an apply for this long 
 async def with_digests(
     stage: Stage, app: App, puts: Sequence[PutWorkload], request: pb.ApplyAppRequest, earlier: AppRevision | None
 ) -> tuple[list[PutWorkload], list[str]]:
-    """The commands with their digests, and warnings. `earlier` is the revision that a rollback returns to.
+    """Returns the commands with their image digests, and warnings. `earlier` is the revision that a rollback returns
+    to.
 
     A tag that cannot be resolved is pinned when its first replica starts. Raises FailedPrecondition (ImageNotResolved)
     if the request asks for the newest images, and a workload would keep its old one. Raises FailedPrecondition
@@ -58,13 +59,17 @@ async def with_digests(
         if not request.dry_run:  # what a deployed workload runs is known only to its nodes, which report it
             new |= tags - known.keys() - set(pinnable_tags(stored.spec) if stored else ())
         # With Always, a cache must not answer in place of the registry, which checks the workload's credentials.
-        guarded |= {each.image for each in all_containers(put.spec) if pull_policy(each) is ImagePullPolicy.ALWAYS}
+        guarded |= {
+            container.image
+            for container in all_containers(put.spec)
+            if pull_policy(container) is ImagePullPolicy.ALWAYS
+        }
     newest: Mapping[str, str] = {}
     problems: Mapping[str, str] = {}
     cached: Mapping[str, str] = {}
     missing = set[str]()
     if (fresh or new) and await _are_admitted(stage.backend, puts):
-        backend, specs = stage.backend, [each.spec for each in puts]
+        backend, specs = stage.backend, [put.spec for put in puts]
         timeout_s = None if request.pull == "always" else _POLICY_S
         (newest, problems), (cached, _) = await asyncio.gather(
             resolve_images(
@@ -74,7 +79,7 @@ async def with_digests(
         )
     if (absent := sorted(missing & new)) and request.HasField("commit") and earlier is None:
         raise FailedPrecondition(f"image {absent[0]} {NOT_PUSHED}", reason="ImageNotFound")
-    stale = sorted(tag for tag in problems if any(tag in each for each in digests.values()))
+    stale = sorted(tag for tag in problems if any(tag in pinned for pinned in digests.values()))
     if stale and request.pull == "always":
         raise FailedPrecondition(
             f"cannot look for a newer {stale[0]}: {problems[stale[0]]}",
@@ -90,7 +95,7 @@ async def with_digests(
 
 
 async def _admit(backend: Backend, puts: Iterable[PutWorkload]) -> None:
-    """Raises Denied. No node may contact a registry for a workload that the policies refuse."""
+    """Raises Denied if the policies refuse a workload, for which no node may then contact a registry."""
     admissions = Admissions(Stage(backend, dry_run=True).backend)
     for put in puts:
         await admissions.decided(backend.state, put, put.metadata.namespace)
@@ -118,14 +123,14 @@ async def pull_app_images(
     pulling = asyncio.ensure_future(pull_images(backend, metadata.namespace, specs, digests, report=reports.put_nowait))
     pulling.add_done_callback(lambda _: reports.put_nowait(None))
     try:
-        while (each := await reports.get()) is not None:
+        while (report := await reports.get()) is not None:
             yield pb.PullAppImagesResponse(
-                reference=each.reference,
-                digest=digests[each.reference],
-                node_id=each.node_id,
-                message=each.message,
-                done=each.done,
-                failed=each.failed,
+                reference=report.reference,
+                digest=digests[report.reference],
+                node_id=report.node_id,
+                message=report.message,
+                done=report.done,
+                failed=report.failed,
             )
         failed = await pulling
     finally:
@@ -134,17 +139,19 @@ async def pull_app_images(
 
 
 async def _specs(backend: Backend, app: Metadata, request: pb.PullAppImagesRequest) -> dict[str, WorkloadSpec]:
+    """Returns the specs of the request's workloads, once admitted, or else those of the stored app, by name."""
     if not request.workloads:
         stored = find_app(backend.state, app.namespace, app.name)
-        return {each.metadata.name: each.spec for each in workloads_of(backend.state, stored.metadata)}
+        return {workload.metadata.name: workload.spec for workload in workloads_of(backend.state, stored.metadata)}
     puts = await workload_commands(Stage(backend, dry_run=True), request.workloads)
-    if not is_dns_label(app.name) or any(each.metadata.namespace != app.namespace for each in puts):
+    if not is_dns_label(app.name) or any(put.metadata.namespace != app.namespace for put in puts):
         raise InvalidArgument("give the app's name, and workloads of its namespace", reason="BadAppContent")
     await _admit(backend, puts)
-    return {each.metadata.name: each.spec for each in puts}
+    return {put.metadata.name: put.spec for put in puts}
 
 
 async def _record(backend: Backend, app: Metadata, workloads: Collection[str], digests: Mapping[str, str]) -> None:
+    """Records the pulled digests for the app's next apply, and creates the app if only its workloads exist."""
     if not digests:
         return
     if (app.namespace, app.name) not in backend.state.table(App):

@@ -18,10 +18,11 @@ if TYPE_CHECKING:
 
 
 def keep_closed(before: Stored, app: Metadata, content: pb.AppContent, refusals: Sequence[Finding]) -> None:
-    """A workload, a service and a secret still return to the rest of their earlier state."""
+    """Edits `content` so that each refused resource keeps its present exposure. A workload, a service and a secret
+    still return to the rest of their earlier state."""
     wanted = resources.by_name(content, app)
     bypasses = {(refusal.kind, refusal.name) for refusal in refusals if refusal.breaks_property}
-    for name in dict.fromkeys((each.kind, each.name) for each in refusals):
+    for name in dict.fromkeys((refusal.kind, refusal.name) for refusal in refusals):
         present, earlier = before.get((name[0], app.namespace, name[1])), wanted.get(name)
         has_passwords = name[0] == "Secret" and password_users(before, app.namespace, name[1])
         if present is not None and name[0] == "Ingress" and present.spec.proxy is not None:
@@ -48,12 +49,14 @@ def keep_closed(before: Stored, app: Metadata, content: pb.AppContent, refusals:
 
 
 def _present_proxies(before: Stored, app: Metadata) -> dict[tuple[str, str], pb.AppResource]:
-    names = (each.metadata.name for each in before.all("ProxyConfig", app.namespace) if belongs(each.metadata, app))
+    """Returns entries that keep each ProxyConfig of the app as it is stored."""
+    names = (proxy.metadata.name for proxy in before.all("ProxyConfig", app.namespace) if belongs(proxy.metadata, app))
     return {("ProxyConfig", name): pb.AppResource(stored={"kind": "ProxyConfig", "name": name}) for name in names}
 
 
 def _publish_alike(spec: service_pb2.ServiceSpec, present: Resource | None) -> None:
-    published = {each.port: each for each in (present.spec.ports if present else ()) if each.is_published}
+    """Limits a service spec's published ports and `allow_from` to those of the present service."""
+    published = {port.port: port for port in (present.spec.ports if present else ()) if port.is_published}
     for port in list(spec.ports):
         if not (port.node_port or port.auto_node_port):
             continue
@@ -63,15 +66,18 @@ def _publish_alike(spec: service_pb2.ServiceSpec, present: Resource | None) -> N
             spec.ports.remove(port)
         else:
             port.node_port, port.auto_node_port, port.node_address = 0, False, ""
-    if not any(each.node_port or each.auto_node_port for each in spec.ports):
+    if not any(port.node_port or port.auto_node_port for port in spec.ports):
         spec.ClearField("node_selector")
     admitted = present.spec.allow_from if present else ()
-    spec.allow_from[:] = [each for each in spec.allow_from if each in admitted or "*" in admitted]
+    spec.allow_from[:] = [source for source in spec.allow_from if source in admitted or "*" in admitted]
 
 
 def _use_the_host_alike(spec: spec_pb2.WorkloadSpec, present: Resource | None) -> None:
-    opened = {port.host_port for each in all_containers(present.spec) for port in each.ports} if present else set()
-    for port in (port for each in (*spec.init_containers, *spec.containers) for port in each.ports):
+    """Removes from a workload spec the host ports and host network that the present workload does not have."""
+    opened = (
+        {port.host_port for container in all_containers(present.spec) for port in container.ports} if present else set()
+    )
+    for port in (port for container in (*spec.init_containers, *spec.containers) for port in container.ports):
         port.host_port = port.host_port if port.host_port in opened else 0
     context = present.spec.security_context if present else None
     if spec.security_context.host_network and not (context and context.host_network):

@@ -20,11 +20,11 @@ from cloudless.resources.app.model import App
 def keep_newest(state: State, envelope: Envelope, app: App, content: pb.AppContent) -> list[str]:
     """Changes the content of an earlier revision in place. Returns warnings."""
     warnings = []
-    for resource in (each for each in content.resources if each.secret.type == REGISTRY):
+    for resource in (resource for resource in content.resources if resource.secret.type == REGISTRY):
         name = resource.secret.metadata.name
         if (found := _newest(state, envelope, app, name)) is None:
             continue
-        old, new = (registry_credentials.of_secret(each) or {} for each in (resource.secret.data, found[1]))
+        old, new = (registry_credentials.of_secret(values) or {} for values in (resource.secret.data, found[1]))
         if not (changed := sorted(scope for scope in old.keys() & new.keys() if old[scope] != new[scope])):
             continue
         if old.keys() <= new.keys():
@@ -41,7 +41,7 @@ def keep_newest(state: State, envelope: Envelope, app: App, content: pb.AppConte
 
 
 def _newest(state: State, envelope: Envelope, app: App, name: str) -> tuple[pb.AppResource, Mapping[str, bytes]] | None:
-    """The resource that gives the secret its newest values, and those values."""
+    """Returns the resource that gives a registry secret its newest values, and those values; None if there is none."""
     record = state.table(SecretRecord).get((app.metadata.namespace, name))
     if record is not None:
         if record.secret.type != REGISTRY or not belongs(record.secret.metadata, app.metadata):
@@ -50,7 +50,7 @@ def _newest(state: State, envelope: Envelope, app: App, name: str) -> tuple[pb.A
         return pb.AppResource(stored={"kind": "Secret", "name": name}), envelope.open(record)
     for revision in reversed(app.history):
         with suppress(FailedPrecondition):
-            for each in contents.opened(state, envelope, app, revision).resources:
-                if each.secret.type == REGISTRY and each.secret.metadata.name == name:
-                    return each, each.secret.data
+            for resource in contents.opened(state, envelope, app, revision).resources:
+                if resource.secret.type == REGISTRY and resource.secret.metadata.name == name:
+                    return resource, resource.secret.data
     return None

@@ -32,7 +32,7 @@ from cloudless.resources.volume.model import PersistentVolume
 def add_deletions(stage: Stage, app: App, puts: Iterable[Any], content: pb.AppContent, *, is_commit: bool) -> None:
     """Lists in these workloads the files that the app's last commit had, and that `content` lacks."""
     state, namespace = stage.before, app.metadata.namespace
-    tracked = _of_last_commit(state, Envelope.of(stage.backend.keyring), app)
+    tracked = _paths_of_last_commit(state, Envelope.of(stage.backend.keyring), app)
     notes = {resource.volume.metadata.name: resource.volume.metadata.annotations for resource in content.resources}
     for put in puts:
         record = state.workloads.get((namespace, put.metadata.name))
@@ -59,8 +59,8 @@ def keep_merged(put: Any, stored: PersistentVolume) -> None:
         put.metadata.annotations[COMPOSE_CONTENT] = "merged"
 
 
-def _of_last_commit(state: State, envelope: Envelope, app: App) -> dict[str, set[str]]:
-    """Returns the paths that it copied into each volume."""
+def _paths_of_last_commit(state: State, envelope: Envelope, app: App) -> dict[str, set[str]]:
+    """Returns the paths that the app's last commit copied into each volume."""
     tracked: dict[str, set[str]] = {}
     revision = next((revision for revision in reversed(app.history) if revision.commit), None)
     with suppress(FailedPrecondition):
@@ -93,7 +93,8 @@ def with_differences(state: State, app: App, status: AppStatus) -> tuple[App, Ap
 
 
 async def findings(stage: Stage, records: Iterable[WorkloadRecord]) -> list[Finding]:
-    """Returns the new differences. If a node does not answer, it reports them once it has copied the files."""
+    """Returns the new differences between copied files and their volumes. If a node does not answer, it reports them
+    once it has copied the files."""
     asked = (_of_copy(stage, record, copy) for record in records for copy in copied_files(record.spec))
     return list(dict.fromkeys(finding for found in await asyncio.gather(*asked) for finding in found))
 
@@ -122,6 +123,7 @@ def not_rolled_back(content: pb.AppContent, replaced: Iterable[WorkloadRecord]) 
 
 
 async def _of_copy(stage: Stage, record: WorkloadRecord, copy: CopiedFiles) -> list[Finding]:
+    """Asks the volume's node to compare the copied files, and returns the new differences; none after an error."""
     namespace = record.metadata.namespace
     volume = stage.before.table(PersistentVolume).get((namespace, copy.volume))
     if volume is None or not has_copies(volume):

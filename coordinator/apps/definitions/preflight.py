@@ -57,19 +57,21 @@ _NAMED_MAX: Final = 10
 async def check_starts(
     stage: Stage, app: Metadata, changes: Mapping[Name, str], request: pb.ApplyAppRequest
 ) -> list[str]:
-    """Returns warnings. Raises FailedPrecondition: CannotStart, or ImagesPending if the request awaits its images, a
-    node still pulls one, and the revision changes something that no preparation holds back."""
-    before = {each.metadata.name: each for each in workloads_of(stage.before, app)}
-    after = {each.metadata.name: each for each in workloads_of(stage.state, app)}
+    """Checks that the changed workloads can start, pulls their images, and returns warnings. Raises FailedPrecondition:
+    CannotStart, or ImagesPending if the request awaits its images, a node still pulls one, and the revision changes
+    something that no preparation holds back."""
+    before = {workload.metadata.name: workload for workload in workloads_of(stage.before, app)}
+    after = {workload.metadata.name: workload for workload in workloads_of(stage.state, app)}
     _refuse_entrances(stage, app, before, after)
-    removed = [each for name, each in before.items() if name not in after]
-    ends_service = any(_serves(stage.before, each) for each in removed)
+    removed = [workload for name, workload in before.items() if name not in after]
+    ends_service = any(_serves(stage.before, workload) for workload in removed)
     reroutes = any(kind in _ROUTES and changed in ("updated", "deleted") for (kind, _), changed in changes.items())
-    may_take_over = ends_service or (reroutes and any(_serves(stage.before, each) for each in before.values()))
+    may_take_over = ends_service or (reroutes and any(_serves(stage.before, workload) for workload in before.values()))
     # A successor that is prepared waits for every other workload that the revision prepares.
-    is_awaited = ends_service and any(each.preparation for name, each in after.items() if name not in before)
+    is_awaited = ends_service and any(workload.preparation for name, workload in after.items() if name not in before)
 
     def is_at_stake(name: str, record: WorkloadRecord) -> bool:
+        """Returns whether this workload's failure to start could take something that runs out of service."""
         if name not in before:
             return may_take_over
         is_changed = record.generation != before[name].generation
@@ -77,7 +79,9 @@ async def check_starts(
 
     records = [record for name, record in after.items() if is_at_stake(name, record)]
     early = [
-        *_at_once(changes, {*(name for name, each in after.items() if each.preparation), *(after.keys() - before)}),
+        *_at_once(
+            changes, {*(name for name, workload in after.items() if workload.preparation), *(after.keys() - before)}
+        ),
         *(f"uploads to {shown(('Volume', name))}" for name in request.uploaded_volumes),
     ]
     waits = request.await_images and bool(early)
@@ -85,11 +89,11 @@ async def check_starts(
         name: not ends_service and (name in before or not _inherits_route(stage.change, app.namespace, name))
         for name in after
     }
-    checks = [_Check(stage, each, is_held=is_held[each.metadata.name], waits=waits) for each in records]
-    names = (each.metadata.name for each in records)
-    answers = dict(zip(names, await asyncio.gather(*(each.answer() for each in checks)), strict=True))
-    ended = {name: each for name, each in answers.items() if isinstance(each, Fetched)}
-    if waits and not any(each.obstacle for each in ended.values()):
+    checks = [_Check(stage, record, is_held=is_held[record.metadata.name], waits=waits) for record in records]
+    names = (record.metadata.name for record in records)
+    answers = dict(zip(names, await asyncio.gather(*(check.answer() for check in checks)), strict=True))
+    ended = {name: answer for name, answer in answers.items() if isinstance(answer, Fetched)}
+    if waits and not any(answer.obstacle for answer in ended.values()):
         for name in (name for name in answers if name not in ended):
             progress = answers[name] or "its pull has begun"
             raise FailedPrecondition(f"workload/{name} waits for its image: {progress}", reason=IMAGES_PENDING)
@@ -98,7 +102,7 @@ async def check_starts(
     for name, answer in ended.items():
         if answer.obstacle is not None:
             earlier = [before[name]] if name in before else removed or before.values()
-            runs = any(is_running(stage.before, each) for each in earlier)
+            runs = any(is_running(stage.before, workload) for workload in earlier)
             raise _cannot_start(app, name, answer.obstacle, runs=runs)
     causes = {name: ended[name].unanswered if name in ended else "its pull continues" for name in answers}
     for name, record in after.items():  # no refusal: its failure must not block changes to the rest of the app
@@ -124,10 +128,12 @@ def _inherits_route(change: Change, namespace: str, name: str) -> bool:
 def _refuse_entrances(
     stage: Stage, app: Metadata, before: Mapping[str, WorkloadRecord], after: Mapping[str, WorkloadRecord]
 ) -> None:
-    """The previous version would get the ports and routes that were meant for one that is known not to start, or lose
-    its own to that one."""
+    """Raises CannotStart if ports or routes change for a workload whose new version is known not to start. The previous
+    version would get those that were meant for the new one, or lose its own to it."""
     change = stage.change
-    names = {each.workload[2] for each in new_entrances(change)} | {old.metadata.name for _, old in deselected(change)}
+    names = {entrance.workload[2] for entrance in new_entrances(change)} | {
+        old.metadata.name for _, old in deselected(change)
+    }
     for name in sorted(names & before.keys() & after.keys()):
         pending, running = before[name].preparation, running_generation(stage.before, before[name])
         if not running or (running == after[name].generation and pending is None):
@@ -148,11 +154,12 @@ def _cannot_start(app: Metadata, name: str, obstacle: Obstacle, *, runs: bool) -
 
 
 def _serves(state: State, record: WorkloadRecord) -> bool:
+    """Returns whether the workload runs or is asleep."""
     return bool(running_generation(state, record)) or is_asleep(record)
 
 
 def _is_ahead(record: WorkloadRecord) -> bool:
-    """Whether its newest generation has other images, or other users in them, than the one that runs in its place."""
+    """Returns whether the newest generation has other images, or other users in them, than the one that serves."""
     if (serving := serving_revision(record)) is None:
         return False
     old, new = (
@@ -162,7 +169,7 @@ def _is_ahead(record: WorkloadRecord) -> bool:
 
 
 def _at_once(changes: Mapping[Name, str], harmless: Collection[str]) -> Iterator[str]:
-    """The changes that can affect what runs as soon as they are written. `harmless`: the workloads whose own do not."""
+    """Yields the changes that can affect what runs as soon as they are written, except of `harmless` workloads."""
     for (kind, name), changed in changes.items():
         is_new = changed == "created" and kind not in _UNUSED_UNTIL_START
         if (is_new or changed in ("updated", "deleted")) and not (kind == "Workload" and name in harmless):
@@ -170,27 +177,29 @@ def _at_once(changes: Mapping[Name, str], harmless: Collection[str]) -> Iterator
 
 
 class _Check:
-    """Of one workload. It is not held if the revision removes one that serves, as when a service is renamed."""
+    """Checks whether one workload can start. It is not held if the revision removes one that serves, as when a service
+    is renamed."""
 
     def __init__(self, stage: Stage, record: WorkloadRecord, *, is_held: bool, waits: bool) -> None:
         self._stage, self._record, self._is_held, self._waits = stage, record, is_held, waits
         spec, namespace = record.spec, record.metadata.namespace
-        secrets = [(namespace, each.name) for each in spec.image_pull_secrets]
-        stored = [stage.before.table(SecretRecord).get(each) for each in secrets]
-        self._has_new_secret = stored != [stage.state.table(SecretRecord).get(each) for each in secrets]
+        secrets = [(namespace, secret.name) for secret in spec.image_pull_secrets]
+        stored = [stage.before.table(SecretRecord).get(key) for key in secrets]
+        self._has_new_secret = stored != [stage.state.table(SecretRecord).get(key) for key in secrets]
         # A call that differs in any of these must not get the result of another.
         self._key = (
             (namespace, record.metadata.name, stops_first(spec)),
             tuple(
-                (each.image, each.module, each.image_pull_policy, user_of(spec, each)) for each in all_containers(spec)
+                (container.image, container.module, container.image_pull_policy, user_of(spec, container))
+                for container in all_containers(spec)
             ),
             tuple(sorted(digests_of(record).items())),
-            (*secrets, *(each and each.secret.revision for each in stored)),
+            (*secrets, *(secret and secret.secret.revision for secret in stored)),
             tuple(pulling_nodes(stage.state, record)),
         )
 
     async def answer(self) -> Fetched | str:
-        """The progress, if the pull continues."""
+        """Waits briefly for the workload's images, and returns the result, or the progress if the pull continues."""
         stage, record = self._stage, self._record
         obstacle = None if self._is_held else start_obstacle(stage.state, record, now_ms=stage.backend.store.now_ms())
         if obstacle is not None:

@@ -25,17 +25,17 @@ _DENIED_SHOWN: Final = 10
 
 
 def request_of(resource: pb.AppResource) -> Any:
-    """The put request, or the `AppMember` of a stored resource."""
+    """Returns the resource's put request, or the `AppMember` of a stored resource."""
     return getattr(resource, resource.WhichOneof("resource"))
 
 
 def in_order(names: Iterable[Name]) -> list[Name]:
-    """A resource comes after those that it refers to."""
+    """Sorts the names so that a resource comes after those that it refers to."""
     return sorted(names, key=lambda name: (MEMBER_KINDS.index(name[0]), name[1]))
 
 
 def by_name(content: pb.AppContent, app: Metadata) -> dict[Name, pb.AppResource]:
-    """In the order of their writes. Raises InvalidArgument (BadAppContent)."""
+    """Returns the content's resources by name, in the order of their writes. Raises InvalidArgument (BadAppContent)."""
     if len(content.resources) > MEMBERS_MAX:
         raise _bad(f"the app has {len(content.resources)} resources; the limit is {MEMBERS_MAX}", "split it")
     found: dict[Name, pb.AppResource] = {}
@@ -63,14 +63,14 @@ def _bad(message: str, remedy: str) -> InvalidArgument:
 
 
 def _naming(name: Name, error: CloudlessError) -> CloudlessError:
-    """A validation error names only a field."""
+    """Returns the error with the resource's name in its message, as a validation error names only a field."""
     if name[1] in error.message:
         return error
     return from_code(error.code, f"{shown(name)}: {error.message}", reason=error.reason, remedy=error.remedy)
 
 
 async def put(stage: Stage, name: Name, request: Any) -> str:
-    """Returns created, updated or unchanged. Not for workloads."""
+    """Stages the put of a resource that is no workload, and returns created, updated or unchanged."""
     try:
         return str((await stage.call(f"Put{name[0]}", request)).changed)
     except CloudlessError as error:
@@ -78,14 +78,15 @@ async def put(stage: Stage, name: Name, request: Any) -> str:
 
 
 async def workload_commands(stage: Stage, manifests: Sequence[control_pb2.WorkloadManifest]) -> list[PutWorkload]:
-    """The validated workloads, with their defaults."""
+    """Returns a validated put command for each workload, with its defaults."""
     if len(manifests) > BATCH_MAX:
         raise _bad(f"the app has {len(manifests)} workloads; the limit is {BATCH_MAX}", "split it")
     return await read(control_pb2.ApplyWorkloadsRequest(workloads=manifests), puts_of, stage.state)
 
 
 async def put_workloads(stage: Stage, puts: Sequence[PutWorkload], *, erase_data: bool) -> dict[Name, str]:
-    """Raises Denied with the findings of all workloads, so that the user learns at once what the app needs."""
+    """Stages the workloads, and returns how each has changed. Raises Denied with the findings of all workloads, so that
+    the user learns at once what the app needs."""
     admissions, changed, denials = Admissions(stage.backend), {}, []
     for command in puts:
         name = ("Workload", command.metadata.name)
@@ -98,17 +99,17 @@ async def put_workloads(stage: Stage, puts: Sequence[PutWorkload], *, erase_data
         except CloudlessError as error:
             raise _naming(name, error) from None
     if denials:
-        raise _all_denied(denials)
+        raise _merge_denials(denials)
     return changed
 
 
-def _all_denied(denials: Sequence[Denied]) -> Denied:
+def _merge_denials(denials: Sequence[Denied]) -> Denied:
     return Denied(
-        "\n".join(each.message for each in denials[:_DENIED_SHOWN]),
+        "\n".join(denial.message for denial in denials[:_DENIED_SHOWN]),
         what=denials[0].what,
-        findings=[finding for each in denials for finding in each.findings],
+        findings=[finding for denial in denials for finding in denial.findings],
         reason=DENIED,
-        remedy=max((each.remedy for each in denials), key=len),  # the one with the grant, if any is needed
+        remedy=max((denial.remedy for denial in denials), key=len),  # the one with the grant, if any is needed
     )
 
 

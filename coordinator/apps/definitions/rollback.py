@@ -31,7 +31,7 @@ if TYPE_CHECKING:
 
 
 class Reach(Enum):
-    """What a rollback does with a route, a port or a bucket that it would open."""
+    """Specifies what a rollback does with a route, a port or a bucket that it would open."""
 
     REFUSE = auto()
     ALLOW_WIDER = auto()
@@ -47,12 +47,12 @@ class Reach(Enum):
 async def roll_back(
     stage: Stage, app: App, number: int = 0, *, reach: Reach, erase_data: bool = False, await_images: bool = False
 ) -> Outcome:
-    """Without a `number`, to the newest earlier revision that has not failed."""
+    """Stages a rollback to revision `number`, or else to the newest earlier revision that has not failed."""
     earlier = history.find_revision(app, number) if number else history.rollback_target(app)
     outcome = await return_to(stage, app, earlier, reach=reach, erase_data=erase_data, await_images=await_images)
-    for each in (each for each in history.judged_history(app)[:-1] if each.outcome == FAILED):
-        if not number and each.number > earlier.number:
-            outcome.warnings.append(f"revision {each.number} is skipped, because it has failed: {each.failure}")
+    for failed in (revision for revision in history.judged_history(app)[:-1] if revision.outcome == FAILED):
+        if not number and failed.number > earlier.number:
+            outcome.warnings.append(f"revision {failed.number} is skipped, because it has failed: {failed.failure}")
     return outcome
 
 
@@ -75,24 +75,26 @@ async def return_to(
     closed = await _refused_reach(stage, request, earlier) if reach is Reach.KEEP_CLOSED else []
     keep_closed(StoredState(stage.state), app.metadata, request.content, closed)
     outcome = await Applying(stage, request, earlier=earlier).run()
-    kept = [_kept_closed(each) for each in closed]
+    kept = [_kept_closed(refusal) for refusal in closed]
     outcome.findings += kept
     outcome.warnings += (*map(str, kept), *of_logins)
-    for each in history.judged_history(app)[:-1]:
-        if (each.number, each.outcome) == (earlier.number, FAILED):
-            outcome.warnings.append(f"revision {each.number} has failed before: {each.failure}")
+    for revision in history.judged_history(app)[:-1]:
+        if (revision.number, revision.outcome) == (earlier.number, FAILED):
+            outcome.warnings.append(f"revision {revision.number} has failed before: {revision.failure}")
     return outcome
 
 
 async def _refused_reach(stage: Stage, request: pb.ApplyAppRequest, earlier: AppRevision) -> list[Finding]:
+    """Tries the rollback as a dry run, and returns the planner's refusals of what it would open."""
     trial, tried = Stage(stage.backend, dry_run=True), pb.ApplyAppRequest(dry_run=True, allow_wider=True)
     tried.MergeFrom(request)
     await Applying(trial, tried, earlier=earlier).run()
     trial.intent = dataclasses.replace(trial.intent, accepts_reach=False)
-    return [each for each in planner.plan(trial.change) if each.level == Level.REFUSAL]
+    return [finding for finding in planner.plan(trial.change) if finding.level == Level.REFUSAL]
 
 
 def _kept_closed(refused: Finding) -> Finding:
+    """Turns a refusal into the warning that the rollback keeps the resource's audience."""
     message = f"the rollback leaves the audience of {refused.resource} as it is"
     remedy = "to open it as it was, deploy the earlier files"
     reason, level = Reason.PROTECTION_KEPT.value, Level.WARNING.value

@@ -51,6 +51,7 @@ class DeleteApp(Command):
 
 
 def _with_history(t: Transition, before: App | None, app: App) -> App:
+    """Returns the stored app with the new metadata and spec, so that its history is kept."""
     return app if before is None else replace(before, metadata=app.metadata, spec=app.spec, updated_at_ms=t.now_ms)
 
 

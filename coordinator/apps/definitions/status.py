@@ -1,4 +1,4 @@
-"""An app's status, including its routes: an app that runs but whose site does not answer is degraded."""
+"""Derives an app's status with its routes: an app that runs but whose site does not answer is degraded."""
 
 from __future__ import annotations
 
@@ -29,9 +29,14 @@ def status_with_routes(backends: Backends, app: App, resources: Namespace) -> Ap
 
 
 def statuses_touched(before: State, after: State, changes: Iterable[Change]) -> Iterable[tuple[str, str]]:
+    """Returns the apps whose status may have changed with these changes, including those of routes and volumes."""
     changes = tuple(changes)
     namespaces = namespaces_affected(before, after, changes)
     routed = (key for key in (after.table(App) if namespaces else ()) if key[0] in namespaces)
-    volumes = (after.table(PersistentVolume).get((c.namespace, c.key)) for c in changes if c.kind == "volume")
+    volumes = (
+        after.table(PersistentVolume).get((change.namespace, change.key))
+        for change in changes
+        if change.kind == "volume"
+    )
     owners = {(volume.metadata.namespace, volume.metadata.labels.get(APP, "")) for volume in volumes if volume}
     return sorted({*apps_touched(before, after, changes), *routed, *(key for key in owners if key in after.table(App))})

@@ -1,4 +1,4 @@
-"""AppUpdateService."""
+"""Implements AppUpdateService."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ class Updates(BaseHandlers):
         before, caller, images = await self._read(request), current().caller, NodeImages(self._backend)
         if self._backend.remembers():
             latest = before.stored.updates[-1:]
-            began = (each.number for each in latest if each.started_at_ms == before.stored.checked_at_ms)
+            began = (update.number for update in latest if update.started_at_ms == before.stored.checked_at_ms)
             return pb.UpdateAppResponse(state=to_proto(before.stored, pb.AppUpdateState), number=next(began, 0))
         require_no_update(before.app)
         if not (records := starting.members(before)):
@@ -48,6 +48,8 @@ class Updates(BaseHandlers):
         restore_data = request.restore_data if request.HasField("restore_data") else before.policy.restore_data
 
         def decide(draft: Draft) -> None:
+            """Records the image check, and begins an update if newer images exist and more than a check was asked
+            for."""
             if draft.app.current.number != before.app.current.number:
                 raise Conflict(f"app {draft.name} has changed meanwhile", reason="RevisionMismatch", remedy="try again")
             starting.record_check(draft, found)
@@ -56,7 +58,7 @@ class Updates(BaseHandlers):
 
         stored = (await self._write(request, decide)).stored
         number = stored.updates[-1].number if stored.available and stored.updates and not request.check else 0
-        covered = (each.metadata.name for each in volumes.protected_volumes(before.state, before.app))
+        covered = (volume.metadata.name for volume in volumes.protected_volumes(before.state, before.app))
         outside = volumes.unprotected(before.state, before.app, covered) if number else ()
         return pb.UpdateAppResponse(state=to_proto(stored, pb.AppUpdateState), number=number, unprotected=outside)
 
@@ -71,7 +73,7 @@ class Updates(BaseHandlers):
             if not request.dry_run:
                 await require_restorable(self._backend, draft.namespace, draft.update.volumes)
                 draft = await self._write(request, lambda draft: starting.begin_undo(draft, actor=actor))
-        outside = volumes.unprotected(draft.state, draft.app, (each.name for each in draft.update.volumes))
+        outside = volumes.unprotected(draft.state, draft.app, (volume.name for volume in draft.update.volumes))
         return pb.UndoAppUpdateResponse(update=to_proto(draft.update, pb.AppUpdate), unprotected=outside)
 
     async def _undo_revision(self, request: pb.UndoAppUpdateRequest, before: Draft, number: int) -> Draft:
@@ -105,6 +107,7 @@ class Updates(BaseHandlers):
         return Draft(store.snapshot.state, app, index=store.snapshot.index, deadlines=deadlines)
 
     async def _read(self, request: pb.CancelAppUpdateRequest | pb.UndoAppUpdateRequest | pb.UpdateAppRequest) -> Draft:
+        """Validates the app's name, and returns a draft of its update state after a read barrier."""
         refuse_violations(validate_metadata(Metadata(request.name, namespace_or_default(request.namespace))))
         await self._backend.store.read_barrier()
         return self._draft(request)
@@ -114,7 +117,7 @@ class Updates(BaseHandlers):
         request: pb.CancelAppUpdateRequest | pb.UndoAppUpdateRequest | pb.UpdateAppRequest,
         decide: Callable[[Draft], None],
     ) -> Draft:
-        """Returns the draft that was committed; for a retry, one of the present state."""
+        """Commits what `decide` does to a draft, and returns that draft; for a retry, one of the present state."""
         drafts = [self._draft(request)]
 
         def prepare(_: State) -> Command:

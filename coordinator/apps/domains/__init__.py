@@ -1,1 +1,1 @@
-"""The domains of apps, and the list of all ways into the fabric."""
+"""Manages the domains of apps, and lists all routes, ports and buckets that are open to clients."""

@@ -1,4 +1,4 @@
-"""ExposureService."""
+"""Implements ExposureService."""
 
 from __future__ import annotations
 
@@ -77,13 +77,16 @@ class Exposures(AcmeHandlers):
             return bool(namespace) and only in (None, namespace) and caller.may(Role.VIEWER, namespace)
 
         def answer() -> pb.ListExposuresResponse:
+            """Builds the response from the visible namespaces."""
             records = [record for key, record in sorted(state.table(HostAudience).items()) if is_shown(key[0])]
             if request.only_records:
                 return pb.ListExposuresResponse(records=[to_proto(record, pb.HostAudience) for record in records])
             found = listing.ways_in(state, is_shown)
-            remembered = [one for one in listing.remembered(records, found) if request.app in ("", one.app)]
-            found = [each for each in found if not request.app or listing.app_of(state, each) == request.app]
-            shown = [listing.to_message(state, each) for each in found[:EXPOSURES_MAX]]
+            remembered = [
+                exposure for exposure in listing.remembered(records, found) if request.app in ("", exposure.app)
+            ]
+            found = [way for way in found if not request.app or listing.app_of(state, way) == request.app]
+            shown = [listing.to_message(state, way) for way in found[:EXPOSURES_MAX]]
             omitted = len(found) - len(shown)
             return pb.ListExposuresResponse(exposures=shown, omitted=omitted, remembered=remembered[:EXPOSURES_MAX])
 
@@ -94,12 +97,15 @@ class Exposures(AcmeHandlers):
         asked = _asked(request, has_provider=bool(self._backend.config.oidc.issuer))
 
         async def write(stage: Stage) -> pb.PutDomainResponse:
+            """Stages the domain's resources, deletes those that it no longer needs, and returns the response."""
             app, own = _app(stage, namespace, request.name)
             stage.intent = Intent(is_edit=True, accepts_reach=request.allow_wider)
             place = Surroundings(StoredState(stage.state), namespace, [app.name])
             wanted = _combined(request, asked, _present(place, asked.host))
             wanted = dataclasses.replace(wanted, image_ports=_image_ports(stage.state, own))
-            planned = {(each.kind, each.metadata.name): each for each in resources.planned(app, own, wanted)}
+            planned = {
+                (resource.kind, resource.metadata.name): resource for resource in resources.planned(app, own, wanted)
+            }
             for name in writes.in_order(planned):
                 put = stage.request(f"Put{name[0]}")
                 fill(planned[name].metadata, put.metadata)
@@ -108,8 +114,10 @@ class Exposures(AcmeHandlers):
                 await writes.put(stage, name, put)
             for name in resources.created_for(own, wanted.host).keys() - planned.keys():
                 await writes.delete(stage, namespace, name, erase_data=False)
-            policies = (each for name, each in planned.items() if name[0] == "NetworkPolicy" and name not in own)
-            opened = [each.finding(Reason.REACH_WIDENED, _OTHER_NETWORKS) for each in policies]
+            policies = (
+                resource for name, resource in planned.items() if name[0] == "NetworkPolicy" and name not in own
+            )
+            opened = [policy.finding(Reason.REACH_WIDENED, _OTHER_NETWORKS) for policy in policies]
             is_new = any(name[0] == "Ingress" and name not in own for name in planned)
             changed = "created" if is_new else "updated" if stage.commands else "unchanged"
             response = pb.PutDomainResponse(changed=changed, plan=plan_message([*stage.plan(), *opened]))
@@ -125,24 +133,25 @@ class Exposures(AcmeHandlers):
 
         response, state = await transact(self._backend, write, dry_run=request.dry_run)
         response = response or pb.PutDomainResponse(changed="updated")
-        routes = (each for each in await _ways(state, namespace) if each.host == asked.host)
-        response.exposures.extend(listing.to_message(state, each) for each in routes)
+        routes = (way for way in await _ways(state, namespace) if way.host == asked.host)
+        response.exposures.extend(listing.to_message(state, route) for route in routes)
         return response
 
     async def DeleteDomain(self, request: pb.DeleteDomainRequest, context: object) -> pb.DeleteDomainResponse:
         namespace, host = namespace_or_default(request.namespace), resources.host_of(request.host)
 
         async def write(stage: Stage) -> None:
+            """Stages the deletion of the domain's resources, and forgets the host's audience."""
             place = Surroundings(StoredState(stage.state), namespace, [request.name])
             stage.intent = Intent(is_edit=True)
             # Without a route, the audience belongs to no app, and its last one may be gone.
             if place.routes(host) or not place.guards(host):
                 _, own = _app(stage, namespace, request.name)
                 if not (created := resources.created_for(own, host)):
-                    if any(kind == "Ingress" and host in hosts_of(each.spec) for (kind, _), each in own.items()):
+                    if any(kind == "Ingress" and host in hosts_of(record.spec) for (kind, _), record in own.items()):
                         message, remedy = f"the app's files route {host}", "remove the route there, and deploy them"
                         raise FailedPrecondition(message, reason="DomainInFiles", remedy=remedy)
-                    raise _unknown(host, f"app {request.name}")
+                    raise _domain_not_found(host, f"app {request.name}")
                 for name in reversed(writes.in_order(created)):
                     await writes.delete(stage, namespace, name, erase_data=False)
             for command in audiences.to_remember(stage.change, stage.state, forgotten=(namespace, request.name, host)):
@@ -155,13 +164,13 @@ class Exposures(AcmeHandlers):
         namespace, host = namespace_or_default(request.namespace), resources.host_of(request.host)
         state = self._backend.state
         found = await _ways(state, namespace)
-        if not (routes := [each for each in found if each.host == host]):
-            raise _unknown(host, f"namespace {namespace}")
+        if not (routes := [way for way in found if way.host == host]):
+            raise _domain_not_found(host, f"namespace {namespace}")
         of = Statuses(
             state, self._users, now_ms=self._backend.clock.now_ms(), of_login=login_problems(self._backend)
         ).of
-        statuses = [of(state.table(Ingress)[key[1:]]) for key in sorted({each.resource.key for each in routes})]
-        addresses = sorted({each for status in statuses for each in status.addresses})
+        statuses = [of(state.table(Ingress)[key[1:]]) for key in sorted({route.resource.key for route in routes})]
+        addresses = sorted({address for status in statuses for address in status.addresses})
         verdicts = await asyncio.to_thread(dns.verdicts, [host], addresses, where="the coordinator")
         idle, away = _why_idle(state, routes), _absent_nodes(state, routes)
         results: Sequence[checks.Check] = (
@@ -172,9 +181,10 @@ class Exposures(AcmeHandlers):
         names = {way.backend.replace("/", " "): listing.service_name(state, way) for way in routes}
         results = tuple(checks.in_own_words(result, names) for result in results)
         offers_acme = await self._offers_acme(state, host)
-        return pb.CheckDomainResponse(checks=[each._asdict() for each in results], offers_acme=offers_acme)
+        return pb.CheckDomainResponse(checks=[result._asdict() for result in results], offers_acme=offers_acme)
 
     async def _offers_acme(self, state: State, host: str) -> bool:
+        """Returns whether the host wants an ACME certificate, no ACME directory is set, and the caller may set one."""
         caller = current().caller
         if chosen(self._backend.config.acme, state).config.directory_url or not caller.may(Role.ADMIN, "*"):
             return False
@@ -183,38 +193,40 @@ class Exposures(AcmeHandlers):
 
 
 async def _ways(state: State, namespace: str) -> list[Way]:
+    """Lists the routes, ports and buckets of a namespace, in the work pool."""
     return await work_pool.compute(current().caller.share, lambda: listing.ways_in(state, namespace.__eq__))
 
 
 def _services(state: State, routes: Sequence[Way]) -> list[Service]:
-    keys = ((each.resource.key[1], each.target.removeprefix("service/")) for each in routes)
+    keys = ((route.resource.key[1], route.target.removeprefix("service/")) for route in routes)
     return [service for key in keys if (service := state.table(Service).get(key))]
 
 
 def _absent_nodes(state: State, routes: Sequence[Way]) -> list[str]:
     """Returns the nodes of the first service whose replicas are all on disconnected nodes."""
     for service in _services(state, routes):
-        nodes = {each.node_id for each in endpoints_of(state, service)}
+        nodes = {endpoint.node_id for endpoint in endpoints_of(state, service)}
         if nodes and all(node and not state.is_ready(node) for node in nodes):
             return sorted(nodes)
     return []
 
 
 def _why_idle(state: State, routes: Sequence[Way]) -> str:
+    """Returns a sentence on the first service behind these routes that sleeps or is stopped, or ""."""
     selection, services = Selection(state), _services(state, routes)
-    for record in (state.workloads.get(key) for each in services for key in selection.workloads_of(each)):
+    for record in (state.workloads.get(key) for service in services for key in selection.workloads_of(service)):
         if record is not None and record.stopped_by:
             return f"service {resources.label(record)} {'sleeps' if SLEEP in record.stopped_by else 'is stopped'}"
     return ""
 
 
 def _app(stage: Stage, namespace: str, name: str) -> tuple[Metadata, members.Members]:
-    """Returns its metadata and its resources."""
+    """Returns the app's metadata and its resources."""
     app = find_app(stage.state, namespace, name).metadata
     return app, members.owned(members.resources_in(stage.state, namespace), app)
 
 
-def _unknown(host: str, owner: str) -> NotFound:
+def _domain_not_found(host: str, owner: str) -> NotFound:
     remedy = "`cloudlessctl domain list -A` shows all"
     return NotFound(f"{owner} has no domain {host}", reason="DomainNotFound", remedy=remedy)
 
@@ -223,7 +235,9 @@ def _image_ports(state: State, own: members.Members) -> dict[str, int]:
     """Returns the port that each workload's image exposes, as the nodes of its replicas have reported it."""
     workloads = (record.metadata for (kind, _), record in own.items() if kind == "Workload")
     replicas = (replica for workload in workloads for replica in state.replicas_of(workload.namespace, workload.name))
-    return {one.workload: port for one in replicas if (port := image_port(state.spec_of(one), one.status))}
+    return {
+        replica.workload: port for replica in replicas if (port := image_port(state.spec_of(replica), replica.status))
+    }
 
 
 def _present(place: Surroundings, host: str) -> IngressSpec | None:
@@ -235,6 +249,7 @@ def _present(place: Surroundings, host: str) -> IngressSpec | None:
 
 
 def _combined(request: pb.PutDomainRequest, asked: resources.Wanted, present: IngressSpec | None) -> resources.Wanted:
+    """Returns the audience asked for, or with `add` its union with the present one. Raises InvalidArgument."""
     if request.anyone or present is None or not request.add:
         if not (request.anyone or asked.login or asked.networks or asked.devices):
             remedy = "choose who gets in: anyone, or users, networks or devices"
@@ -256,6 +271,7 @@ def _combined(request: pb.PutDomainRequest, asked: resources.Wanted, present: In
 
 
 def _asked(request: pb.PutDomainRequest, *, has_provider: bool) -> resources.Wanted:
+    """Validates the request, and returns the domain that it asks for. Raises InvalidArgument."""
     users, removed = (  # as the login page reads them
         tuple(name if has_provider else name.lower() for name in names)
         for names in (request.users, request.remove_users)
@@ -266,7 +282,7 @@ def _asked(request: pb.PutDomainRequest, *, has_provider: bool) -> resources.Wan
         raise InvalidArgument("anyone excludes every other audience", reason="BadDomain", remedy=remedy)
     if not 0 <= request.port <= _PORT_MAX:
         raise InvalidArgument(f"{request.port} is not a port", reason="BadDomain", remedy=f"use 1 to {_PORT_MAX}")
-    if wrong := [each for each in request.networks if parse_network(each) is None]:
+    if wrong := [network for network in request.networks if parse_network(network) is None]:
         message = f"{wrong[0][:80]!r} is not an address or a network"
         raise InvalidArgument(message, reason="BadDomain", remedy="write it as 192.0.2.7 or 192.0.2.0/24")
     host = resources.host_of(request.host)

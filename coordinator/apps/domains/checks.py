@@ -37,15 +37,15 @@ class Check(NamedTuple):
 
 
 def in_own_words(check: Check, names: Mapping[str, str]) -> Check:
-    """`names` has the name in the user's file for each phrase such as "service blog-web"."""
+    """Replaces each phrase such as "service blog-web" in the message with the name in the user's file, from `names`."""
     message = re.sub(r"service ([a-z0-9-]+)", lambda found: f"service {names.get(found[0]) or found[1]}", check.message)
     return check._replace(message=message)
 
 
 def of_dns(host: str, routes: Sequence[Way], addresses: Sequence[str], wrong: str | None) -> Check:
-    """`wrong` is empty if the records are right, and None if they are not known."""
-    nodes = listed(sorted({each.rpartition(":")[0].strip("[]") for each in addresses}))
-    if all(each.audience.kind == DEVICES and not each.audience.networks for each in routes):
+    """Returns the DNS check of a host. `wrong` is empty if the records are right, and None if they are not known."""
+    nodes = listed(sorted({address.rpartition(":")[0].strip("[]") for address in addresses}))
+    if all(route.audience.kind == DEVICES and not route.audience.networks for route in routes):
         return Check("DNS", OK, "the gateway resolves the name for private devices")
     if host.endswith(".localhost"):
         return Check("DNS", OK, "browsers resolve the name to their own machine")
@@ -62,18 +62,23 @@ def of_dns(host: str, routes: Sequence[Way], addresses: Sequence[str], wrong: st
 def of_statuses(
     host: str, statuses: Sequence[IngressStatus], *, now_ms: int, idle: str = "", away: Sequence[str] = ()
 ) -> Iterator[Check]:
-    """`idle`: why the backend has no replica to ask, although nothing is wrong. `away`: the disconnected nodes that
-    have all replicas of a service; the probes notice that only later."""
-    problems = [each for status in statuses for each in status.problems if each.host in ("", host)]
+    """Yields the checks of a host's proxy, login, certificate and backend. `idle`: why the backend has no replica to
+    ask, although nothing is wrong. `away`: the disconnected nodes that have all replicas of a service; the probes
+    notice that only later."""
+    problems = [problem for status in statuses for problem in status.problems if problem.host in ("", host)]
     problems = [problem for problem in problems if problem.reason != "Bypassed"]  # see `of_other_ways`
-    of_certificate = [each for each in problems if each.reason.startswith("Certificate")]
-    of_backend = [each for each in problems if each.reason.startswith(_OF_BACKEND) and each.reason != "PortTaken"]
-    of_login = [each for each in problems if each.reason in _OF_LOGIN]
-    of_proxy = [each for each in problems if each not in (*of_certificate, *of_backend, *of_login)]
-    nodes = sorted({each.node for status in statuses for each in status.nodes if each.serving})
+    of_certificate = [problem for problem in problems if problem.reason.startswith("Certificate")]
+    of_backend = [
+        problem for problem in problems if problem.reason.startswith(_OF_BACKEND) and problem.reason != "PortTaken"
+    ]
+    of_login = [problem for problem in problems if problem.reason in _OF_LOGIN]
+    of_proxy = [problem for problem in problems if problem not in (*of_certificate, *of_backend, *of_login)]
+    nodes = sorted({entry.node for status in statuses for entry in status.nodes if entry.serving})
     yield (proxy := _check("Proxy", of_proxy, f"it is served by {listed(nodes)}"))
-    yield from (_check("Login", [each], "") for each in dict.fromkeys(of_login))
-    issuers = {e.issuer for status in statuses for e in status.certificates if e.host == host and e.state == READY}
+    yield from (_check("Login", [problem], "") for problem in dict.fromkeys(of_login))
+    issuers = {
+        cert.issuer for status in statuses for cert in status.certificates if cert.host == host and cert.state == READY
+    }
     if not of_certificate and not issuers:
         yield Check("Certificate", WARNING, "it has none, so it is served without HTTPS")
     elif not of_certificate and FABRIC in issuers:
@@ -82,7 +87,7 @@ def of_statuses(
         yield _with_next_attempt(_check("Certificate", of_certificate, "it is valid"), host, statuses, now_ms)
     if proxy.state in (PENDING, FAILED) and not of_backend:
         yield Check("Backend", PENDING, "it is checked once an ingress node serves")
-    elif away and all(each.reason in _PASSING for each in of_backend):
+    elif away and all(problem.reason in _PASSING for problem in of_backend):
         message = f"it has replicas only on {listed(away)}, which the coordinator does not reach"
         yield Check("Backend", WARNING, message, f"cloudlessctl describe node {away[0]}")
     elif idle and not of_backend:
@@ -93,27 +98,28 @@ def of_statuses(
 
 
 def _with_next_attempt(check: Check, host: str, statuses: Sequence[IngressStatus], now_ms: int) -> Check:
-    """A failure stays in the status until the next attempt, also if the user has removed its cause."""
-    times_ms = [each.next_attempt_at_ms for status in statuses for each in status.certificates if each.host == host]
+    """Adds the time of the next attempt to a failed check, which stays until then even if its cause is fixed."""
+    times_ms = [cert.next_attempt_at_ms for status in statuses for cert in status.certificates if cert.host == host]
     if check.state == OK or (left_ms := max(times_ms, default=0) - now_ms) <= 0:
         return check
     return check._replace(message=f"{check.message}; the fabric tries again in {span(max(left_ms, 1000))}")
 
 
 def _check(name: str, problems: Sequence[IngressProblem], otherwise: str) -> Check:
+    """Returns a check that reports the worst of the problems, or an OK one with the message `otherwise`."""
     if not problems:
         return Check(name, OK, otherwise)
-    worst = min(problems, key=lambda each: (each.reason in _PASSING, each.warning))
+    worst = min(problems, key=lambda problem: (problem.reason in _PASSING, problem.warning))
     state = PENDING if worst.reason in _PASSING else WARNING if worst.warning else FAILED
     return Check(name, state, worst.message, worst.remedy)
 
 
 def of_other_ways(routes: Sequence[Way], others: Sequence[Way]) -> Iterator[Check]:
-    """A login is of little use if a published port or another host leads to the same service without one."""
-    roots = [each for each in routes if each.path == "/"]
+    """Yields a warning for each port, host or bucket that reaches the same service with fewer restrictions."""
+    roots = [route for route in routes if route.path == "/"]
     for other in others:
-        bypassed = (each for each in roots if each.target == other.target.partition(":")[0].partition(" ")[0])
-        if any(other.audience.drops_a_restriction(each.audience) for each in bypassed):
+        bypassed = (root for root in roots if root.target == other.target.partition(":")[0].partition(" ")[0])
+        if any(other.audience.drops_a_restriction(root.audience) for root in bypassed):
             message = f"{other.address} leads to the same service, and is open to {other.audience}"
             if other.type == ways.BUCKET:
                 message = f"the S3 endpoints serve the same objects to {other.audience}"

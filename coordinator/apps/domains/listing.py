@@ -1,4 +1,4 @@
-"""Lists the ways into the fabric. Pure."""
+"""Lists the routes, ports and buckets through which clients reach the fabric. Pure."""
 
 from __future__ import annotations
 
@@ -24,33 +24,39 @@ from cloudless.exposure.hosts import HostAudience
 
 
 def ways_in(state: State, is_shown: Callable[[str], bool]) -> list[Way]:
-    """Of the namespaces that are shown, with the widest audience first."""
+    """Lists the routes, ports and buckets of the visible namespaces, widest audience first."""
     stored = StoredState(state)
-    resources = (each for kind in ways.KINDS for each in stored.everywhere(kind) if is_shown(each.metadata.namespace))
+    resources = (
+        resource for kind in ways.KINDS for resource in stored.everywhere(kind) if is_shown(resource.metadata.namespace)
+    )
     return sorted(ways_of_all(state, resources), key=rank)
 
 
 def ways_of_all(state: State, resources: Iterable[Resource]) -> Iterator[Way]:
-    """Without the buckets that need a key. One whose objects are all public needs no line for its policy."""
+    """Yields the routes, ports and buckets that these resources open. A bucket that needs a key is left out, and a
+    public one appears once."""
     stored = StoredState(state)
     for resource in resources:
         configs = partial(stored.all, "ProxyConfig", resource.key[1])
         found = list(ways_of(_with_chosen_ports(state, resource), stored.get, configs))
         allowance.spend(1 + len(found))
-        yield from [each for each in found if not each.audience.credential][:1] if resource.kind == "Bucket" else found
+        yield from [way for way in found if not way.audience.credential][:1] if resource.kind == "Bucket" else found
 
 
 def rank(way: Way) -> tuple[int, str, str, str]:
+    """Returns the sort key that puts the widest audience first."""
     return audience.KINDS.index(way.audience.kind), way.resource.metadata.namespace, way.type, way.address
 
 
 def _with_chosen_ports(state: State, resource: Resource) -> Resource:
+    """Returns a Service with the node ports that the fabric chose for it, and any other resource unchanged."""
     if resource.kind != "Service" or not (service := state.table(Service)[resource.key[1:]]).node_ports:
         return resource
     return resource._replace(spec=replace(resource.spec, ports=service.ports))
 
 
 def app_of(state: State, way: Way) -> str:
+    """Returns the name of the app that owns the exposed resource, or else its target; empty if there is none."""
     kind, _, name = way.target.partition(":")[0].partition("/")
     behind = (
         StoredState(state).get((kind.title(), way.resource.metadata.namespace, name))
@@ -82,6 +88,7 @@ def service_name(state: State, way: Way) -> str:
 
 
 def _outage_fields(state: State, way: Way) -> dict[str, Any]:
+    """Returns the fields that report a route's missing or taken-down backend; none if it exists."""
     kind, _, service = way.backend.partition("/")
     metadata = way.resource.metadata
     if way.type != ways.ROUTE or kind != "service" or not (missing := missing_part(state, metadata.namespace, service)):

@@ -42,6 +42,8 @@ _TIMEOUT_MS: Final = 3_600_000  # uploads and long polls of an app whose needs a
 
 @dataclass(frozen=True, slots=True)
 class Wanted:
+    """Describes the domain that a user asks for: its host, backend and audience."""
+
     host: str
     service: str
     port: int
@@ -53,7 +55,8 @@ class Wanted:
 
 
 def host_of(text: str) -> str:
-    """Accepts a name as people paste it: from the address bar, with capitals, or in another script."""
+    """Normalizes a host name as users paste it: with a scheme, with capitals, or in another script. Raises
+    InvalidArgument."""
     host = re.sub(r"(?i)\Ahttps?://", "", text.strip()).removesuffix("/").removesuffix(".").lower()
     if not host or len(host) > 253 or re.search(r"[/:@\s]", host):
         raise InvalidArgument(
@@ -68,30 +71,33 @@ def host_of(text: str) -> str:
 
 
 def created_for(own: Members, host: str) -> dict[tuple[str, str], Ingress]:
-    return {name: each for name, each in own.items() if metadata_of(each).annotations.get(DOMAIN) == host}
+    """Returns the app's resources that were created for this domain."""
+    return {name: record for name, record in own.items() if metadata_of(record).annotations.get(DOMAIN) == host}
 
 
 def planned(app: Metadata, own: Members, wanted: Wanted) -> list[Resource]:
-    """All that should be written. `own` are the app's resources."""
-    routes = [each for (kind, _), each in own.items() if kind == "Ingress" and wanted.host in hosts_of(each.spec)]
-    of_files = [each for each in routes if DOMAIN not in each.metadata.annotations]
+    """Returns the resources to write so that the app has the wanted domain. `own` are the app's resources."""
+    routes = [record for (kind, _), record in own.items() if kind == "Ingress" and wanted.host in hosts_of(record.spec)]
+    of_files = [route for route in routes if DOMAIN not in route.metadata.annotations]
     shared = next((route.spec.login for route in routes if _has_root(route.spec)), None)
-    others = [Resource("Ingress", _adopted(each), _restricted(each, wanted, shared)) for each in of_files]
-    if any(_has_root(each.spec) for each in of_files):
+    others = [Resource("Ingress", _adopted(route), _restricted(route, wanted, shared)) for route in of_files]
+    if any(_has_root(route.spec) for route in of_files):
         if wanted.service or wanted.port:
             message = f"the app's files route {wanted.host}, so only its audience can be changed here"
             raise FailedPrecondition(message, reason="DomainInFiles", remedy="leave out the service and the port")
         return others
     present = created_for(own, wanted.host)
-    ingress = next((each for (kind, _), each in present.items() if kind == "Ingress"), None)
+    ingress = next((record for (kind, _), record in present.items() if kind == "Ingress"), None)
     if ingress is not None and not (wanted.service or wanted.port):
-        kept = (Resource(kind, each.metadata, each.spec) for (kind, _), each in present.items() if kind != "Ingress")
-        return [*kept, Resource("Ingress", ingress.metadata, _admitting(ingress.spec, wanted)), *others]
+        kept = (
+            Resource(kind, record.metadata, record.spec) for (kind, _), record in present.items() if kind != "Ingress"
+        )
+        return [*kept, Resource("Ingress", ingress.metadata, _with_audience(ingress.spec, wanted)), *others]
     return [*_created(app, own, wanted, ingress), *others]
 
 
 def _adopted(ingress: Ingress) -> Metadata:
-    """Marks the audience as set by hand even where it equals that of the files, which then cannot widen it."""
+    """Returns the ingress's metadata with its audience marked as set by hand, so that the files cannot widen it."""
     annotations = ingress.metadata.annotations
     if DECLARED not in annotations or not _has_root(ingress.spec):
         return ingress.metadata
@@ -100,16 +106,17 @@ def _adopted(ingress: Ingress) -> Metadata:
 
 
 def _has_root(spec: IngressSpec) -> bool:
-    return spec.default_backend is not None or any(each.path in ("", "/") and not each.when for each in spec.rules)
+    """Returns whether the ingress routes the root path unconditionally."""
+    return spec.default_backend is not None or any(rule.path in ("", "/") and not rule.when for rule in spec.rules)
 
 
-def _admitting(spec: IngressSpec, wanted: Wanted) -> IngressSpec:
+def _with_audience(spec: IngressSpec, wanted: Wanted) -> IngressSpec:
     return replace(spec, allow_from=wanted.networks, private=wanted.devices, login=wanted.login)
 
 
 def _restricted(ingress: Ingress, wanted: Wanted, shared: IngressLogin | None) -> IngressSpec:
-    """A path with rules of its own, such as /admin, keeps them, and gets the new restrictions too. One that has the
-    host's present login, `shared`, gets the new one."""
+    """Returns the ingress's spec with the wanted audience. A path with rules of its own, such as /admin, keeps them,
+    and gets the new restrictions too. One that has the host's present login, `shared`, gets the new one."""
     spec = ingress.spec
     if len(hosts := hosts_of(spec)) > 1:
         name = ingress.metadata.name
@@ -119,7 +126,7 @@ def _restricted(ingress: Ingress, wanted: Wanted, shared: IngressLogin | None) -
             remedy=f"change it for all of them: cloudlessctl -n {ingress.metadata.namespace} edit ingress/{name}",
         )
     if _has_root(spec):
-        return _admitting(spec, wanted)
+        return _with_audience(spec, wanted)
     if not (spec.allow_from or spec.private):
         spec = replace(spec, allow_from=wanted.networks, private=wanted.devices)
     if spec.login is None or (spec.login == shared and wanted.login):
@@ -128,7 +135,7 @@ def _restricted(ingress: Ingress, wanted: Wanted, shared: IngressLogin | None) -
 
 
 def without(login: IngressLogin, users: tuple[str, ...]) -> IngressLogin:
-    """Raises FailedPrecondition if nobody would be left."""
+    """Returns the login without these users. Raises FailedPrecondition if nobody would be left."""
     removed = {name.removeprefix("user/").lower() for name in users}
     left = tuple(name for name in login.users if name.removeprefix("user/").lower() not in removed)
     if not (left or login.groups):
@@ -139,7 +146,7 @@ def without(login: IngressLogin, users: tuple[str, ...]) -> IngressLogin:
 
 def backend_of(own: Members, host: str) -> tuple[str, int]:
     """Returns the service of a domain as the app's files name it, and the port on which that listens."""
-    ingress = next((each for (kind, _), each in created_for(own, host).items() if kind == "Ingress"), None)
+    ingress = next((record for (kind, _), record in created_for(own, host).items() if kind == "Ingress"), None)
     if ingress is None or not ingress.spec.rules or ("Service", ingress.spec.rules[0].service) not in own:
         return "", 0
     service = own["Service", ingress.spec.rules[0].service]
@@ -149,6 +156,7 @@ def backend_of(own: Members, host: str) -> tuple[str, int]:
 
 
 def _created(app: Metadata, own: Members, wanted: Wanted, present: Ingress | None) -> Iterator[Resource]:
+    """Yields the domain's ingress, and a service and a network policy if it needs them."""
     digest = hashlib.sha256(wanted.host.encode()).hexdigest()[:6]
     name = f"domain-{re.sub('[^a-z0-9]+', '-', wanted.host)[:_NAME_PART_MAX].strip('-')}-{digest}"
     metadata = Metadata(name, app.namespace, {APP: app.name}, {DOMAIN: wanted.host})
@@ -166,20 +174,22 @@ def _created(app: Metadata, own: Members, wanted: Wanted, present: Ingress | Non
         yield Resource("NetworkPolicy", metadata, NetworkPolicySpec(selector, rules))
     rule = replace(rule or IngressRule(service=name, port=str(port)), host=wanted.host)
     earlier = present.spec if present else IngressSpec(timeout_ms=_TIMEOUT_MS)
-    yield Resource("Ingress", metadata, _admitting(replace(earlier, rules=(rule,)), wanted))
+    yield Resource("Ingress", metadata, _with_audience(replace(earlier, rules=(rule,)), wanted))
 
 
 def label(workload: WorkloadRecord) -> str:
+    """Returns the workload's Compose service name, or else its own name."""
     return workload.metadata.labels.get(COMPOSE_SERVICE) or workload.metadata.name
 
 
 def _workload(own: Members, wanted: Wanted, present: Ingress | None) -> WorkloadRecord:
-    workloads: list[WorkloadRecord] = [each for (kind, _), each in own.items() if kind == "Workload"]
+    """Chooses the workload that serves the domain. Raises InvalidArgument or FailedPrecondition unless one fits."""
+    workloads: list[WorkloadRecord] = [record for (kind, _), record in own.items() if kind == "Workload"]
     routed = own.get(("Service", present.spec.rules[0].service)) if present and present.spec.rules else None
     if wanted.service:
-        found = [each for each in workloads if wanted.service in (label(each), each.metadata.name)]
+        found = [workload for workload in workloads if wanted.service in (label(workload), workload.metadata.name)]
     elif routed is not None:
-        found = [each for each in workloads if _selects(routed, each)]
+        found = [workload for workload in workloads if _selects(routed, workload)]
     else:
         found = workloads if len(workloads) == 1 else _likely(own, workloads, wanted)
     if len(found) == 1:
@@ -188,7 +198,7 @@ def _workload(own: Members, wanted: Wanted, present: Ingress | None) -> Workload
         raise FailedPrecondition("no service of the app is deployed", reason="BadDomain", remedy="deploy the app first")
     if (named := own.get(("Service", wanted.service))) is not None:
         message = f"a domain needs the name of the workload behind service/{wanted.service}"
-        workloads = [each for each in workloads if _selects(named, each)] or workloads
+        workloads = [workload for workload in workloads if _selects(named, workload)] or workloads
     elif wanted.service:
         message = f"the app has no service {wanted.service[:63]!r}"
     else:
@@ -198,16 +208,20 @@ def _workload(own: Members, wanted: Wanted, present: Ingress | None) -> Workload
 
 
 def _likely(own: Members, workloads: list[WorkloadRecord], wanted: Wanted) -> list[WorkloadRecord]:
-    """Prefers a port that may speak HTTP, and then one that the files declare over one that only the image does."""
+    """Returns the workloads that most likely serve the domain. Prefers a port that may speak HTTP, and then one that
+    the files declare over one that only the image does."""
     declared = [(workload, _ports(workload, _services(own, workload))) for workload in workloads]
     exposed = [(workload, _exposed(workload, wanted)) for workload in workloads]
     for candidates, unlikely in ((declared, _NOT_HTTP), (exposed, _NOT_HTTP), (declared, frozenset[int]())):
-        if found := [one for one, ports in candidates if (wanted.port in ports if wanted.port else ports - unlikely)]:
+        if found := [
+            workload for workload, ports in candidates if (wanted.port in ports if wanted.port else ports - unlikely)
+        ]:
             return found
     return []
 
 
 def _exposed(workload: WorkloadRecord, wanted: Wanted) -> set[int]:
+    """Returns the port that the workload's image exposes as a set, which is empty if it is unknown."""
     return {wanted.image_ports.get(workload.metadata.name, 0)} - {0}
 
 
@@ -217,26 +231,33 @@ def _selects(service: Service, workload: WorkloadRecord) -> bool:
 
 
 def _services(own: Members, workload: WorkloadRecord) -> list[Service]:
-    of_files = (e for (kind, _), e in own.items() if kind == "Service" and DOMAIN not in e.metadata.annotations)
-    return [each for each in of_files if _selects(each, workload)]
+    """Returns the services of the app's files that select the workload."""
+    of_files = (
+        record for (kind, _), record in own.items() if kind == "Service" and DOMAIN not in record.metadata.annotations
+    )
+    return [service for service in of_files if _selects(service, workload)]
 
 
 def _target(port: ServicePort) -> int:
-    """0 unless it is a numbered TCP port."""
+    """Returns the container port that a service port targets, or 0 unless it is a numbered TCP port."""
     text = port.target_port or str(port.port)
     return int(text) if text.isdecimal() and port.protocol in (None, Protocol.TCP) else 0
 
 
 def _ports(workload: WorkloadRecord, services: list[Service]) -> set[int]:
-    declared = (port for each in workload.spec.containers for port in each.ports if port.protocol is not Protocol.UDP)
-    served = (_target(port) for each in services for port in each.spec.ports)
-    return {*(each.container_port for each in declared), *served} - {0}
+    """Returns the TCP ports that the workload's containers declare or its services target."""
+    declared = (
+        port for container in workload.spec.containers for port in container.ports if port.protocol is not Protocol.UDP
+    )
+    served = (_target(port) for service in services for port in service.spec.ports)
+    return {*(port.container_port for port in declared), *served} - {0}
 
 
 def _only_port(workload: WorkloadRecord, candidates: set[int]) -> int:
+    """Returns the only candidate, ignoring well-known non-HTTP ports if others exist. Raises InvalidArgument."""
     if len(ports := sorted(candidates - _NOT_HTTP or candidates)) == 1:
         return ports[0]
-    what = f"has the ports {listed([str(each) for each in ports])}" if ports else "declares no port"
+    what = f"has the ports {listed([str(port) for port in ports])}" if ports else "declares no port"
     raise InvalidArgument(
         f"service {label(workload)} {what}",
         reason="BadDomain",
@@ -245,18 +266,22 @@ def _only_port(workload: WorkloadRecord, candidates: set[int]) -> int:
 
 
 def _rules_for(services: list[Service], port: int) -> Iterator[IngressRule]:
-    """The app's own service is preferred: the proxy removes forged identity headers on all routes of one service."""
+    """Yields an ingress rule for each service port that targets this container port. The app's own service is
+    preferred: the proxy removes forged identity headers on all routes of one service."""
     for service in services:
         ports = service.spec.ports
-        for index in (i for i, each in enumerate(ports) if _target(each) == port and not each.node_only):
+        for index in (i for i, declared in enumerate(ports) if _target(declared) == port and not declared.node_only):
             if port_index(ports, str(ports[index].port)) == index:
                 yield IngressRule(service=service.metadata.name, port=str(ports[index].port))
 
 
 def _is_on_a_separate_network(own: Members, workload: WorkloadRecord) -> bool:
-    """The policies of Compose networks do not admit the proxy. One that a user wrote is not widened unasked."""
+    """Returns whether the policy of a Compose network, which does not admit the proxy, selects the workload. A policy
+    that a user wrote does not count, so it is not widened unasked."""
     labels = replica_labels(workload.metadata, workload.spec)
-    policies = (each for (kind, _), each in own.items() if kind == "NetworkPolicy" and each.spec.ingress is not None)
+    policies = (
+        record for (kind, _), record in own.items() if kind == "NetworkPolicy" and record.spec.ingress is not None
+    )
     return {COMPOSE_PROJECT, COMPOSE_SERVICE} <= labels.keys() and any(
-        COMPOSE_PROJECT in each.metadata.labels and selects(each.spec.selector, labels) for each in policies
+        COMPOSE_PROJECT in policy.metadata.labels and selects(policy.spec.selector, labels) for policy in policies
     )

@@ -1,4 +1,4 @@
-"""The coordinator's side of apps that follow a repository. `cloudless.git_follower` is the side of the nodes.
+"""Implements the coordinator's side of apps that follow a repository; `cloudless.git_follower` is the nodes' side.
 
 state         pure: the commands, and the events of each change
 rights        pure: whose rights a commit is applied with

@@ -1,4 +1,4 @@
-"""AppGitService."""
+"""Implements AppGitService."""
 
 from __future__ import annotations
 
@@ -41,11 +41,13 @@ class AppGit(BaseHandlers):
         return pb.ApproveAppCommitResponse(state=await self._request(command))
 
     async def _request(self, command: RequestAppSync) -> pb.AppGitState:
+        """Commits the sync request, and returns the app's git state after it."""
         await self._backend.write(command)
         return to_proto(followed(find_app(self._backend.state, command.namespace, command.name))[1], pb.AppGitState)
 
     async def NotifyAppPush(self, request: pb.NotifyAppPushRequest, context: object) -> pb.NotifyAppPushResponse:
-        """The follower polls once more after the gap, so a call within it is not lost."""
+        """Records a signed webhook call, at most once per `NOTIFY_GAP_MS`. The follower polls once more after the gap,
+        so a call within it is not lost."""
         app = self._backend.state.table(App).get((namespace_or_default(request.namespace), request.name))
         if app is None or not self._is_signed(app, request):
             raise Unauthenticated("there is no such webhook, or the signature is wrong", reason="WebhookRefused")

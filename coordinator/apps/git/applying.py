@@ -53,7 +53,7 @@ def outdated() -> FailedPrecondition:
 
 
 def unsettled(app: App, epoch: int, commit_id: str) -> AppGitState:
-    """The app's state, if it still waits for the outcome of this commit. Raises FailedPrecondition."""
+    """Returns the app's git state if it still waits for the outcome of this commit. Raises FailedPrecondition."""
     _, git = followed(app)
     if (git.epoch, git.commit.id) != (epoch, commit_id) or git.phase not in (FETCHING, BUILDING):
         raise outdated()
@@ -61,17 +61,18 @@ def unsettled(app: App, epoch: int, commit_id: str) -> AppGitState:
 
 
 def printable(text: str, length_max: int = MESSAGE_MAX) -> str:
-    """A repository's text ends up in terminals."""
-    return "".join(each if each.isprintable() or each == "\n" else " " for each in text[:length_max]).strip()
+    """Shortens a repository's text and blanks its unprintable characters, because it ends up in terminals."""
+    return "".join(char if char.isprintable() or char == "\n" else " " for char in text[:length_max]).strip()
 
 
 def commit_of(message: app_git_pb2.AppCommit) -> AppCommit:
-    subject, author = (" ".join(printable(each, 200).split()) for each in (message.subject, message.author))
+    subject, author = (" ".join(printable(text, 200).split()) for text in (message.subject, message.author))
     return AppCommit(message.id, subject, author)
 
 
 class CommitApplying:
-    """Raises only if the call should be repeated or is outdated. The commit's own faults become its outcome."""
+    """Applies one commit to its app. Raises only if the call should be repeated or is outdated. The commit's own faults
+    become its outcome."""
 
     def __init__(self, backend: Backend, app: App, given: pb.ApplyGitCommitRequest) -> None:
         self._backend, self._app, self._given = backend, app, given
@@ -80,6 +81,7 @@ class CommitApplying:
         self._approved = unsettled(app, given.epoch, given.commit.id).approved == given.commit.id
 
     async def run(self) -> None:
+        """Applies the commit with the rights of the app's owner, or records why it waits, fails or changes nothing."""
         call, (_, git) = current(), followed(self._app)
         bindings = rights.owner_bindings(self._backend.state, self._app)
         call.principal = dataclasses.replace(call.caller, kind=USER, actor=git.owner, bindings=bindings)
@@ -95,7 +97,7 @@ class CommitApplying:
             await self._backend.write_prepared(lambda state: self._settled(state, *outcome))
 
     async def _show(self, progress: str) -> None:
-        """The commit stays in its phase, with this message."""
+        """Records a progress message for the commit, which stays in its phase."""
 
         def record(state: State) -> RecordAppGit:
             git = unsettled(find_app(state, *self._key), self._given.epoch, self._commit.id)
@@ -123,7 +125,8 @@ class CommitApplying:
         return APPLIED, f"it changes nothing since revision {last.number}"
 
     async def _planned_and_applied(self) -> tuple[str, str] | None:
-        """Returns the phase and the message if nothing was applied."""
+        """Plans the commit, and applies it unless it needs approval. Returns the phase and message if nothing was
+        applied."""
         lost = []
         try:
             outcome, after = await self._plan(approved=self._approved)
@@ -134,7 +137,11 @@ class CommitApplying:
                 [error.message] if error.reason in (Reason.DATA_AT_STAKE, Reason.REACH_WIDENED) else []
             )  # the others recur
             outcome, after = await self._plan(approved=True)  # an approval covers everything, so list everything
-        lost += (each.message for each in outcome.findings if each.breaks_property or each.reason in NEEDS_APPROVAL)
+        lost += (
+            finding.message
+            for finding in outcome.findings
+            if finding.breaks_property or finding.reason in NEEDS_APPROVAL
+        )
         lost += self._lost_with_variables(outcome, after)
         if lost and not self._approved:
             return WAITING, "; ".join(dict.fromkeys(lost))
@@ -156,19 +163,21 @@ class CommitApplying:
         return None
 
     def _lost_with_variables(self, outcome: Outcome, after: State) -> list[str]:
-        """A variable that is not set is often optional, so it counts only if the commit empties or opens something."""
+        """Returns what the commit would empty or open while variables are unset. An unset variable is often optional,
+        so it does not count by itself."""
         if not self._given.unset_variables:
             return []
-        effects = [f"{each} would be empty" for each in emptied(self._backend.state, after, self._app.metadata)]
-        effects += (each.message for each in outcome.findings if each.reason == Reason.REACH_WIDENED)
+        effects = [f"{variable} would be empty" for variable in emptied(self._backend.state, after, self._app.metadata)]
+        effects += (finding.message for finding in outcome.findings if finding.reason == Reason.REACH_WIDENED)
         remedy = "`app follow --env-file FILE` gives the app its variables"
         return [*effects, *self._given.unset_variables, remedy] if effects else []
 
     def _repeats_unapplied(self, git: AppGitState) -> bool:
+        """Returns whether a pushed commit has the same files as the last one that was not applied."""
         return git.pushed and git.unapplied_files == unrelated.files_digest(self._given.content)
 
     def _request(self, *, approved: bool, dry_run: bool = False) -> app_pb2.ApplyAppRequest:
-        """A repository cannot change what the app follows, or take what belongs to others."""
+        """Builds the commit's ApplyApp request, which cannot change what the app follows or take others' resources."""
         return app_pb2.ApplyAppRequest(
             metadata={"namespace": self._key[0], "name": self._key[1]},
             content=self._given.content,
@@ -186,7 +195,8 @@ class CommitApplying:
         return await Applying(stage, self._request(dry_run=True, approved=approved)).run(), stage.state
 
     async def _upload(self) -> None:
-        """Each is named after its content, so it changes nothing that runs."""
+        """Stores the commit's uploaded files as config maps. Each is named after its content, so nothing that runs
+        changes."""
         for number, upload in enumerate(self._given.uploads):
             upload.metadata.namespace, upload.metadata.labels[APP] = self._key
             if COMPOSE_UPLOAD not in upload.metadata.labels:
@@ -207,6 +217,7 @@ class CommitApplying:
         await stage.backend.write(record)
 
     def _settled(self, state: State, phase: str, message: str) -> RecordAppGit:
+        """Returns the command that records the commit's outcome."""
         git = unsettled(find_app(state, *self._key), self._given.epoch, self._commit.id)
         images = {key[:64]: value[:400] for key, value in sorted(self._given.images.items())[:_IMAGES_MAX]}
         after = replace(git, commit=self._commit, phase=phase, message=printable(message), approved="", images=images)

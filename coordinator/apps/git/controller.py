@@ -1,4 +1,4 @@
-"""The leader's loop that runs a follower in each namespace whose apps follow a repository, and their build jobs."""
+"""Runs, on the leader, a follower in each namespace whose apps follow a repository, and their build jobs."""
 
 from __future__ import annotations
 
@@ -55,6 +55,7 @@ class GitController(LeaderLoop):
                     continue
 
     async def _remove_unused(self, apps: set[tuple[str, str]]) -> None:
+        """Deletes the followers and build jobs that none of these apps needs."""
         used = {(namespace, name) for namespace, app in apps for name in (NAME, build_name(app))}
         records = self._store.snapshot.state.workloads
         for key in sorted(key for key in records if key[1].startswith("cloudless-") and key not in used):
@@ -64,7 +65,7 @@ class GitController(LeaderLoop):
         self._troubled_ms = {key: since for key, since in self._troubled_ms.items() if key in apps}
 
     async def _keep_follower(self, namespace: str, apps: Sequence[App]) -> str:
-        """Returns why it cannot be created."""
+        """Creates or corrects the namespace's follower, and returns why it was refused, or ""."""
         command, now_ms = plan.keep_follower(self._store.snapshot.state, namespace), self._store.now_ms()
         epoch = max(followed(app)[1].epoch for app in apps)
         at_ms, at_epoch, cause = self._refused.pop(namespace, (0, 0, ""))
@@ -77,6 +78,7 @@ class GitController(LeaderLoop):
         return cause
 
     async def _keep(self, app: App, refusal: str) -> None:
+        """Reports what blocks the app's following, and starts, deletes or fails its build job."""
         state, key = self._store.snapshot.state, (app.metadata.namespace, app.metadata.name)
         obstacle = next(plan.obstacles(state, app), None)
         if obstacle is None and refusal:

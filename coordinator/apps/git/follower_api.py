@@ -1,4 +1,4 @@
-"""GitFollowerService. Its callers run on a node, so nothing that they send is trusted."""
+"""Implements GitFollowerService. Its callers run on a node, so nothing that they send is trusted."""
 
 from __future__ import annotations
 
@@ -52,7 +52,7 @@ _HEX: Final = re.compile("[0-9a-f]{16,64}")
 
 
 def opened(backend: Backend, namespace: str, name: str) -> Mapping[str, bytes]:
-    """The values of a secret that an app's source names. Raises FailedPrecondition."""
+    """Decrypts the values of a secret that an app's source names. Raises FailedPrecondition."""
     record = backend.state.table(SecretRecord).get((namespace, name))
     if record is None:
         raise FailedPrecondition(f"secret {name} does not exist", reason="SecretMissing")
@@ -63,10 +63,10 @@ def opened(backend: Backend, namespace: str, name: str) -> Mapping[str, bytes]:
 
 
 class Followers(BaseHandlers):
-    """The caller's `claims` are its replica."""
+    """Serves the calls of followers and build jobs. The caller's `claims` are its replica."""
 
     def _apps(self, state: State) -> dict[str, App]:
-        """Those that the caller may work on now."""
+        """Returns the apps that the calling replica may work on now, by name."""
         replica, found = current().caller.claims, {}
         spec = state.spec_of(replica)
         is_follower = spec is not None and workloads.is_follower(spec)
@@ -122,8 +122,12 @@ class Followers(BaseHandlers):
         project = ComposeModel(_project(app), True, Path(), frozenset(), content, (), {}, {})
         namespace, git = app.metadata.namespace, followed(app)[1]
         # Nodes remove the images that nothing uses, and that no kept revision names.
-        used = {c.image for each in members.workloads_of(state, app.metadata) for c in all_containers(each.spec)}
-        used.update(name for each in app.history for name in each.references)
+        used = {
+            container.image
+            for workload in members.workloads_of(state, app.metadata)
+            for container in all_containers(workload.spec)
+        }
+        used.update(name for revision in app.history for name in revision.references)
         return pb.GetGitDeploymentResponse(
             adopted=compose_apps.adopted_names(_Deployed(state, namespace), namespace, project, app),
             images={key: image for key, image in git.images.items() if git.approved or image.split()[-1] in used},
@@ -167,6 +171,7 @@ def _project(app: App) -> str:
 
 
 def _work(state: State, app: App, now_ms: int) -> pb.GitWork:
+    """Returns the message that describes a followed app to its follower."""
     namespace, (source, git) = app.metadata.namespace, followed(app)
     names = source.credentials_secret, source.env_secret
     secrets = (state.table(SecretRecord).get((namespace, name)) for name in names)
@@ -177,12 +182,13 @@ def _work(state: State, app: App, now_ms: int) -> pb.GitWork:
         source=to_proto(source, app_git_pb2.AppGitSource),
         state=to_proto(replace(git, images={}, message=""), app_git_pb2.AppGitState),
         secrets_version=repr(
-            [each and (each.secret.revision, is_expired(each.secret, now_ms=now_ms)) for each in secrets]
+            [record and (record.secret.revision, is_expired(record.secret, now_ms=now_ms)) for record in secrets]
         ),
     )
 
 
 def _after(state: State, app: App, report: pb.ReportGitProgressRequest) -> AppGitState:
+    """Returns the app's git state after a follower's report. Raises FailedPrecondition if that is outdated."""
     git, news = followed(app)[1], report.WhichOneof("news")
     if git.epoch != report.epoch:
         raise outdated()
@@ -208,6 +214,7 @@ def _after(state: State, app: App, report: pb.ReportGitProgressRequest) -> AppGi
 
 
 def _image_nodes(state: State, own: Node) -> list[str]:
+    """Returns the nodes that get a built image: `own`, and the ready containerd nodes of its architecture."""
     others = (
         node.id
         for node in state.nodes.values()
@@ -218,7 +225,7 @@ def _image_nodes(state: State, own: Node) -> list[str]:
 
 
 class _Deployed:
-    """`cloudless.deploy.Deployed` for one namespace. Stored records have the fields of the API's."""
+    """Implements `cloudless.deploy.Deployed` for one namespace. Stored records have the fields of the API's."""
 
     def __init__(self, state: State, namespace: str) -> None:
         self._resources = members.resources_in(state, namespace)
@@ -227,7 +234,7 @@ class _Deployed:
         return [record for name, record in self._resources.items() if name[0] == kind]
 
     def note(self, text: str) -> None:
-        """Nobody is there to read it."""
+        """Discards the note, because nobody is there to read it."""
 
 
 SERVICER: Final = Servicer(

@@ -30,7 +30,7 @@ PATIENCE_MS: Final = 180_000  # a node needs some of it to assemble the image
 
 @dataclass(frozen=True, slots=True)
 class Obstacle:
-    """Why a workload does not run. It is reported once it has lasted `patience_ms`."""
+    """Describes why a workload does not run. It is reported once it has lasted `patience_ms`."""
 
     text: str
     patience_ms: int = 0
@@ -41,7 +41,7 @@ def is_managed(record: WorkloadRecord) -> bool:
 
 
 def keep_follower(state: State, namespace: str) -> PutWorkload | None:
-    """A user's changes are undone, except to the placement."""
+    """Returns the put that creates the follower or undoes a user's changes to it, except to its placement, or None."""
     record = state.workloads.get((namespace, NAME))
     if record is None:
         return _put(NAME, namespace, workloads.FOLLOWER, 0)
@@ -52,7 +52,8 @@ def keep_follower(state: State, namespace: str) -> PutWorkload | None:
 
 
 def keep_build(state: State, app: App) -> PutWorkload | DeleteWorkload | RecordAppGit | None:
-    """A finished job stays until the next commit, for its log."""
+    """Returns the command that starts the app's build job, deletes an outdated one or records its failure, or None. A
+    finished job stays until the next commit, for its log."""
     namespace, name, (_, git) = app.metadata.namespace, build_name(app.metadata.name), followed(app)
     record = state.workloads.get((namespace, name))
     if record is None:
@@ -74,7 +75,7 @@ def build_failed(app: App, cause: str) -> RecordAppGit:
 
 
 def obstacles(state: State, app: App) -> Iterator[Obstacle]:
-    """The most important one first."""
+    """Yields what keeps the app from following its repository, the most important first."""
     try:
         rights.owner_bindings(state, app)
     except FailedPrecondition as error:
@@ -85,7 +86,8 @@ def obstacles(state: State, app: App) -> Iterator[Obstacle]:
 
 
 def report(app: App, text: str) -> RecordAppGit | None:
-    """The details after a colon may change every second, so they alone cause no entry."""
+    """Returns the command that records what blocks the app, or None if only the details after a colon have changed, as
+    they may every second."""
     _, git = followed(app)
     if text.partition(":")[0] == git.blocked.partition(":")[0]:
         return None
@@ -93,6 +95,7 @@ def report(app: App, text: str) -> RecordAppGit | None:
 
 
 def _not_running(state: State, namespace: str, name: str, what: str) -> Iterator[Obstacle]:
+    """Yields an obstacle if this follower or build job exists but does not run."""
     record = state.workloads.get((namespace, name))
     if record is None:
         return
@@ -108,9 +111,9 @@ def _not_running(state: State, namespace: str, name: str, what: str) -> Iterator
 
 
 def _placed_build(state: State, app: App) -> WorkloadSpec:
-    """It is placed like the follower. An image runs only on the architecture that built it."""
+    """Returns the build job's spec, placed like the follower and on the architecture that its images need."""
     devices = [node.device for node in state.nodes.values() if node.device.has_feature(FEATURE)]
-    spec = workloads.build_spec(app, own_users=any(each.has_feature(USER_NAMESPACES_FEATURE) for each in devices))
+    spec = workloads.build_spec(app, own_users=any(device.has_feature(USER_NAMESPACES_FEATURE) for device in devices))
     follower = state.workloads.get((app.metadata.namespace, NAME))
     placement = follower.spec.placement if follower else spec.placement
     selector = {"arch": arch} if (arch := build_architecture(state, app)) else {}
@@ -118,18 +121,30 @@ def _placed_build(state: State, app: App) -> WorkloadSpec:
 
 
 def build_architecture(state: State, app: App) -> str:
-    """One that the built services may run on, preferably their present one, or else that of the app's other services.
-    Empty if any will do."""
+    """Returns an architecture that the built services may run on, preferably their present one, or else that of the
+    app's other services. Empty if any will do."""
     wanted = followed(app)[1].build_for
     able = [node for node in state.nodes.values() if all(value_of(node, key) == value for key, value in wanted.items())]
     arches = {node.id: node.device.arch for node in able}
 
     def is_pulled(replica: Replica) -> bool:
+        """Returns whether the replica uses no image that the fabric has built."""
         spec = state.spec_of(replica)
-        return spec is None or not any(each.image.startswith(f"{BUILT_REGISTRY}/") for each in spec.containers)
+        return spec is None or not any(
+            container.image.startswith(f"{BUILT_REGISTRY}/") for container in spec.containers
+        )
 
-    running = (state.replicas_of(app.metadata.namespace, m.name) for m in app.current.members if m.kind == "Workload")
-    hosts = sorted((is_pulled(r), r.node_id) for replicas in running for r in replicas if r.node_id in arches)
+    running = (
+        state.replicas_of(app.metadata.namespace, member.name)
+        for member in app.current.members
+        if member.kind == "Workload"
+    )
+    hosts = sorted(
+        (is_pulled(replica), replica.node_id)
+        for replicas in running
+        for replica in replicas
+        if replica.node_id in arches
+    )
     if hosts:
         return arches[hosts[0][1]]
     counts = Counter(arches.values() if wanted else ())

@@ -29,11 +29,12 @@ from cloudless.resources.app.model import App
 
 class _NoClient:
     def set_trailing_metadata(self, _: object) -> None:
-        """Nobody is there to read it."""
+        """Discards the metadata, because nobody is there to read it."""
 
 
 async def return_from(backend: Backend, verdict: JudgeAppRevision) -> None:
-    """Must run in a task of its own, which becomes the owner's call. Raises CloudlessError."""
+    """Rolls the app back from a failed commit, with its data if its policy asks for that. Must run in a task of its
+    own, which becomes the owner's call. Raises CloudlessError."""
     app = find_app(backend.state, verdict.namespace, verdict.name)
     owner = Principal(USER, "", "", 0, bindings=rights.owner_bindings(backend.state, app), actor=followed(app)[1].owner)
     enter(Call("RollbackApp", _NoClient(), False, False, {}, uuid.uuid4().hex, principal=owner))
@@ -47,13 +48,17 @@ async def return_from(backend: Backend, verdict: JudgeAppRevision) -> None:
 
 
 def _was_held(state: State, app: App) -> bool:
-    """Its new images have not started, so a restore could only discard what the previous version has written.
-    Uploaded files are held later, when other workloads may have started."""
-    pending = (each.preparation for each in workloads_of(state, app.metadata))
-    return any(each is not None and each.reason == NO_SNAPSHOT and not each.volumes for each in pending)
+    """Returns whether the commit's new images were held back for lack of a snapshot. A restore could then only discard
+    what the previous version has written. Uploaded files are held later, when other workloads may have started."""
+    pending = (workload.preparation for workload in workloads_of(state, app.metadata))
+    return any(
+        preparation is not None and preparation.reason == NO_SNAPSHOT and not preparation.volumes
+        for preparation in pending
+    )
 
 
 async def _stage(stage: Stage, verdict: JudgeAppRevision, *, with_data: bool) -> None:
+    """Stages the verdict, the rollback with or without data, and the commit's failure."""
     key = verdict.namespace, verdict.name
     await stage.backend.write(verdict)
     app = find_app(stage.state, *key)

@@ -1,4 +1,5 @@
-"""The rights with which an app's commits are applied: those that its owner had at the start, and still has."""
+"""Determines the rights with which an app's commits are applied: those that its owner had at the start, and still
+has."""
 
 from __future__ import annotations
 
@@ -12,25 +13,27 @@ from cloudless.resources.serviceaccount.model import ROLES, ServiceAccount
 
 
 def owner_bindings(state: State, app: App) -> tuple[RoleBinding, ...]:
-    """Raises FailedPrecondition (NotFollowing) if the app must not be followed now."""
+    """Returns the role bindings for the app's commits. Raises FailedPrecondition (NotFollowing) if it must not be
+    followed now."""
     namespace, source, git = app.metadata.namespace, app.spec.git, app.git
     if source is None or git is None:
-        raise _stopped(f"app {app.metadata.name} follows no repository", "see `cloudlessctl app follow --help`")
+        raise _not_following(f"app {app.metadata.name} follows no repository", "see `cloudlessctl app follow --help`")
     again = f"to continue with your own rights: cloudlessctl app follow {app.metadata.name} -n {namespace}"
     limit = (RoleBinding(Role(git.role), namespace),) if git.role else ()
     held = _held(state, git.owner, limit)
     if held is None:
-        raise _stopped(f"{git.owner}, who set this up, was revoked", again)
+        raise _not_following(f"{git.owner}, who set this up, was revoked", again)
     bindings = rbac.limited(held, limit)
     if not rbac.grants(bindings, Role.OPERATOR, namespace):
-        raise _stopped(f"{git.owner}, who set this up, is no longer an operator of namespace {namespace}", again)
+        raise _not_following(f"{git.owner}, who set this up, is no longer an operator of namespace {namespace}", again)
     # Variables can change anything in a Compose file, and every operator can write them.
     if secret_version(state, namespace, source.env_secret) != git.env_version:
-        raise _stopped(f"secret {source.env_secret} has changed since {git.owner} set this up", again)
+        raise _not_following(f"secret {source.env_secret} has changed since {git.owner} set this up", again)
     return bindings
 
 
 def _held(state: State, actor: str, limit: tuple[RoleBinding, ...]) -> tuple[RoleBinding, ...] | None:
+    """Returns the actor's present role bindings, `limit` for an external identity, or None if it is revoked."""
     kind, _, name = actor.partition("/")
     if kind == "user":
         user = state.users.get(name)
@@ -44,5 +47,5 @@ def _held(state: State, actor: str, limit: tuple[RoleBinding, ...]) -> tuple[Rol
     return None if accounts.is_removed(state, actor) else limit
 
 
-def _stopped(message: str, remedy: str) -> FailedPrecondition:
+def _not_following(message: str, remedy: str) -> FailedPrecondition:
     return FailedPrecondition(message, reason="NotFollowing", remedy=remedy)

@@ -1,4 +1,4 @@
-"""The webhook of an app, as GitHub, Gitea, Forgejo and GitLab call it: POST /git/NAMESPACE/APP."""
+"""Serves the webhook of an app, as GitHub, Gitea, Forgejo and GitLab call it: POST /git/NAMESPACE/APP."""
 
 from __future__ import annotations
 

@@ -43,7 +43,7 @@ class RecordAppGit(Command):
 
 
 def followed(app: App) -> tuple[AppGitSource, AppGitState]:
-    """Raises FailedPrecondition (NotFollowing)."""
+    """Returns the app's git source and state. Raises FailedPrecondition (NotFollowing)."""
     if app.spec.git is None or app.git is None:
         remedy = f"cloudlessctl app follow {app.metadata.name} URL"
         raise FailedPrecondition(f"app {app.metadata.name} follows no repository", reason="NotFollowing", remedy=remedy)

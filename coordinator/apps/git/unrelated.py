@@ -18,7 +18,7 @@ from cloudless.resources.app.model import App, AppRevision
 
 
 def repeated_revision(state: State, envelope: Envelope, app: App, content: pb.AppContent) -> AppRevision | None:
-    """The revision of the last applied commit, if it has this content."""
+    """Returns the revision of the last applied commit if it has this content, or else None."""
     last = next(filter(_is_of_follower, reversed(judged_history(app))), None)
     try:
         known = last and contents.opened(state, envelope, app, last)
@@ -26,24 +26,27 @@ def repeated_revision(state: State, envelope: Envelope, app: App, content: pb.Ap
         return None
     if not known or (known.source, known.updates) != (content.source, content.updates):
         return None
-    old, new = (resources.by_name(each, app.metadata) for each in (known, content))
-    is_same = old.keys() == new.keys() and all(each.HasField("stored") or each == old[k] for k, each in new.items())
+    old, new = (resources.by_name(version, app.metadata) for version in (known, content))
+    is_same = old.keys() == new.keys() and all(
+        resource.HasField("stored") or resource == old[k] for k, resource in new.items()
+    )
     return last if is_same else None
 
 
 def _is_of_follower(revision: AppRevision) -> bool:
-    """A revision from before log schema 18 has only its cause."""
+    """Returns whether the follower applied the revision. One from before log schema 18 shows that only by its cause."""
     return revision.unattended or (
         revision.commit is not None and revision.cause == f"commit {revision.commit.id[:12]}"
     )
 
 
 def may_bring_images(state: State, app: App, repeated: AppRevision, *, has_returned: bool) -> bool:
-    """With the pull policy Always, each commit looks for new images, unless a user has chosen another revision. After
-    a failure, the fix may be in the image alone."""
+    """Returns whether a commit with unchanged files may still bring new images. With the pull policy Always, each
+    commit looks for new images, unless a user has chosen another revision. After a failure, the fix may be in the image
+    alone."""
     is_current = app.current.content_secret == repeated.content_secret and not app.current.returns_to
     return (is_current or (has_returned and app.current.returns_to > 0)) and any(
-        always_pulled(each.spec) for each in workloads_of(state, app.metadata)
+        always_pulled(workload.spec) for workload in workloads_of(state, app.metadata)
     )
 
 
@@ -59,16 +62,22 @@ def changes_only_images(before: State, after: State, namespace: str, outcome: Ou
 
 
 def files_digest(content: pb.AppContent) -> str:
-    """Without the variables, which viewers could guess from it. Mounted files are in the names of their resources."""
+    """Returns a digest of the content's files, resource names and images. It omits the variables, which viewers could
+    guess from it. Mounted files are in the names of their resources."""
     files = sorted((name, data) for name, data in content.source.files.items() if not name.endswith(ENV_FILE))
-    names = sorted(each.stored.name or each.configmap.metadata.name for each in content.resources)
-    images = sorted(each.image for resource in content.resources for each in resource.workload.spec.containers)
+    names = sorted(resource.stored.name or resource.configmap.metadata.name for resource in content.resources)
+    images = sorted(
+        container.image for resource in content.resources for container in resource.workload.spec.containers
+    )
     return _digest(files, names, images)
 
 
 def deployment_digest(state: State, app: App) -> str:
-    """Changes with whatever a user does to the app or its workloads."""
-    return _digest(app.current.number, [(e.metadata.name, e.revision) for e in workloads_of(state, app.metadata)])
+    """Returns a digest that changes with whatever a user does to the app or its workloads."""
+    return _digest(
+        app.current.number,
+        [(workload.metadata.name, workload.revision) for workload in workloads_of(state, app.metadata)],
+    )
 
 
 def _digest(*parts: object) -> str:

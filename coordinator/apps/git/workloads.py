@@ -1,4 +1,4 @@
-"""The follower of a namespace and the build job of an app.
+"""Defines the follower workload of a namespace, and the build job of an app.
 
 Their credential applies commits with the rights of other users. So a replica is believed to be one of them only if its
 spec is exactly the one given here, apart from its placement.
@@ -25,6 +25,7 @@ _UNCONFINED: Final = s.SecurityProfile("Unconfined")
 
 
 def _own(name: str, *args: str, mounts: tuple[str, ...]) -> s.Container:
+    """Returns an unprivileged container that runs the follower's own image with these arguments."""
     return s.Container(
         name=name,
         image=IMAGE,
@@ -63,7 +64,7 @@ FOLLOWER: Final = defaults.spec_of(
 
 
 def build_spec(app: App, *, own_users: bool) -> s.WorkloadSpec:
-    """The job for the app's present commit. With `own_users`, root in a build is not root on the node."""
+    """Returns the build job for the app's present commit. With `own_users`, root in a build is not root on the node."""
     source, git = followed(app)
     work = (app.metadata.name, str(git.epoch), git.commit.id)
     return _build_spec(work, source.builder_image or BUILDER_IMAGE, own_users)

@@ -1,4 +1,4 @@
-"""The fabric's off-site target, and the copies of apps that it gets.
+"""Manages the fabric's off-site target, and the copies of apps that it gets.
 
 api       tests and sets the target, and reports what it covers
 coverage  which data the target has, awaits, and does not cover

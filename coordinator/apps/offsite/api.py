@@ -1,4 +1,4 @@
-"""OffsiteService."""
+"""Implements OffsiteService."""
 
 from __future__ import annotations
 
@@ -68,25 +68,28 @@ _EXTERNAL_KEY: Final = "no copy has the external master key, which a restore of 
 
 def violations(target: OffsiteTarget) -> Iterator[Violation]:
     yield from destination_violations(replace(target.destination, secret="unused"), "target")  # noqa: S106
-    for each in policy_violations(SnapshotPolicy(schedule=target.schedule), None, None):
-        yield Violation("target.schedule", each.message, each.remedy)
+    for violation in policy_violations(SnapshotPolicy(schedule=target.schedule), None, None):
+        yield Violation("target.schedule", violation.message, violation.remedy)
     if not 0 <= target.keep_days <= KEEP_DAYS_MAX:
         yield Violation("target.keepDays", f"{target.keep_days} is out of range", f"use 1 to {KEEP_DAYS_MAX}")
 
 
 def setting(state: State, envelope: Envelope, target: OffsiteTarget, given: Mapping[str, bytes]) -> SetOffsiteTarget:
-    """A new password gets credentials of its own, so that the fabric can still read the earlier snapshots. New keys
-    replace the old ones for all of the bucket's snapshots."""
+    """Returns the command that sets the off-site target, with its sealed credentials. A new password gets credentials
+    of its own, so that the fabric can still read the earlier snapshots. New keys replace the old ones for all of the
+    bucket's snapshots."""
     to = target.destination
     values = {**given, _BUCKET: f"{to.endpoint.rstrip('/')}/{to.bucket}".encode()}
-    stored = {each.name: destinations.unsealed(envelope, each) for each in stored_credentials(state)}
+    stored = {sealed.name: destinations.unsealed(envelope, sealed) for sealed in stored_credentials(state)}
     renewed = {
         name: {**values, "PASSWORD": old["PASSWORD"]} for name, old in stored.items() if old[_BUCKET] == values[_BUCKET]
     }
-    current = next((name for name, each in renewed.items() if each == values), KEY_PREFIX + secrets.token_hex(8))
+    current = next((name for name, secret in renewed.items() if secret == values), KEY_PREFIX + secrets.token_hex(8))
     return SetOffsiteTarget(
         replace(target, destination=replace(to, secret=current)),
-        tuple(destinations.sealed(state, envelope, name, each) for name, each in (renewed | {current: values}).items()),
+        tuple(
+            destinations.sealed(state, envelope, name, secret) for name, secret in (renewed | {current: values}).items()
+        ),
         tuple(name for name, old in stored.items() if old["PASSWORD"] != values["PASSWORD"]),
     )
 
@@ -98,10 +101,10 @@ def shortening(before: State, after: State) -> str:
         return ""
     expiring = []
     for volume in before.table(PersistentVolume).values():
-        ready = [each for each in own_snapshots(before, volume) if each.status.phase is SnapshotPhase.READY]
+        ready = [snapshot for snapshot in own_snapshots(before, volume) if snapshot.status.phase is SnapshotPhase.READY]
         kept, keeps = (default_snapshots.daily(state, volume, ready) for state in (before, after))
-        expiring += [each for each in ready[:-OFFSITE_RECENT] if each in kept and each not in keeps]
-    names = listed(sorted({f"{each.metadata.namespace}/{each.spec.volume}" for each in expiring}))
+        expiring += [snapshot for snapshot in ready[:-OFFSITE_RECENT] if snapshot in kept and snapshot not in keeps]
+    names = listed(sorted({f"{snapshot.metadata.namespace}/{snapshot.spec.volume}" for snapshot in expiring}))
     now = f"{counted(len(expiring), 'snapshot')} of {names} now" if expiring else "none of a volume yet"
     return f"the retention falls from {old_days} to {counted(days, 'day')}, which deletes older snapshots: {now}"
 
@@ -135,7 +138,7 @@ class Offsite(BaseHandlers):
             ) from None
         changed = sorted(name for name in {*values, *earlier} - {_BUCKET} if values.get(name) != earlier.get(name))
         if before is not None:
-            warnings.append(_CHANGED * ("PASSWORD" in changed))
+            warnings.append(_CHANGED if "PASSWORD" in changed else "")
         if target.covers_all:
             warnings += await work_pool.run(current().caller.share, self._exposures, state, values["PASSWORD"])
         await backend.write_prepared(lambda state: setting(state, envelope, target, values))
@@ -146,14 +149,15 @@ class Offsite(BaseHandlers):
         )
 
     def _exposures(self, state: State, password: bytes) -> list[str]:
-        """Warnings about the control plane's copy: who else can open it, and what else it needs."""
+        """Returns warnings about the control plane's copy: who else can open it, and what else it needs."""
         envelope, sharing = Envelope.of(self._backend.keyring), []
         for key, record in sorted(state.table(SecretRecord).items()):
             with contextlib.suppress(CloudlessError):
-                sharing += ["/".join(key)] * any(password in each for each in envelope.open(record).values())
+                if any(password in value for value in envelope.open(record).values()):
+                    sharing.append("/".join(key))
         return [
-            _SHARED.format(listed(sharing)) * bool(sharing),
-            _EXTERNAL_KEY * bool(self._backend.config.master_key.source),
+            _SHARED.format(listed(sharing)) if sharing else "",
+            _EXTERNAL_KEY if self._backend.config.master_key.source else "",
         ]
 
     async def DeleteOffsiteTarget(
@@ -167,9 +171,9 @@ class Offsite(BaseHandlers):
     ) -> pb.ReadBackOffsiteTargetResponse:
         await self._backend.store.read_barrier()
         if (protection := protection_of(self._backend.state)).offsite is not None:
-            unread = tuple(replace(each, digest="", failure="") for each in protection.saved_apps)
+            unread = tuple(replace(app, digest="", failure="") for app in protection.saved_apps)
             await self._backend.write(RecordSavedApps(protection.offsite.since_ms, unread))  # `saving` reads these back
-            for kind in sorted({each.kind for each in protection.saved_copies}):  # and `copying` these
+            for kind in sorted({copy.kind for copy in protection.saved_copies}):  # and `copying` these
                 await self._backend.write(RecordSavedCopies(protection.offsite.since_ms, kind), suffix=f"#{kind}")
             await read_back_now(self._backend)
         return pb.ReadBackOffsiteTargetResponse()
@@ -184,14 +188,13 @@ class Offsite(BaseHandlers):
         if not request.omit_coverage:
             response = await work_pool.run(current().caller.share, self._coverage, state, target)
         response.target.CopyFrom(to_proto(target, pb.OffsiteTarget))
-        response.apps.extend(
-            to_proto(replace(each, digest=""), pb.SavedApp) for each in protection_of(state).saved_apps
-        )
+        response.apps.extend(to_proto(replace(app, digest=""), pb.SavedApp) for app in protection_of(state).saved_apps)
         for copy in protection_of(state).saved_copies:
             response.copies.append(to_proto(replace(copy, digest=copy.digest if copy.name else ""), pb.SavedCopy))
         return response
 
     def _suspension(self, state: State) -> pb.GetOffsiteStatusResponse:
+        """Returns the status of a target that a restore has suspended; an empty one if there is none."""
         record, index = protection_of(state), self._backend.store.snapshot.index
         if record.suspended is None:
             return pb.GetOffsiteStatusResponse()
@@ -200,8 +203,8 @@ class Offsite(BaseHandlers):
         return pb.GetOffsiteStatusResponse(
             suspended=to_proto(record.suspended, pb.OffsiteTarget),
             restored_from_ms=record.restored_from_ms,
-            lost_nodes=sorted(each for each in absent if may_follow_former(state, each, index=index)),
-            images=sorted({each.name for each in coverage.used_images(state)}),
+            lost_nodes=sorted(node_id for node_id in absent if may_follow_former(state, node_id, index=index)),
+            images=sorted({image.name for image in coverage.used_images(state)}),
         )
 
     def _coverage(self, state: State, target: OffsiteTarget) -> pb.GetOffsiteStatusResponse:

@@ -1,4 +1,4 @@
-"""What the off-site copy of an app consists of: its current revision, and what else it needs to run as it does now."""
+"""Assembles the off-site copy of an app: its current revision, and what else it needs to run as it does now."""
 
 from __future__ import annotations
 
@@ -39,8 +39,8 @@ DIGEST_PURPOSE: Final = "cloudless off-site app digest"  # of its key
 
 
 def backup_of(state: State, envelope: Envelope, app: App, present: members.Namespace) -> pb.AppBackup:
-    """`present` are the resources of its namespace. Raises FailedPrecondition (ContentMissing), and the errors of
-    `Envelope.open`."""
+    """Returns the app's off-site copy. `present` are the resources of its namespace. Raises FailedPrecondition
+    (ContentMissing), and the errors of `Envelope.open`."""
     own = members.without_one_offs(members.owned(present, app.metadata))
     workloads = [record for (kind, _), record in own.items() if kind == "Workload"]
     content = contents.opened(state, envelope, app, app.current)
@@ -51,27 +51,29 @@ def backup_of(state: State, envelope: Envelope, app: App, present: members.Names
         revision=app.current.number,
         images={tag: digest for tag, digest in app.current.images.items() if tag not in local},
         local_images=local,
-        workloads=[_resource(envelope, "Workload", each).workload for each in workloads],
+        workloads=[_resource(envelope, "Workload", workload).workload for workload in workloads],
     )
-    volumes = {("Volume", each.metadata.name): each for each in plan.volumes_of(state, app)}
-    backup.volumes.extend(_volume(state, each) for each in volumes.values())
+    volumes = {("Volume", volume.metadata.name): volume for volume in plan.volumes_of(state, app)}
+    backup.volumes.extend(_volume(state, volume) for volume in volumes.values())
     backup.snapshots.extend(snapshots_of(state, app))
-    followed = (followed_by(state, each) for each in volumes.values())
-    schedules = {each.metadata.name: each for each in followed if each and each.metadata.name != DEFAULT}
-    for _, each in sorted(schedules.items()):
-        request = backup.schedules.add(metadata=to_proto(each.metadata, spec_pb2.Metadata))
-        request.spec.CopyFrom(to_proto(each.spec, type(request.spec)))
+    followed = (followed_by(state, volume) for volume in volumes.values())
+    schedules = {
+        schedule.metadata.name: schedule for schedule in followed if schedule and schedule.metadata.name != DEFAULT
+    }
+    for _, schedule in sorted(schedules.items()):
+        request = backup.schedules.add(metadata=to_proto(schedule.metadata, spec_pb2.Metadata))
+        request.spec.CopyFrom(to_proto(schedule.spec, type(request.spec)))
     if (target := protection_of(state).offsite) is not None:
         backup.location = location_of(target.destination)
-    backup.default_protection = any(is_covered(state, each) for each in volumes.values())
-    buckets = {each.spec.bucket.name for each in workloads if each.spec.bucket}
+    backup.default_protection = any(is_covered(state, volume) for volume in volumes.values())
+    buckets = {workload.spec.bucket.name for workload in workloads if workload.spec.bucket}
     backup.buckets.extend(sorted(buckets | {name for kind, name in own if kind == "Bucket"}))
 
     routes = _routes_by_hand(present, own) | _policies_by_hand(present, workloads)
     needed = leftovers.in_use(state, {**own, **volumes, **routes}, App(app.metadata, history=(app.current,)))
-    needed |= {("ServiceAccount", each.spec.service_account) for each in workloads}
+    needed |= {("ServiceAccount", workload.spec.service_account) for workload in workloads}
     if (git := app.spec.git) is not None:
-        needed |= {("Secret", each) for each in (git.credentials_secret, git.env_secret, git.webhook_secret)}
+        needed |= {("Secret", secret) for secret in (git.credentials_secret, git.env_secret, git.webhook_secret)}
     stated = resources.by_name(content, app.metadata)
     for name, resource in stated.items():
         if name[0] == "Secret" and name in own and resource.HasField("secret"):
@@ -81,18 +83,20 @@ def backup_of(state: State, envelope: Envelope, app: App, present: members.Names
                 needed.add(name)
     beside = {name for name in needed & present.keys() if name not in stated or stated[name].HasField("stored")}
     beside |= {
-        ("Bucket", each) for each in backup.buckets
+        ("Bucket", bucket) for bucket in backup.buckets
     } & present.keys()  # they are filled before the app is applied
     # Otherwise a restore would open a route that a user has restricted.
-    beside |= {name for name, each in own.items() if name[0] == "Ingress" and _is_changed(name, each)}
-    beside |= {name for name, each in own.items() if members.is_domain(each)}
+    beside |= {name for name, record in own.items() if name[0] == "Ingress" and _is_changed(name, record)}
+    beside |= {name for name, record in own.items() if members.is_domain(record)}
     backup.resources.extend(
         _resource(envelope, name[0], present[name])
         for name in resources.in_order(beside | routes.keys())
         if name[0] not in ("Workload", "Volume")
     )
     # A route that is down has its audience only in the fabric's memory of its host.
-    for put in (one.ingress for name, one in stated.items() if one.HasField("ingress") and name not in present):
+    for put in (
+        resource.ingress for name, resource in stated.items() if resource.HasField("ingress") and name not in present
+    ):
         metadata = replace(from_proto(put.metadata, Metadata), namespace=app.metadata.namespace)
         metadata = replace(metadata, labels={**metadata.labels, APP: app.metadata.name})
         route = Resource("Ingress", metadata, from_proto(put.spec, IngressSpec))
@@ -126,12 +130,13 @@ def matches(backup: pb.AppBackup, digest: str, key: bytes) -> bool:
 
 
 def data_digest(snapshots: Iterable[pb.AppBackupSnapshot]) -> str:
-    return hashlib.sha256(repr([(each.volume, each.id, each.newest_id) for each in snapshots]).encode()).hexdigest()[
+    return hashlib.sha256(repr([(snap.volume, snap.id, snap.newest_id) for snap in snapshots]).encode()).hexdigest()[
         :16
     ]
 
 
 def snapshots_of(state: State, app: App) -> Iterator[pb.AppBackupSnapshot]:
+    """Yields the entry of the snapshot that the app's copy names for each of its volumes."""
     namespace, repositories = app.metadata.namespace, state.table(VolumeRepository)
     for name, snapshot in plan.snapshots_for(state, app).items():
         status, repository = snapshot.status, repositories[namespace, snapshot.status.repository]
@@ -140,7 +145,9 @@ def snapshots_of(state: State, app: App) -> Iterator[pb.AppBackupSnapshot]:
         # A snapshot that is lost, or that the volume's contents do not descend from, must not pass for a later one.
         own = filter(is_usable, own_snapshots(state, volume))
         left = (
-            each.status.id for each in own if each.status.history not in histories or not is_restorable(state, each)
+            snapshot.status.id
+            for snapshot in own
+            if snapshot.status.history not in histories or not is_restorable(state, snapshot)
         )
         yield pb.AppBackupSnapshot(
             volume=name,
@@ -154,7 +161,8 @@ def snapshots_of(state: State, app: App) -> Iterator[pb.AppBackupSnapshot]:
 
 
 def is_down(app: App, present: Members) -> bool:
-    wanted = [("Workload", each.name) for each in app.current.members if each.kind == "Workload"]
+    """Returns whether the app's revision has workloads, and all of them are deleted."""
+    wanted = [("Workload", member.name) for member in app.current.members if member.kind == "Workload"]
     return bool(wanted) and all(name not in present or present[name].deleting for name in wanted)
 
 
@@ -171,33 +179,34 @@ def _volume(state: State, volume: PersistentVolume) -> pb.AppBackupVolume:
 
 
 def _routes_by_hand(present: Members, own: Members) -> dict[Name, object]:
-    """The ingresses of no app that route only to this one."""
+    """Returns the ingresses of no app that route only to this app's services."""
     found = {}
     for name, record in present.items():
         if name[0] == "Ingress" and not members.is_owned(record.metadata):
-            services = {each.service for each in (*record.spec.rules, record.spec.default_backend) if each}
-            if services and all(("Service", each) in own for each in services):
+            services = {backend.service for backend in (*record.spec.rules, record.spec.default_backend) if backend}
+            if services and all(("Service", service) in own for service in services):
                 found[name] = record
     return found
 
 
 def _policies_by_hand(present: Members, workloads: list[WorkloadRecord]) -> dict[Name, object]:
     """Returns the network policies and disruption budgets of no app that select one of these workloads."""
-    labels = [replica_labels(each.metadata, each.spec) for each in workloads]
+    labels = [replica_labels(workload.metadata, workload.spec) for workload in workloads]
     return {
         name: record
         for name, record in present.items()
         if name[0] in ("NetworkPolicy", "DisruptionBudget") and not members.is_owned(record.metadata)
-        if any(selects(record.spec.selector, each) for each in labels)
+        if any(selects(record.spec.selector, label_set) for label_set in labels)
     }
 
 
 def _is_changed(name: Name, record: Ingress) -> bool:
+    """Returns whether the resource has restrictions that its files do not declare."""
     return bool(protection.undeclared(Resource(name[0], record.metadata, record.spec)))
 
 
 def _resource(envelope: Envelope, kind: str, record: Any) -> app_pb2.AppResource:
-    """The request that creates it."""
+    """Returns the request that creates this stored resource again."""
     resource = app_pb2.AppResource()
     request = getattr(resource, kind.lower())
     request.metadata.CopyFrom(to_proto(members.metadata_of(record), spec_pb2.Metadata))

@@ -1,4 +1,4 @@
-"""The leader's loop that keeps one kind of data at the off-site target, and its use for the control plane."""
+"""Defines the leader's loop that keeps one kind of data at the off-site target, and its use for the control plane."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ class CopyLoop(LeaderLoop):
 
     @abstractmethod
     def wanted(self, state: State) -> Iterable[SavedCopy]:
-        """The kind, name and digest of each copy that the target should have. Runs in a thread."""
+        """Returns the kind, name and digest of each copy that the target should have. Runs in a thread."""
 
     @abstractmethod
     async def save(self, state: State, target: OffsiteTarget, copy: SavedCopy, last: SavedCopy | None) -> bool:
@@ -62,11 +62,11 @@ class CopyLoop(LeaderLoop):
         if (target := protection_of(state).offsite) is None or not target.covers_all:
             return None
         wanted = await asyncio.to_thread(lambda: list(self.wanted(state)))
-        recorded = tuple(each for each in protection_of(state).saved_copies if each.kind == self.kind)
-        known = {each.wanted: each for each in recorded if each.wanted in wanted}
-        self._tried_at_ms = {each: at_ms for each, at_ms in self._tried_at_ms.items() if each in known}
+        recorded = tuple(copy for copy in protection_of(state).saved_copies if copy.kind == self.kind)
+        known = {copy.wanted: copy for copy in recorded if copy.wanted in wanted}
+        self._tried_at_ms = {copy: at_ms for copy, at_ms in self._tried_at_ms.items() if copy in known}
         # One copy for each step, so that the status shows each result at once.
-        if due := next((each for each in wanted if self._is_due(known.get(each))), None):
+        if due := next((copy for copy in wanted if self._is_due(known.get(copy))), None):
             last = known.get(due)
             try:
                 is_new = await self.save(state, target, due, last)
@@ -76,7 +76,7 @@ class CopyLoop(LeaderLoop):
             except (CloudlessError, OSError) as error:
                 known[due] = replace(due, failure=str(error)[:_FAILURE_MAX])
             self._tried_at_ms[due] = store.now_ms()
-        if (copies := tuple(known[each] for each in wanted if each in known)) != recorded:
+        if (copies := tuple(known[copy] for copy in wanted if copy in known)) != recorded:
             await store.propose(
                 RecordSavedCopies(target.since_ms, self.kind, copies), actor="system/offsite", term=term
             )
@@ -89,7 +89,8 @@ class CopyLoop(LeaderLoop):
         return not 0 <= waited_ms < (RETRY_MS if last.failure else RECHECK_MS)
 
     def on_bug(self, error: Exception) -> float:
-        """A copy that fails must not stop the fabric. The status keeps listing it as pending."""
+        """Logs the error, and returns the retry delay. A failed copy must not stop the fabric; it stays listed as
+        pending."""
         cause = str(error) if isinstance(error, CloudlessError) else type(error).__name__
         log.error("offsite.not_saved", kind=self.kind, cause=cause)
         return RETRY_MS / 1000

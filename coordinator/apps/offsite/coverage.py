@@ -1,4 +1,4 @@
-"""Which data the off-site target has, awaits, and does not cover. Pure."""
+"""Computes which data the off-site target has, awaits, and does not cover. Pure."""
 
 from __future__ import annotations
 
@@ -44,59 +44,66 @@ _SYSTEM: Final = LOG_ARCHIVE[0]
 
 
 def of(state: State, target: OffsiteTarget, is_current: Callable[[App, SavedApp], bool]) -> pb.GetOffsiteStatusResponse:
-    """`is_current` compares an app with its latest copy."""
-    volumes = [each for _, each in sorted(state.table(PersistentVolume).items()) if has_data(each)]
-    covered = [each for each in volumes if _is_covered(state, each, target)]
-    apps = [each for _, each in sorted(state.table(App).items()) if each.history]
-    buckets = [each for each in scheduled(state) if _destination(each) == target.destination]
+    """Returns the counts of covered data, and the pending and uncovered items. `is_current` compares an app with its
+    latest copy."""
+    volumes = [volume for _, volume in sorted(state.table(PersistentVolume).items()) if has_data(volume)]
+    covered = [volume for volume in volumes if _is_covered(state, volume, target)]
+    apps = [app for _, app in sorted(state.table(App).items()) if app.history]
+    buckets = [bucket for bucket in scheduled(state) if _destination(bucket) == target.destination]
     images = used_images(state)
-    copies = (control_plane(state), *(each for each in images if each.digest)) if target.covers_all else ()
+    copies = (control_plane(state), *(image for image in images if image.digest)) if target.covers_all else ()
     pending = (
         *_pending_copies(state, copies),
-        *filter(None, (_pending_bucket(state, each) for each in buckets)),
+        *filter(None, (_pending_bucket(state, bucket) for bucket in buckets)),
         *_pending_apps(state, apps, is_current),
-        *filter(None, (_pending_volume(state, each, target) for each in covered)),
+        *filter(None, (_pending_volume(state, volume, target) for volume in covered)),
     )
-    others = (_uncovered_volume(state, each) for each in volumes if not _is_covered(state, each, target))
+    others = (_uncovered_volume(state, volume) for volume in volumes if not _is_covered(state, volume, target))
     return pb.GetOffsiteStatusResponse(
         covered_apps=len(apps),
         covered_volumes=len(covered),
         covered_buckets=len(buckets),
-        images=sorted({each.name for each in images}),
+        images=sorted({image.name for image in images}),
         pending=pending[:_GAPS_MAX],
         uncovered=islice((*others, *_uncovered(state, target, images)), _GAPS_MAX),
     )
 
 
 def local_images(state: State, workloads: Iterable[WorkloadRecord]) -> list[str]:
-    """The references that were built or imported into the fabric, so that no registry may have them."""
-    return _local(state, (each for record in workloads for each in references_of(record.spec)))
+    """Returns the workloads' images that were built or imported into the fabric, so that no registry may have them."""
+    return _local(state, (reference for record in workloads for reference in references_of(record.spec)))
 
 
 def used_images(state: State) -> list[SavedCopy]:
-    """The built and imported images of workloads and workflows. A tag has one for each architecture, or one without a
-    digest if its import was not recorded."""
-    versions = (each for each in state.table(WorkflowVersion).values() if not each.retired)
+    """Returns the built and imported images of workloads and workflows. A tag has one for each architecture, or one
+    without a digest if its import was not recorded."""
+    versions = (version for version in state.table(WorkflowVersion).values() if not version.retired)
     references = {
         *local_images(state, _workloads(state)),
-        *_local(state, (one for each in versions for one in of_workflow(each.spec))),
+        *_local(state, (reference for version in versions for reference in of_workflow(version.spec))),
     }
     found: list[SavedCopy] = []
     for reference in sorted(references):
         name = image_name(reference)
         platforms = state.table(ImportedImage).get(("", str(name)), ImportedImage()).platforms
-        digests = [name.digest] if name.digest else sorted({one for each in platforms for one in each.manifests[:1]})
+        digests = (
+            [name.digest]
+            if name.digest
+            else sorted({manifest for platform in platforms for manifest in platform.manifests[:1]})
+        )
         found += (SavedCopy(IMAGE, reference, digest) for digest in digests or [""])
     return found
 
 
 def control_plane(state: State) -> SavedCopy:
+    """Returns the copy that the target should have of the control plane, identified by the state's fingerprint."""
     return SavedCopy(CONTROL_PLANE, digest=fingerprint(state))
 
 
 def _workloads(state: State) -> list[WorkloadRecord]:
-    records = (each for key, each in sorted(state.workloads.items()) if key[0] != _SYSTEM and not each.deleting)
-    return [each for each in records if each.spec.step is None and each.spec.batch is None]
+    """Returns the users' workloads, without those being deleted, workflow steps and batch workloads."""
+    records = (record for key, record in sorted(state.workloads.items()) if key[0] != _SYSTEM and not record.deleting)
+    return [record for record in records if record.spec.step is None and record.spec.batch is None]
 
 
 def _destination(bucket: Bucket) -> SnapshotDestination | None:
@@ -104,8 +111,8 @@ def _destination(bucket: Bucket) -> SnapshotDestination | None:
 
 
 def _pending_copies(state: State, wanted: Iterable[SavedCopy]) -> Iterator[pb.OffsiteGap]:
-    saved = {each.wanted: each for each in protection_of(state).saved_copies}
-    for copy in (saved.get(each, each) for each in wanted):
+    saved = {copy.wanted: copy for copy in protection_of(state).saved_copies}
+    for copy in (saved.get(key, key) for key in wanted):
         if not copy.saved_at_ms:
             cause = copy.failure or ("it is being copied" if copy.name else "its latest state is being copied")
             yield pb.OffsiteGap(kind=copy.kind, name=copy.name, cause=cause, failed=bool(copy.failure))
@@ -123,16 +130,20 @@ def _pending_bucket(state: State, bucket: Bucket) -> pb.OffsiteGap | None:
 
 
 def _local(state: State, references: Iterable[str]) -> list[str]:
-    names = {each: image_name(each) for each in references}
+    """Returns those references that name a built or imported image, sorted."""
+    names = {reference: image_name(reference) for reference in references}
     imported = state.table(ImportedImage)
     by_digest = {
-        f"{image_name(each.name).repository}@{digest}"
-        for each in (imported.values() if any(name.digest for name in names.values()) else ())
-        for digest in (*each.superseded, *(one for platform in each.platforms for one in platform.manifests))
+        f"{image_name(image.name).repository}@{digest}"
+        for image in (imported.values() if any(name.digest for name in names.values()) else ())
+        for digest in (
+            *image.superseded,
+            *(manifest for platform in image.platforms for manifest in platform.manifests),
+        )
     }
     return sorted(
-        each
-        for each, name in names.items()
+        reference
+        for reference, name in names.items()
         if name.registry == BUILT_REGISTRY
         or ("", str(name)) in imported
         or f"{name.repository}@{name.digest}" in by_digest
@@ -147,7 +158,7 @@ def _is_covered(state: State, volume: PersistentVolume, target: OffsiteTarget) -
 def _pending_apps(
     state: State, apps: Iterable[App], is_current: Callable[[App, SavedApp], bool]
 ) -> Iterator[pb.OffsiteGap]:
-    saved = {each.key: each for each in protection_of(state).saved_apps}
+    saved = {app.key: app for app in protection_of(state).saved_apps}
     for app in apps:
         namespace, name = app.metadata.namespace, app.metadata.name
         last = saved.get((namespace, name, app.created_at_ms))
@@ -160,9 +171,9 @@ def _pending_apps(
 def _pending_volume(state: State, volume: PersistentVolume, target: OffsiteTarget) -> pb.OffsiteGap | None:
     namespace, name, repositories = volume.metadata.namespace, volume.metadata.name, state.table(VolumeRepository)
     there = [
-        each
-        for each in own_snapshots(state, volume)
-        if (repository := repositories.get((namespace, each.status.repository)))
+        snapshot
+        for snapshot in own_snapshots(state, volume)
+        if (repository := repositories.get((namespace, snapshot.status.repository)))
         if repository.destination == target.destination
     ]
     newest = next(filter(is_usable, reversed(there)), None)
@@ -199,12 +210,13 @@ def _uncovered_volume(state: State, volume: PersistentVolume) -> pb.OffsiteGap:
 
 
 def _uncovered(state: State, target: OffsiteTarget, images: Iterable[SavedCopy]) -> Iterator[pb.OffsiteGap]:
+    """Yields a gap for each bucket, image and workload that the target does not cover, and for the control plane."""
     for (namespace, name), bucket in sorted(state.table(Bucket).items()):
         to = _destination(with_policy(state, bucket))
         if not is_internal(name) and namespace != _SYSTEM and to != target.destination:
             cause = f"its snapshots go to {location_of(to)}" if to else "it has opted out" if target.covers_all else ""
             yield pb.OffsiteGap(kind="bucket", namespace=namespace, name=name, cause=cause or _NOT_ASKED)
-    for name in sorted({each.name for each in images if not (each.digest and target.covers_all)}):
+    for name in sorted({image.name for image in images if not (image.digest and target.covers_all)}):
         cause = "its digest is unknown; import it again" if target.covers_all else _NOT_ASKED
         yield pb.OffsiteGap(kind=IMAGE, name=name, cause=cause)
     if target.covers_all:  # the control plane has every workload

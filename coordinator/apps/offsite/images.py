@@ -47,7 +47,7 @@ class ImageSaving(CopyLoop):
     kind = coverage.IMAGE
 
     def wanted(self, state: State) -> Iterator[SavedCopy]:
-        return (each for each in coverage.used_images(state) if each.digest)
+        return (image for image in coverage.used_images(state) if image.digest)
 
     async def save(self, state: State, target: OffsiteTarget, copy: SavedCopy, last: SavedCopy | None) -> bool:
         to, now_ms, hub = target.destination, self.backend.store.now_ms(), self.backend.hub
@@ -63,7 +63,7 @@ class ImageSaving(CopyLoop):
             if await in_daemon_thread(lambda: repository.has(copy.name, copy.digest)):
                 return False
             running, errors = image_access.running(state, copy.name), []
-            nodes = sorted(hub.connected() & set(state.nodes), key=lambda each: (each not in running, each))
+            nodes = sorted(hub.connected() & set(state.nodes), key=lambda node: (node not in running, node))
             with contextlib.closing(await in_daemon_thread(lambda: ImageWriter(repository, now_ms=now_ms))) as writer:
                 for node_id in nodes[:_NODES_MAX]:
                     arch = state.nodes[node_id].device.arch
@@ -103,7 +103,7 @@ class _Download:
     writer: ImageWriter
 
     async def image(self, digest: str, *, depth: int = 0) -> dict[str, Any]:
-        """Returns the descriptor of the manifest or index."""
+        """Copies the image or index with this digest and all its blobs, and returns its descriptor."""
         data = bytearray()
         async with contextlib.aclosing(self._read(digest)) as blocks:
             async for block in blocks:
@@ -114,8 +114,8 @@ class _Download:
             document = json.loads(data)
             is_index = "manifests" in document
             parts = [
-                each["digest"]
-                for each in (document["manifests"] if is_index else (document["config"], *document["layers"]))
+                entry["digest"]
+                for entry in (document["manifests"] if is_index else (document["config"], *document["layers"]))
             ]
             if len(parts) + len(self.writer.blobs) > _BLOBS_MAX or depth > 3 or not all(map(is_digest, parts)):
                 raise ValueError
@@ -143,7 +143,8 @@ class _Download:
         return pieces
 
     async def _read(self, digest: str) -> AsyncGenerator[bytes, None]:
-        """Yields blocks of PACK_BYTES, and then the rest."""
+        """Yields a blob from the node in blocks of PACK_BYTES, and then the rest. Raises Corrupt if its digest
+        differs."""
         opening = session_pb2.OpenChannel(serve_blob={"repository": self.repository, "digest": digest})
         hashed, pending, received_bytes = hashlib.sha256(), bytearray(), 0
         async with await self.hub.open_channel(self.node_id, opening) as channel:

@@ -47,8 +47,9 @@ Open = Callable[[S3Location], contextlib.AbstractContextManager[S3Directory]]
 
 @dataclass(eq=False, repr=False)
 class Reader:
-    """Remembers the roots that it has read, so that a further pass costs one listing for each repository. With
-    `only_target`, it leaves out earlier targets, which may no longer answer. `only` limits it to these repositories."""
+    """Reads off-site repositories back, to find lost snapshots. Remembers the roots that it has read, so that a further
+    pass costs one listing for each repository. With `only_target`, it leaves out earlier targets, which may no longer
+    answer. `only` limits it to these repositories."""
 
     envelope: Envelope
     open: Open = lambda at: contextlib.closing(S3Directory(at))
@@ -63,19 +64,24 @@ class Reader:
         self._state, self._now_ms, self._earlier, self._known = state, now_ms, self._known, {}
         self._outages: dict[str, str] = {}  # by endpoint: an error for which each further listing would wait as long
         repositories = sorted(state.table(VolumeRepository).items())
-        volumes = (self._of_volume(each) for (_, name), each in repositories if self.only is None or name in self.only)
-        return list(itertools.chain(*volumes, *map(self._of_bucket, scheduled(state) if self.only is None else ())))
+        volumes = (
+            self._check_volume(repository)
+            for (_, name), repository in repositories
+            if self.only is None or name in self.only
+        )
+        return list(itertools.chain(*volumes, *map(self._check_bucket, scheduled(state) if self.only is None else ())))
 
-    def _of_volume(self, repository: VolumeRepository) -> Iterator[Command]:
+    def _check_volume(self, repository: VolumeRepository) -> Iterator[Command]:
+        """Yields the command that records a volume repository's lost snapshots or read failure, if that has changed."""
         (namespace, name), to = REPOSITORIES.key(repository), repository.destination
-        ready = [each.status for each in stored_in(self._state, name) if is_usable(each)]
+        ready = [snapshot.status for snapshot in stored_in(self._state, name) if is_usable(snapshot)]
         if to is None or not ready or not self._may_call(to) or repository.stranded or repository.include_deleted:
             return
-        suspects = [each.object for each in repository.losses if each.altered]
+        suspects = [loss.object for loss in repository.losses if loss.altered]
         try:
             with self._reading(namespace, repository.imported_from or name, to, suspects) as reading:
-                found = [(each.id, reading.find(Reference(each.id, each.root))) for each in ready]
-            lost = tuple(SnapshotLoss(number, each.lost, each.altered) for number, each in found if each.lost)
+                found = [(status.id, reading.find(Reference(status.id, status.root))) for status in ready]
+            lost = tuple(SnapshotLoss(number, result.lost, result.altered) for number, result in found if result.lost)
             command = losses.RecordReadBack(namespace, name, lost)
         except OtherKey:
             return  # `PasswordWatch` reports that
@@ -84,16 +90,17 @@ class Reader:
         if losses.after(repository, command, now_ms=self._now_ms) != repository:
             yield command
 
-    def _of_bucket(self, bucket: Bucket) -> Iterator[Command]:
-        """Only the latest complete snapshot of a bucket has a record, which names it but has no digest."""
+    def _check_bucket(self, bucket: Bucket) -> Iterator[Command]:
+        """Yields the command that records whether a bucket's latest complete snapshot is lost or unreadable. Only that
+        snapshot has a record, which names it but has no digest."""
         last, to = bucket.current_snapshots(), bucket.spec.snapshots and bucket.spec.snapshots.destination
         if not to or not last.latest or not last.floor_id or last.node_id or not self._may_call(to):
             return
         try:
             with self._reading(bucket.metadata.namespace, last.repository, to, []) as reading:
                 found = map(reading.find, reversed(references_in(reading.stamps)))
-                named = (each for each in found if each.about and each.about.name == last.latest)
-                lost = next((each.lost for each in named if each.about and not each.about.partial), "its root")
+                named = (result for result in found if result.about and result.about.name == last.latest)
+                lost = next((result.lost for result in named if result.about and not result.about.partial), "its root")
             after = rules.lost(last, lost) if lost else replace(last, unread_since_ms=0)
         except OtherKey:
             return
@@ -103,7 +110,7 @@ class Reader:
             yield rules.record(bucket, after)
 
     def _may_call(self, to: SnapshotDestination) -> bool:
-        """A coordinator calls only endpoints that an administrator has set. Nodes check the others."""
+        """Returns whether an administrator has set this endpoint. A coordinator calls no other; nodes check those."""
         target = protection_of(self._state).offsite
         is_target = target is not None and to.endpoint.rstrip("/") == target.destination.endpoint.rstrip("/")
         return is_target or (to.secret.startswith(KEY_PREFIX) and not self.only_target)
@@ -129,7 +136,7 @@ class Reader:
 
 
 async def read_back(backend: Backend, reader: Reader, *, term: int | None = None) -> None:
-    """Returns when the results are recorded, and the snapshots that replace lost ones are asked for."""
+    """Reads the off-site snapshots back, records the results, and asks for snapshots that replace lost ones."""
     store, state, now_ms = backend.store, backend.state, backend.store.now_ms()
 
     async def propose(commands: Iterable[Command]) -> None:

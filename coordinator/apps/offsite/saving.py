@@ -69,9 +69,10 @@ def _open(at: S3Location) -> contextlib.AbstractContextManager[Objects]:
 
 
 class Saver:
-    """One pass over all apps. Blocks, and raises only if the credentials cannot be opened.
+    """Makes one pass over all apps to update their copies. Blocks, and raises only if the credentials cannot be opened.
 
-    Without `compares`, it looks only at the apps that have other snapshots than their latest copy."""
+    Without `compares`, it looks only at the apps that have other snapshots than their latest copy.
+    """
 
     def __init__(
         self,
@@ -91,7 +92,7 @@ class Saver:
         self.copies = plan.Copies()
 
     def run(self, digest_key: bytes) -> RecordSavedApps:
-        last = {each.key: each for each in protection_of(self._state).saved_apps}
+        last = {app.key: app for app in protection_of(self._state).saved_apps}
         by_namespace = defaultdict[str, list[App]](list)
         for (namespace, _), app in sorted(self._state.table(App).items()):
             by_namespace[namespace] += [app] if app.history else []
@@ -119,6 +120,7 @@ class Saver:
         return not (saved.failure or saved.digest == _DOWN or saved.digest.endswith(data))
 
     def _attempt(self, before: SavedApp, work: Callable[[], SavedApp]) -> SavedApp:
+        """Runs `work`, and returns its result, or `before` with the failure. An endpoint's outage is remembered."""
         try:
             return replace(work(), failure="")
         except CloudlessError as error:
@@ -127,6 +129,7 @@ class Saver:
             return replace(before, failure=str(error)[:_FAILURE_MAX])
 
     def _save(self, app: App, present: members.Namespace, before: SavedApp, digest_key: bytes) -> SavedApp:
+        """Writes the app's copy if it has changed or is a day old, and returns its new record."""
         if before.saved_at_ms and (self._reads_back or before.failure or not before.digest):
             before = self._read_back(app, before, digest_key)
         is_down = backups.is_down(app, present)
@@ -179,7 +182,7 @@ class Saver:
         self.copies.undeleted |= doomed.keys()
 
     def _read_back(self, app: App, saved: SavedApp, digest_key: bytes) -> SavedApp:
-        """What the bucket really has."""
+        """Returns the app's record corrected by what the bucket really has, and notes the lost copies of its points."""
         with self._repository(saved) as repository:
             found = app_copies.read_back(repository, since_ms=saved.saved_at_ms)
             copies = self._copies_of(points_of(self._state, app), saved)
@@ -192,7 +195,7 @@ class Saver:
         return replace(saved, digest=about.inactive or backups.digest_of(backup, digest_key))
 
     def _retire(self, before: SavedApp, why: str) -> SavedApp:
-        """So that a restore of all apps does not start it."""
+        """Marks an app's copy as inactive, so that a restore of all apps does not start it."""
         if before.saved_at_ms:
             with self._repository(before) as repository, contextlib.suppress(Corrupt, NotFound):
                 app_copies.mark_inactive(repository, why, now_ms=self._now_ms)
@@ -207,6 +210,7 @@ class Saver:
             yield Repository(objects, external_key(self._values["PASSWORD"], name))
 
     def _place(self, app: SavedApp) -> tuple[str, str]:
+        """Returns the location and the repository name of the app's copies."""
         return copy_place(self._target.destination, app.key)
 
 
@@ -256,8 +260,8 @@ class AppSaving(LeaderLoop):
         if state is not self._seen_state:  # in a thread, because this reads every snapshot
             inputs, data = await work_pool.run(ACTOR, lambda: (_inputs(state), _data_inputs(state)))
         reads_back = not 0 <= now_ms - self._read_back_at_ms < _RECHECK_MS
-        retries = any(each.failure for each in saved) and not 0 <= now_ms - self._seen_at_ms < RETRY_MS
-        is_set_again = any(not (each.digest or each.failure) for each in saved)
+        retries = any(app.failure for app in saved) and not 0 <= now_ms - self._seen_at_ms < RETRY_MS
+        is_set_again = any(not (app.digest or app.failure) for app in saved)
         compares = inputs != self._seen or reads_back or retries or is_set_again
         if not compares and data == self._seen_data:
             self._seen_state = state
@@ -276,7 +280,7 @@ class AppSaving(LeaderLoop):
             self._read_back_at_ms = now_ms
 
     def on_bug(self, error: Exception) -> float:
-        """A copy that fails must not stop the fabric. The problem `OffsiteCopyOverdue` reports it."""
+        """Logs the error, and returns the retry delay, so that the fabric goes on. `OffsiteCopyOverdue` reports it."""
         log.error(
             "offsite.apps_not_saved", cause=str(error) if isinstance(error, CloudlessError) else type(error).__name__
         )
@@ -284,28 +288,30 @@ class AppSaving(LeaderLoop):
 
 
 def _inputs(state: State) -> object:
-    """All that the copies are made of. Comparing two is fast, because unchanged parts are the same objects."""
+    """Returns all that the copies are made of. Comparing two is fast, because unchanged parts are the same objects."""
     kinds: tuple[type[Any], ...] = (ConfigMap, Ingress, Bucket, ServiceAccount, SnapshotSchedule)
     kinds += (NetworkPolicy, DisruptionBudget)
-    workloads = ((key, each) for key, each in state.workloads.items() if APP_LABEL in each.metadata.labels)
+    workloads = ((key, record) for key, record in state.workloads.items() if APP_LABEL in record.metadata.labels)
     return (
         (protection_of(state).copies, schema_of_all(state)),
         (protection_of(state).offsite, state.table(SealedKey), state.table(SecretRecord), state.table(ImportedImage)),
-        {key: (each.metadata, each.spec, each.current, each.created_at_ms) for key, each in state.table(App).items()},
-        {key: (each.metadata, each.spec, each.deleting) for key, each in workloads},
-        {key: (each.metadata, each.spec, has_data(each)) for key, each in state.table(PersistentVolume).items()},
-        [{key: (each.metadata, each.spec) for key, each in state.table(kind).items()} for kind in kinds],
+        {key: (app.metadata, app.spec, app.current, app.created_at_ms) for key, app in state.table(App).items()},
+        {key: (record.metadata, record.spec, record.deleting) for key, record in workloads},
+        {
+            key: (volume.metadata, volume.spec, has_data(volume))
+            for key, volume in state.table(PersistentVolume).items()
+        },
+        [{key: (record.metadata, record.spec) for key, record in state.table(kind).items()} for kind in kinds],
     )
 
 
 def _data_inputs(state: State) -> object:
     """Returns all that decides which snapshots a restore point has."""
     return (
-        {key: (each.status.phase, is_restorable(state, each)) for key, each in state.table(VolumeSnapshot).items()},
-        {key: each.status.history for key, each in state.table(PersistentVolume).items()},
         {
-            key: each.update.running.phase
-            for key, each in state.table(App).items()
-            if each.update and each.update.running
+            key: (snapshot.status.phase, is_restorable(state, snapshot))
+            for key, snapshot in state.table(VolumeSnapshot).items()
         },
+        {key: volume.status.history for key, volume in state.table(PersistentVolume).items()},
+        {key: app.update.running.phase for key, app in state.table(App).items() if app.update and app.update.running},
     )

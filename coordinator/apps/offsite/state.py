@@ -54,8 +54,8 @@ class RecordSavedCopies(Command):
 
 
 def stored_credentials(state: State) -> Iterator[SealedKey]:
-    """The target's, and those of earlier targets that still have snapshots."""
-    return (each for _, each in sorted(state.table(SealedKey).items()) if each.name.startswith(KEY_PREFIX))
+    """Yields the sealed credentials of the target, and of earlier targets that still have snapshots."""
+    return (key for _, key in sorted(state.table(SealedKey).items()) if key.name.startswith(KEY_PREFIX))
 
 
 def set_target(t: Transition, command: SetOffsiteTarget) -> ApplyResult:
@@ -68,13 +68,17 @@ def set_target(t: Transition, command: SetOffsiteTarget) -> ApplyResult:
     # It always differs from that of the last target, because it tells for which one a copy was made.
     since_ms = max(t.now_ms, before.offsite.since_ms + 1 if before.offsite else 0)
     target = target and replace(target, since_ms=earlier.since_ms if earlier else since_ms)
-    used = {each.destination.secret for each in t.state.table(VolumeRepository).values() if each.destination}
+    used = {
+        repository.destination.secret
+        for repository in t.state.table(VolumeRepository).values()
+        if repository.destination
+    }
     for key in list(stored_credentials(t.state)):
         if key.name not in used and not (target and key.name == target.destination.secret):
             sealed_keys.remove(t, key.name)
-    passwords = tuple(each for each in command.earlier_passwords if each in used)
+    passwords = tuple(name for name in command.earlier_passwords if name in used)
     # Whoever sets it again may have emptied the bucket, or mended what failed, so each copy is read back.
-    saved = tuple(replace(each, digest="", failure="") for each in before.saved_apps) if earlier else ()
+    saved = tuple(replace(app, digest="", failure="") for app in before.saved_apps) if earlier else ()
     after = replace(before, offsite=target, earlier_passwords=passwords, saved_apps=saved)
     t.put(PROTECTION, replace(after, saved_copies=(), suspended=None, restored_from_ms=0))
     if target and target.covers_all and not earlier:  # the buckets' snapshots so far may need another password
@@ -90,9 +94,9 @@ def record_saved_apps(t: Transition, command: RecordSavedApps) -> ApplyResult:
     before = protection_of(t.state)
     if before.offsite is None or before.offsite.since_ms != command.since_ms:
         return t.accepted("unchanged")
-    apps = {each.key: each for each in (*before.saved_apps, *command.saved)}
-    for each in command.forgotten:
-        apps.pop(each.key, None)
+    apps = {app.key: app for app in (*before.saved_apps, *command.saved)}
+    for app in command.forgotten:
+        apps.pop(app.key, None)
     t.put(PROTECTION, replace(before, saved_apps=tuple(apps[key] for key in sorted(apps))))
     return t.accepted("updated")
 
@@ -101,7 +105,7 @@ def record_saved_copies(t: Transition, command: RecordSavedCopies) -> ApplyResul
     before = protection_of(t.state)
     if before.offsite is None or before.offsite.since_ms != command.since_ms:
         return t.accepted("unchanged")
-    others = (each for each in before.saved_copies if each.kind != command.kind)
+    others = (copy for copy in before.saved_copies if copy.kind != command.kind)
     t.put(PROTECTION, replace(before, saved_copies=(*others, *command.copies)))
     return t.accepted("updated")
 

@@ -1,4 +1,4 @@
-"""Restore points: the revision of an app, and a snapshot of each of its volumes.
+"""Manages restore points, each of which is a revision of an app with a snapshot of each of its volumes.
 
 plan    pure: when an app gets a point, and when one expires
 choice  pure: the status of a point, and the one that a restore uses

@@ -43,7 +43,7 @@ def problem_of(state: State, point: RestorePoint) -> str:
 def status_of(state: State, app: App, point: RestorePoint) -> RestorePointStatus:
     namespace, problem = point.metadata.namespace, problem_of(state, point)
     snapshots = [found for part in point.volumes if (found := snapshot_of(state, namespace, part))]
-    tested_at_ms = [restored_at_ms(state, each) for each in snapshots]
+    tested_at_ms = [restored_at_ms(state, snapshot) for snapshot in snapshots]
     return RestorePointStatus(
         problem,
         stored="" if problem else _stored(state, point, snapshots),
@@ -53,20 +53,21 @@ def status_of(state: State, app: App, point: RestorePoint) -> RestorePointStatus
 
 
 def _stored(state: State, point: RestorePoint, snapshots: Sequence[VolumeSnapshot]) -> str:
-    """An earlier target is no longer read back, and its address and password may be forgotten."""
+    """Returns where the point is stored: OFFSITE, IN_FABRIC or MIXED. An earlier target does not count as off-site: it
+    is no longer read back, and its address and password may be forgotten."""
     repositories, target = state.table(VolumeRepository), protection_of(state).offsite
-    places = [repositories[point.metadata.namespace, each.status.repository].destination for each in snapshots]
+    places = [repositories[point.metadata.namespace, snapshot.status.repository].destination for snapshot in snapshots]
     if point.copy is None or target is None:
         return MIXED if point.copy or any(places) else IN_FABRIC
     to = target.destination
     is_current = (point.copy.location, point.copy.repository) == copy_place(to, point.app_key)
-    return OFFSITE if is_current and all(each and (each == to or not each.is_sealed) for each in places) else MIXED
+    return OFFSITE if is_current and all(place and (place == to or not place.is_sealed) for place in places) else MIXED
 
 
 def restored_parts(state: State, app: App, point: RestorePoint) -> list[RestorePointVolume]:
     """Returns the parts that a restore replaces. Directories, and volumes that the app only reads, stay as they are."""
-    own = {each.metadata.name for each in members.volumes_of(state, app.metadata)}
-    own |= {each.metadata.name for each in volumes.written_volumes(state, app)}
+    own = {volume.metadata.name for volume in members.volumes_of(state, app.metadata)}
+    own |= {volume.metadata.name for volume in volumes.written_volumes(state, app)}
     present = ((part, state.table(PersistentVolume).get((app.metadata.namespace, part.name))) for part in point.volumes)
     return [part for part, volume in present if volume and part.name in own and not is_external(volume.spec)]
 
@@ -90,7 +91,7 @@ def choose(state: State, app: App, *, point_id: str, at_ms: int) -> tuple[Restor
     skipped: list[str] = []
     for point in reversed(found):
         if not (problem := problem_of(state, point)):
-            return point, [f"a newer point is skipped: {each}" for each in skipped[:1]]
+            return point, [f"a newer point is skipped: {cause}" for cause in skipped[:1]]
         skipped.append(f"restore point {point.id} cannot be restored in full: {problem}")
     remedy += ", or restore the intact files with `backup restore-volume`"
     raise FailedPrecondition(skipped[0], reason="RestorePointDamaged", remedy=remedy)
@@ -99,8 +100,10 @@ def choose(state: State, app: App, *, point_id: str, at_ms: int) -> tuple[Restor
 def newer_secrets(state: State, app: App, point: RestorePoint) -> Iterator[str]:
     """Yields a warning for each secret of the app's workloads that has changed since the point. `state` must be from
     after the rollback, whose own secrets are those of the point."""
-    names = {name for each in members.workloads_of(state, app.metadata) for name in references.secret_names(each.spec)}
-    stated = {each.name for each in app.current.members if each.kind == "Secret" and not each.stored}
+    names = {
+        name for record in members.workloads_of(state, app.metadata) for name in references.secret_names(record.spec)
+    }
+    stated = {member.name for member in app.current.members if member.kind == "Secret" and not member.stored}
     is_rolled_back = app.current.returns_to == point.app_revision.number
     for name in sorted(names - stated if is_rolled_back else names):
         record = state.table(SecretRecord).get((app.metadata.namespace, name))
@@ -110,4 +113,5 @@ def newer_secrets(state: State, app: App, point: RestorePoint) -> Iterator[str]:
 
 
 def instant(ms: int) -> str:
+    """Formats a time as an ISO 8601 timestamp in UTC."""
     return f"{datetime.fromtimestamp(ms / 1000, UTC):%Y-%m-%dT%H:%M:%SZ}"

@@ -47,7 +47,7 @@ _UNFINISHED: Final = (SnapshotPhase.PENDING, SnapshotPhase.CAPTURING)
 
 @dataclass
 class Copies:
-    """What one pass has done and found at the off-site target."""
+    """Holds what one pass has done and found at the off-site target."""
 
     written: dict[AppKey, RestorePointCopy] = field(default_factory=dict)
     lost: set[Key] = field(default_factory=set)  # the points whose copy is gone
@@ -74,7 +74,7 @@ def volumes_of(state: State, app: App) -> list[PersistentVolume]:
     """Returns the volumes with data that the app owns or mounts, in the order of their names."""
     found = {volume.metadata.name: volume for volume in members.volumes_of(state, app.metadata)}
     for record in members.workloads_of(state, app.metadata):
-        for name in (each.persistent.name for each in record.spec.volumes if each.persistent):
+        for name in (volume.persistent.name for volume in record.spec.volumes if volume.persistent):
             if (volume := state.table(PersistentVolume).get((app.metadata.namespace, name))) is not None:
                 found[name] = volume
     return [volume for _, volume in sorted(found.items()) if has_data(volume)]
@@ -88,7 +88,7 @@ def snapshots_for(state: State, app: App) -> dict[str, VolumeSnapshot]:
     newest = {volume.metadata.name: found for volume in volumes if (found := _newest(state, volume))}
     if returning := returning_to(state, app):  # the app has its earlier revision already, and the data follows
         return newest | {
-            name: each for name, each in returning.items() if name in newest and is_restorable(state, each)
+            name: snapshot for name, snapshot in returning.items() if name in newest and is_restorable(state, snapshot)
         }
     update = app.update.running if app.update else None
     # An update's own snapshots are temporary.
@@ -96,7 +96,11 @@ def snapshots_for(state: State, app: App) -> dict[str, VolumeSnapshot]:
         last = points_of(state, app)[-1:]
         parts = (part for point in last for part in point.volumes)
         held = {part.name: snapshot_of(state, app.metadata.namespace, part) for part in parts}
-        intact = {name: each for name, each in held.items() if name in newest and each and is_restorable(state, each)}
+        intact = {
+            name: snapshot
+            for name, snapshot in held.items()
+            if name in newest and snapshot and is_restorable(state, snapshot)
+        }
         return intact if len(intact) == len(held) else newest
     return newest
 
@@ -106,16 +110,16 @@ def returning_to(state: State, app: App) -> dict[str, VolumeSnapshot]:
     update, snapshots = app.update.running if app.update else None, state.table(VolumeSnapshot)
     if update is None or not update.restore_data or update.phase not in (Phase.REVERTING, Phase.RESTORING):
         return {}
-    named = ((each.name, snapshots.get((app.metadata.namespace, each.before))) for each in update.volumes)
+    named = ((volume.name, snapshots.get((app.metadata.namespace, volume.before))) for volume in update.volumes)
     return {name: snapshot for name, snapshot in named if snapshot is not None}
 
 
 def _newest(state: State, volume: PersistentVolume) -> VolumeSnapshot | None:
     """Returns the newest intact snapshot that the volume's present contents descend from."""
     histories, base = histories_of(state, volume), latest_snapshot(state, volume)
-    own = [each for each in reversed(own_snapshots(state, volume)) if each.status.history in histories]
+    own = [snapshot for snapshot in reversed(own_snapshots(state, volume)) if snapshot.status.history in histories]
     own += [base] if base is not None and base.spec.volume == volume.metadata.name else []
-    return next((each for each in own if is_restorable(state, each)), None)
+    return next((snapshot for snapshot in own if is_restorable(state, snapshot)), None)
 
 
 def histories_of(state: State, volume: PersistentVolume) -> set[str]:
@@ -124,13 +128,13 @@ def histories_of(state: State, volume: PersistentVolume) -> set[str]:
     present, transfer = history_of(volume), volume.status.transfer
     if transfer is None or transfer.kind is not TransferKind.FAILOVER or not transfer.direct:
         return {present}
-    before = [each.status.history for each in own_snapshots(state, volume) if each.status.id < transfer.id]
+    before = [snapshot.status.history for snapshot in own_snapshots(state, volume) if snapshot.status.id < transfer.id]
     return {present, *before[-1:]}
 
 
 def _is_within_round(state: State, volumes: Sequence[PersistentVolume], newest: dict[str, VolumeSnapshot]) -> bool:
     """Returns whether a snapshot is still being taken that was asked for together with the newest finished one."""
-    asked_at_ms = max((each.created_at_ms for each in newest.values()), default=0)
+    asked_at_ms = max((snapshot.created_at_ms for snapshot in newest.values()), default=0)
     return any(
         snapshot.status.phase in _UNFINISHED and abs(snapshot.created_at_ms - asked_at_ms) < _ROUND_MS
         for volume in volumes
@@ -142,8 +146,8 @@ def _is_within_round(state: State, volumes: Sequence[PersistentVolume], newest: 
 def _next_point(state: State, app: App, copy: RestorePointCopy | None, *, now_ms: int) -> RestorePoint | None:
     """Returns a point if the app has snapshots, and they, its revision or its `copy` are new."""
     parts = tuple(
-        RestorePointVolume(name, each.metadata.name, each.status.id, each.status.started_at_ms, each.status.size_bytes)
-        for name, each in snapshots_for(state, app).items()
+        RestorePointVolume(name, snap.metadata.name, snap.status.id, snap.status.started_at_ms, snap.status.size_bytes)
+        for name, snap in snapshots_for(state, app).items()
     )
     last = next(reversed(points_of(state, app)), RestorePoint())
     if not parts or (copy is None and (last.volumes, last.app_revision.number) == (parts, app.current.number)):
@@ -170,7 +174,7 @@ def expired(state: State, points: Sequence[RestorePoint]) -> Iterator[RestorePoi
     Of many points with the same snapshots, the first and the last stay, apart from the app's latest points."""
     whole = [point for point in points if is_whole(state, point)]
     runs = [list(run) for _, run in groupby(whole, key=lambda point: point.volumes)]
-    kept = {point.id for run in runs for point in (run[0], run[-1])} | {each.id for each in whole[-REVISIONS_MAX:]}
+    kept = {point.id for run in runs for point in (run[0], run[-1])} | {point.id for point in whole[-REVISIONS_MAX:]}
     if len(kept) > POINTS_MAX:
         kept = {run[0].id for run in runs[-POINTS_MAX + 1 :]} | {whole[-1].id}
     return (point for point in points if point.id not in kept)

@@ -1,4 +1,4 @@
-"""RestorePointService."""
+"""Implements RestorePointService."""
 
 from __future__ import annotations
 
@@ -58,6 +58,7 @@ class RestorePoints(BaseHandlers):
             await self._read_back(request)
 
         async def write(stage: Stage) -> None:
+            """Chooses the restore point, stages the return to its revision and data, and fills the response."""
             app = _app_of(stage.state, request)
             require_no_update(app)
             point, warnings = choice.choose(stage.state, app, point_id=request.id, at_ms=request.at_ms)
@@ -84,18 +85,18 @@ class RestorePoints(BaseHandlers):
                 await require_restorable(self._backend, app.metadata.namespace, app.update.updates[-1].volumes)
             _, state = await transact(self._backend, write, dry_run=False, alone=ALONE)
         stored = _app_of(state, request).update
-        for update in [each for each in stored.updates if each.restores][-1:] if stored else ():
+        for update in [update for update in stored.updates if update.restores][-1:] if stored else ():
             response.update.CopyFrom(to_proto(update, app_update_pb2.AppUpdate))
         return response
 
     async def _read_back(self, request: pb.RestoreAppRequest) -> None:
-        """The app stops for a restore, so the choice must not rest on what the bucket had 10 minutes ago."""
+        """Rereads the app's off-site snapshots, so that the choice of a point does not rest on a stale listing."""
         await self._backend.store.read_barrier()
         state = self._backend.state
         app = _app_of(state, request)
         parts = (part for point in choice.listed(state, app) for part in point.volumes)
         snapshots = filter(None, (snapshot_of(state, app.metadata.namespace, part) for part in parts))
-        external = {each.status.repository for each in snapshots if repository_of(state, each).destination}
+        external = {snapshot.status.repository for snapshot in snapshots if repository_of(state, snapshot).destination}
         with contextlib.suppress(TimeoutError):  # `require_readable` refuses if the chosen point needs that bucket
             async with asyncio.timeout(_READ_BACK_S):
                 if external:
@@ -115,7 +116,7 @@ def _rendered(state: State, app: App, point: RestorePoint) -> pb.RestorePoint:
 
 
 def _require_volumes(state: State, point: RestorePoint) -> None:
-    """A rollback would create a deleted volume again, and the app would start on it empty."""
+    """Raises FailedPrecondition if a volume of the point was deleted: the app would start on a new, empty one."""
     for part in point.volumes:
         volume = state.table(PersistentVolume).get((point.metadata.namespace, part.name))
         if volume is None or volume.deleting or not volume.status.node_id:
@@ -124,6 +125,7 @@ def _require_volumes(state: State, point: RestorePoint) -> None:
 
 
 def _begin(draft: Draft, point: RestorePoint, *, actor: str) -> None:
+    """Begins the return of the app's volumes to the point's snapshots. Raises FailedPrecondition if one cannot."""
     held = []
     for part in choice.restored_parts(draft.state, draft.app, point):
         volume = draft.state.table(PersistentVolume)[draft.namespace, part.name]

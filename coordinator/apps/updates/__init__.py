@@ -1,4 +1,4 @@
-"""Updates of apps: new images for their tags, and a rollback if those fail.
+"""Updates apps to the new images of their tags, and rolls them back if those fail.
 
     Pulling -> Copying -> Stopping -> Snapshotting -> Verifying -> Succeeded
        '----------'----------'-------------'-> Aborted    '-> Reverting -> Restoring -> Recovering -> RolledBack, Failed

@@ -24,7 +24,8 @@ ONLY_WHILE_RUNNING: Final = ("PauseExceeded", "HookFailed", "VolumeFull", "NodeD
 
 
 def advance(draft: Draft, *, pull_problems: Mapping[str, str] | None, leading_since_ms: int) -> None:
-    """`pull_problems` is None until the nodes have pulled the update's images, or have failed to."""
+    """Plans the next step of the running update. `pull_problems` is None until the nodes have pulled the update's
+    images, or have failed to."""
     phase = draft.update.phase
     if restored_since(draft.update.id, draft.index):
         # It has probably ended since the backup, so its snapshots may be much older than the volumes.
@@ -46,7 +47,7 @@ def advance(draft: Draft, *, pull_problems: Mapping[str, str] | None, leading_si
 
 
 def cancel(draft: Draft, *, actor: str) -> None:
-    """Raises FailedPrecondition (NoUpdate)."""
+    """Cancels the running update, and reverts it if it is being verified. Raises FailedPrecondition (NoUpdate)."""
     if draft.stored.running is None:
         raise FailedPrecondition(f"app {draft.name} has no update in progress", reason="NoUpdate")
     if draft.update.phase is Phase.VERIFYING:
@@ -56,6 +57,7 @@ def cancel(draft: Draft, *, actor: str) -> None:
 
 
 def _give_up(draft: Draft, why: str) -> None:
+    """Aborts an update that has changed nothing yet, and abandons any other."""
     if draft.update.phase in _UNCHANGED:
         _abort(draft, why)
     else:
@@ -63,19 +65,20 @@ def _give_up(draft: Draft, why: str) -> None:
 
 
 def _abort(draft: Draft, why: str) -> None:
-    for each in draft.update.volumes:
-        draft.delete_snapshot(each.copy)
-        draft.delete_snapshot(each.before)
+    """Ends an update that has changed nothing: deletes its snapshots, and starts the app again."""
+    for volume in draft.update.volumes:
+        draft.delete_snapshot(volume.copy)
+        draft.delete_snapshot(volume.before)
     draft.start()
     draft.change(cause=why[:TEXT_MAX], volumes=())
     draft.end(Phase.ABORTED, f"update {draft.update.number} changed nothing: {draft.update.cause}")
 
 
 def _prepare(draft: Draft, pull_problems: Mapping[str, str] | None) -> str:
-    """Returns why the update cannot go on; empty if it can."""
-    for each in draft.update.workloads:
-        if each.images and (each.name not in draft.records or _deviates(draft, each.name, each.images)):
-            return f"workload {each.name} was changed meanwhile"
+    """Plans the next step before the rollout. Returns why the update cannot go on; empty if it can."""
+    for workload in draft.update.workloads:
+        if workload.images and (workload.name not in draft.records or _deviates(draft, workload.name, workload.images)):
+            return f"workload {workload.name} was changed meanwhile"
     for name, record in draft.records.items():
         if record.preparation is not None and draft.update.phase is Phase.PULLING:
             draft.wait(f"waits for the new version of workload {name}")
@@ -99,48 +102,51 @@ def _prepare(draft: Draft, pull_problems: Mapping[str, str] | None) -> str:
 
 
 def _new_digests(draft: Draft) -> dict[str, str]:
-    return {each.reference: each.after for each in draft.update.images}
+    return {image.reference: image.after for image in draft.update.images}
 
 
 def _deviates(draft: Draft, workload: str, digests: Mapping[str, str]) -> bool:
+    """Returns whether the workload lacks one of these digests."""
     return not digests.items() <= digests_of(draft.records[workload]).items()
 
 
 def _take_snapshots(draft: Draft, purpose: str, phase: Phase) -> None:
-    copies = {each.name: each.copy for each in draft.update.volumes}
+    """Enters the phase and requests a snapshot of each volume to protect, or rolls out at once if there is none."""
+    copies = {volume.name: volume.copy for volume in draft.update.volumes}
     protected = starting.volumes_to_protect(draft, restore_data=draft.update.restore_data)
-    draft.enter(phase, volumes=tuple(replace(each, copy=copies.get(each.name, "")) for each in protected))
-    for each in protected:
-        draft.take_snapshot(each, purpose)
+    draft.enter(phase, volumes=tuple(replace(volume, copy=copies.get(volume.name, "")) for volume in protected))
+    for volume in protected:
+        draft.take_snapshot(volume, purpose)
     if not protected:
         _roll_out(draft)
 
 
 def _awaited(draft: Draft, purpose: str) -> tuple[bool, str]:
-    """Whether all snapshots have ended, and why the update cannot go on."""
-    for each in draft.update.volumes:
-        if (snapshot := draft.snapshot(getattr(each, purpose))) is None:
-            return False, f"the snapshot of volume {each.name} was deleted"
+    """Returns whether all snapshots for this purpose have ended, and why the update cannot go on, or ""."""
+    for volume in draft.update.volumes:
+        if (snapshot := draft.snapshot(getattr(volume, purpose))) is None:
+            return False, f"the snapshot of volume {volume.name} was deleted"
         status = snapshot.status
-        is_harmless = purpose == volumes.COPY and not each.shared and status.reason in ONLY_WHILE_RUNNING
+        is_harmless = purpose == volumes.COPY and not volume.shared and status.reason in ONLY_WHILE_RUNNING
         if status.phase is SnapshotPhase.FAILED and not is_harmless:
-            return False, f"the snapshot of volume {each.name} failed: {status.message}"
+            return False, f"the snapshot of volume {volume.name} failed: {status.message}"
         if status.phase is SnapshotPhase.PENDING and draft.is_overdue():
-            why = capture_obstacle(draft.state, draft.namespace, each.name)
+            why = capture_obstacle(draft.state, draft.namespace, volume.name)
             if why:
-                return False, f"the snapshot of volume {each.name} did not begin: {why}"
+                return False, f"the snapshot of volume {volume.name} did not begin: {why}"
         if status.phase in (SnapshotPhase.PENDING, SnapshotPhase.CAPTURING):
-            draft.wait(f"takes a snapshot of volume {each.name}")
+            draft.wait(f"takes a snapshot of volume {volume.name}")
             return False, ""
     return True, ""
 
 
 def _copying(draft: Draft) -> str:
+    """Stops the app once its advance snapshots and its jobs have ended. Returns why the update cannot go on, or ""."""
     done, why = _awaited(draft, volumes.COPY)
     if not done:
         return why
     if busy := [
-        name for name, each in draft.records.items() if not each.stopped_by and any(map(is_unfinished, each.runs))
+        name for name, record in draft.records.items() if not record.stopped_by and any(map(is_unfinished, record.runs))
     ]:
         draft.wait(f"waits for job {busy[0]}")
         return f"job {busy[0]} is still running" if draft.is_overdue() else ""
@@ -152,19 +158,23 @@ def _copying(draft: Draft) -> str:
 
 
 def _unavailable(draft: Draft) -> str:
-    """The app is down, so the update does not wait for a node."""
-    found = ((each.name, draft.volume(each.name)) for each in draft.update.volumes)
-    causes = (volumes.snapshot_obstacle(draft.state, v) if v else f"volume {name} was deleted" for name, v in found)
+    """Returns why a volume cannot get a snapshot, or "". The app is down, so the update does not wait for a node."""
+    found = ((held.name, draft.volume(held.name)) for held in draft.update.volumes)
+    causes = (
+        volumes.snapshot_obstacle(draft.state, volume) if volume else f"volume {name} was deleted"
+        for name, volume in found
+    )
     return next(filter(None, causes), "")
 
 
 def _stopping(draft: Draft) -> str:
+    """Requests the snapshots once all replicas have stopped. Returns why the update cannot go on, or ""."""
     if why := _unavailable(draft):
         return why
     draft.stop()  # also a workload that was added meanwhile
     if replica := health.still_running(draft.state, draft.records.values()):
         draft.wait(running := health.not_stopped(draft.state, replica))
-        grace_ms = sum(each.spec.termination.grace_period_ms for each in draft.records.values())
+        grace_ms = sum(record.spec.termination.grace_period_ms for record in draft.records.values())
         return running if not draft.state.is_ready(replica.node_id) or draft.is_overdue(more_ms=grace_ms) else ""
     if not draft.commands:
         _take_snapshots(draft, volumes.BEFORE, Phase.SNAPSHOTTING)
@@ -172,11 +182,12 @@ def _stopping(draft: Draft) -> str:
 
 
 def _snapshotting(draft: Draft) -> str:
+    """Rolls out the new images once the snapshots have ended. Returns why the update cannot go on, or ""."""
     if why := _unavailable(draft):
         return why
-    for each in draft.update.volumes:
-        if not each.shared and (volume := draft.volume(each.name)) and volume.status.epoch != each.epoch:
-            return f"volume {each.name} was used or moved during its snapshot"
+    for held in draft.update.volumes:
+        if not held.shared and (volume := draft.volume(held.name)) and volume.status.epoch != held.epoch:
+            return f"volume {held.name} was used or moved during its snapshot"
     done, why = _awaited(draft, volumes.BEFORE)
     if done:
         _roll_out(draft)
@@ -190,7 +201,7 @@ def _roll_out(draft: Draft) -> None:
 
 
 def _late_answer(draft: Draft, outage: str, *, leading_since_ms: int) -> Finding | None:
-    """Returns None until the timeout, because a program may need long before it listens."""
+    """Returns a route's outage as a finding, but only after the timeout: a program may need long before it listens."""
     draft.wait(outage[:TEXT_MAX])
     end_ms = max(draft.phase_began_ms(), leading_since_ms) + (draft.policy.timeout_ms or TIMEOUT_MS)
     name = next((workload.name for workload in draft.update.workloads if workload.images), "")
@@ -198,31 +209,36 @@ def _late_answer(draft: Draft, outage: str, *, leading_since_ms: int) -> Finding
 
 
 def _verify(draft: Draft, leading_since_ms: int) -> None:
+    """Judges the updated workloads and routes, and ends the update as succeeded, reverts it, or keeps waiting."""
     update, new = draft.update, _new_digests(draft)
     # A workload that was unhealthy before, and keeps its image, is not the update's concern.
     watched = [
-        each for each in update.workloads if each.condition != health.STOPPED and (each.condition or each.images)
+        workload
+        for workload in update.workloads
+        if workload.condition != health.STOPPED and (workload.condition or workload.images)
     ]
     healthy, failure = judge(draft, watched, leading_since_ms=leading_since_ms)
     if healthy and (outage := routes.outage(draft.state, draft.namespace, update.watched_routes)):
         healthy, failure = False, _late_answer(draft, outage, leading_since_ms=leading_since_ms)
-    for each in update.workloads:
-        if each.name in draft.records and _deviates(draft, each.name, {tag: new[tag] for tag in each.images}):
-            failure = Finding(each.name, "no longer has its new image, as after a rollback of its own")
+    for workload in update.workloads:
+        if workload.name in draft.records and _deviates(
+            draft, workload.name, {tag: new[tag] for tag in workload.images}
+        ):
+            failure = Finding(workload.name, "no longer has its new image, as after a rollback of its own")
     if failure is not None and failure.final and not failure.own:
         # A stop says nothing about the images, so it must not cost the data that they have written.
         reverting.abandon(draft, f"workload {failure.workload} {failure.message}")
     elif failure is not None:
-        own = next((each.images for each in update.workloads if each.name == failure.workload), {})
+        own = next((workload.images for workload in update.workloads if workload.name == failure.workload), {})
         draft.blame(new[tag] for tag in (own or new if failure.own else ()))
-        placed = (each for each in draft.state.replicas_of(draft.namespace, failure.workload) if each.node_id)
-        newest = max(placed, key=lambda each: (each.generation, each.status.restart_count), default=None)
+        placed = (replica for replica in draft.state.replicas_of(draft.namespace, failure.workload) if replica.node_id)
+        newest = max(placed, key=lambda replica: (replica.generation, replica.status.restart_count), default=None)
         draft.change(replica=newest.id if newest else "")
         reverting.revert(draft, f"workload {failure.workload}: {failure.message}")
     elif healthy:
         draft.stored = replace(
             draft.stored,
-            available=tuple(each for each in draft.stored.available if each not in update.images),
-            failed_digests=tuple(each for each in draft.stored.failed_digests if each not in new.values()),
+            available=tuple(image for image in draft.stored.available if image not in update.images),
+            failed_digests=tuple(digest for digest in draft.stored.failed_digests if digest not in new.values()),
         )
         draft.end(Phase.SUCCEEDED, f"update {update.number} succeeded: revision {update.revision} is healthy")

@@ -81,11 +81,13 @@ class UpdateLoop(ReconcileLoop[State, Key]):
         return Plan(() if entry is None else (entry,), deadlines.earliest_ms)
 
     def _forget(self, key: Key) -> None:
+        """Drops the app's answer, and cancels the task that asks for one."""
         self._answers.pop(key, None)
         if key in self._asked:
             self._asked.pop(key)[1].cancel()
 
     async def _ask(self, key: Key, question: Question, draft: Draft) -> None:
+        """Pulls or checks the app's images through the nodes, stores the answer, and marks the app."""
         await asyncio.sleep(max(0.0, _RECONNECT_S - self.led_ms() / 1000))
         try:
             self._answers[key] = await (self._pull(draft) if question.update_id else self._check(draft))
@@ -95,17 +97,18 @@ class UpdateLoop(ReconcileLoop[State, Key]):
         self.mark(key)
 
     async def _pull(self, draft: Draft) -> Answer:
-        digests = {each.reference: each.after for each in draft.update.images}
+        digests = {image.reference: image.after for image in draft.update.images}
         return Answer(problems=await self._images.pull(draft.namespace, starting.members(draft), digests))
 
     async def _return_tags(self, namespace: str, records: Sequence[WorkloadRecord], update: AppUpdate) -> None:
-        """The pull has moved the nodes' tags, so a later deployment would find the new images in their caches."""
+        """Points the nodes' tags back at the earlier images, or a later deployment would find the new ones in their
+        caches."""
         await asyncio.sleep(max(0.0, _RECONNECT_S - self.led_ms() / 1000))
-        digests = {each.reference: each.before for each in update.images if each.before}
+        digests = {image.reference: image.before for image in update.images if image.before}
         await self._images.return_tags(namespace, records, digests)
 
     async def _check(self, draft: Draft) -> Answer:
-        """The schedule has the rights of an operator, who can set it."""
+        """Looks for new images for a scheduled update, with the rights of an operator, who can set the schedule."""
         found = starting.Found({}, {})
         try:
             async with self._checks:
@@ -119,7 +122,7 @@ class UpdateLoop(ReconcileLoop[State, Key]):
 
 
 def dirty_apps(changes: Iterable[Change], state: State) -> list[Key]:
-    """Updates are few, so each one that runs is marked by any change that may concern it."""
+    """Returns the apps to reconcile after these changes. Running updates are few, so any related change marks them."""
     running = _updating(state.table(App))
     found: set[Key] = set()
     for change in changes:
@@ -132,4 +135,4 @@ def dirty_apps(changes: Iterable[Change], state: State) -> list[Key]:
 
 @remembered
 def _updating(apps: Map[Key, App]) -> list[Key]:
-    return [key for key, each in apps.items() if each.update is not None and each.update.running is not None]
+    return [key for key, app in apps.items() if app.update is not None and app.update.running is not None]

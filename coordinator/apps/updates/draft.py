@@ -44,6 +44,7 @@ _SEVERITIES: Final = {AppUpdatePhase.SUCCEEDED: Severity.INFO, AppUpdatePhase.FA
 
 
 def refusal_of(state: State, entry: Batch, *, index: int, now_ms: int) -> str:
+    """Applies the entry to a copy of the state, and returns why the log would refuse it, or ""."""
     t = Transition(state, index=index + 1, now_ms=now_ms, actor="", request_id="")
     try:
         COMMANDS[Batch].apply(t, entry)
@@ -54,8 +55,8 @@ def refusal_of(state: State, entry: Batch, *, index: int, now_ms: int) -> str:
 
 
 class Draft:
-    """`index` is the log index of `state`. `stored` and `update` are the app's next values. `return_grace_ms` is how
-    long nodes have to connect to a new leader."""
+    """Collects the changes and commands of one step of an app's update. `index` is the log index of `state`. `stored`
+    and `update` are the app's next values. `return_grace_ms` is how long nodes have to connect to a new leader."""
 
     def __init__(
         self, state: State, app: App, *, index: int, deadlines: Deadlines, return_grace_ms: int = RETURN_MS_MIN
@@ -64,7 +65,7 @@ class Draft:
         self.state, self.app, self.index, self.deadlines = state, app, index, deadlines
         self.namespace, self.name = app.metadata.namespace, app.metadata.name
         self.policy = volumes.policy_of(app)
-        self.records = {each.metadata.name: each for each in workloads_of(state, app.metadata)}
+        self.records = {record.metadata.name: record for record in workloads_of(state, app.metadata)}
         self.reset()
 
     def reset(self) -> None:
@@ -73,13 +74,13 @@ class Draft:
         self._advance = AdvanceAppUpdate(self.namespace, self.name, self.index)
 
     def entry(self) -> Batch | None:
-        """None if the step changes nothing."""
+        """Returns the step's log entry, or None if the step changes nothing."""
         if self.stored == (self.app.update or AppUpdateState()) and not self.commands:
             return None
         return Batch.of((replace(self._advance, state=self.stored), *self.commands))
 
     def refusal(self) -> str:
-        """Why the log would refuse the entry, as for a quota; empty if it would not."""
+        """Returns why the log would refuse the entry, as for a quota; empty if it would not."""
         entry = self.entry()
         return "" if entry is None else refusal_of(self.state, entry, index=self.index, now_ms=self.deadlines.now_ms)
 
@@ -93,16 +94,22 @@ class Draft:
         number, now_ms = self.update.number + 1 if self.stored.updates else 1, self.deadlines.now_ms
         update = replace(update, number=number, id=self.index, started_at_ms=now_ms, phase_since_ms=now_ms)
         # Aborted updates go first, so that they do not displace the one that an undo needs.
-        earlier = [each for each in self.stored.updates if each.revision or each.was_asked_to_return]
+        earlier = [past for past in self.stored.updates if past.revision or past.was_asked_to_return]
         self.stored = replace(self.stored, updates=(*earlier, update)[-_UPDATES_KEPT:], obstacle="")
 
     def change(self, **fields: Any) -> None:
+        """Sets these fields of the latest update."""
         self.stored = replace(self.stored, updates=(*self.stored.updates[:-1], replace(self.update, **fields)))
 
     def change_volume(self, name: str, **fields: object) -> None:
-        self.change(volumes=tuple(replace(v, **fields) if v.name == name else v for v in self.update.volumes))
+        self.change(
+            volumes=tuple(
+                replace(volume, **fields) if volume.name == name else volume for volume in self.update.volumes
+            )
+        )
 
     def wait(self, message: str) -> None:
+        """Sets the update's message to what it waits for. Does not block."""
         self.change(message=message[:TEXT_MAX])
 
     def enter(self, phase: AppUpdatePhase, **fields: object) -> None:
@@ -118,11 +125,13 @@ class Draft:
         self._advance = replace(self._advance, events=(*self._advance.events, event))
 
     def blame(self, digests: Iterable[str]) -> None:
+        """Records these digests as failed."""
         failed = tuple(dict.fromkeys((*self.stored.failed_digests, *digests)))
         self.stored = replace(self.stored, failed_digests=failed[-FAILED_KEPT:])
 
     def phase_began_ms(self) -> int:
-        """Corrects a time from a wrong clock in the stored update too, or its deadlines would never pass."""
+        """Returns when the phase began. Corrects a stored time from a wrong clock too, or its deadlines would never
+        pass."""
         self.change(phase_since_ms=self.deadlines.restamped(self.update.phase_since_ms))
         return self.deadlines.since(self.update.phase_since_ms)
 
@@ -132,31 +141,36 @@ class Draft:
     # Workloads
 
     def stop(self, reason: str = STOP_REASON) -> None:
-        if names := tuple(name for name, each in self.records.items() if reason not in each.stopped_by):
+        if names := tuple(name for name, record in self.records.items() if reason not in record.stopped_by):
             self.commands.append(StopWorkloads(self.namespace, names, reason))
 
     def start(self) -> None:
-        """Services that have exited meanwhile run again. One-shots do only if their image changes."""
-        services = (each.name for each in self.update.workloads if each.condition == health.RUNNING)
+        """Starts the workloads that the update has stopped. Services that have exited meanwhile run again. One-shots do
+        only if their image changes."""
+        services = (workload.name for workload in self.update.workloads if workload.condition == health.RUNNING)
         if exited := tuple(name for name in services if name in self.records and self._has_exited(name)):
             self.commands.append(StartWorkloads(self.namespace, exited, "exited", rerun=True))
-        held = {name: each for name, each in self.records.items() if STOP_REASON in each.stopped_by}
+        held = {name: record for name, record in self.records.items() if STOP_REASON in record.stopped_by}
         if held:
             self.commands.append(StartWorkloads(self.namespace, tuple(held), STOP_REASON))
-        for name, each in held.items():  # an interrupted `compose run` must not run a second time
-            if each.metadata.labels.get(COMPOSE_ONE_OFF) == "True" and (not each.runs or is_unfinished(each.runs[-1])):
+        for name, record in held.items():  # an interrupted `compose run` must not run a second time
+            if record.metadata.labels.get(COMPOSE_ONE_OFF) == "True" and (
+                not record.runs or is_unfinished(record.runs[-1])
+            ):
                 self.commands.append(DeleteWorkload(self.namespace, name))
 
     def _has_exited(self, workload: str) -> bool:
-        return any(each.finished and not each.stopping for each in self.state.replicas_of(self.namespace, workload))
+        return any(
+            replica.finished and not replica.stopping for replica in self.state.replicas_of(self.namespace, workload)
+        )
 
     def switch(self, *, new: bool, cause: str) -> None:
         """Gives the workloads the update's new or old digests, as a revision."""
-        images = {each.reference: each.after if new else each.before for each in self.update.images}
+        images = {image.reference: image.after if new else image.before for image in self.update.images}
         wanted: Mapping[str, Mapping[str, str]] = {
-            each.name: {tag: images[tag] for tag in each.images} if new else each.images
-            for each in self.update.workloads
-            if each.name in self.records
+            workload.name: {tag: images[tag] for tag in workload.images} if new else workload.images
+            for workload in self.update.workloads
+            if workload.name in self.records
         }
         workloads = tuple(
             AppUpdateWorkload(name, images=digests)
@@ -178,7 +192,7 @@ class Draft:
         return None if found is None or found.deleting else found
 
     def take_snapshot(self, of: AppUpdateVolume, purpose: str) -> None:
-        """`purpose` is also the field of `of` that gets the snapshot's name."""
+        """Requests a snapshot of the volume. `purpose` is also the field of `of` that gets the snapshot's name."""
         key, table = (self.namespace, of.name), self.state.table(VolumeSnapshot)
         metadata = free_name(table, key, f"update-{self.update.number}-{purpose}")
         metadata = replace(metadata, labels={volumes.OF_APP: self.name, volumes.PURPOSE: purpose})

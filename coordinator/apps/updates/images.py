@@ -18,12 +18,13 @@ from cloudless.core.model import WorkloadRecord
 
 class Images(Protocol):
     async def resolve(self, namespace: str, records: Sequence[WorkloadRecord], *, actor: str, role: str) -> Found:
-        """Raises Denied if the policies refuse a workload."""
+        """Returns the newest digest, or else the problem, of each tag. Raises Denied if the policies refuse a
+        workload."""
 
     async def pull(
         self, namespace: str, records: Sequence[WorkloadRecord], digests: Mapping[str, str]
     ) -> Mapping[str, str]:
-        """Returns the problem of each reference that a node did not get."""
+        """Pulls the digests on the nodes, and returns the problem of each reference that a node did not get."""
 
     async def return_tags(self, namespace: str, records: Sequence[WorkloadRecord], digests: Mapping[str, str]) -> None:
         """Points the tags to these digests on the nodes that answer."""
@@ -38,21 +39,23 @@ class NodeImages:
 
     async def resolve(self, namespace: str, records: Sequence[WorkloadRecord], *, actor: str, role: str) -> Found:
         backend = self._backend
-        for each in records:  # no node may contact a registry for a workload that the policies refuse
-            put = PutWorkload(each.metadata, each.spec)
+        for record in records:  # no node may contact a registry for a workload that the policies refuse
+            put = PutWorkload(record.metadata, record.spec)
             await work_pool.compute(
                 namespace, partial(admitted, backend.state, put, actor, lambda: role, backend.store.now_ms)
             )
-        return Found(*await resolve_images(backend, namespace, [each.spec for each in records], fresh=True))
+        return Found(*await resolve_images(backend, namespace, [record.spec for record in records], fresh=True))
 
     async def pull(
         self, namespace: str, records: Sequence[WorkloadRecord], digests: Mapping[str, str]
     ) -> Mapping[str, str]:
-        return await pull_images(self._backend, namespace, {each.metadata.name: each.spec for each in records}, digests)
+        return await pull_images(
+            self._backend, namespace, {record.metadata.name: record.spec for record in records}, digests
+        )
 
     async def return_tags(self, namespace: str, records: Sequence[WorkloadRecord], digests: Mapping[str, str]) -> None:
         await self.pull(namespace, records, digests)
 
     async def refuse_erasure(self, records: Sequence[WorkloadRecord]) -> None:
-        for each in records:
-            await refuse_erasure(self._backend, RestartWorkload(each.metadata.namespace, each.metadata.name))
+        for record in records:
+            await refuse_erasure(self._backend, RestartWorkload(record.metadata.namespace, record.metadata.name))

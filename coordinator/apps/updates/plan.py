@@ -29,7 +29,7 @@ _UNAVAILABLE_POLL_MS: Final = 60_000  # the return of a volume marks no app
 
 
 class Question(NamedTuple):
-    """What the planner needs from the nodes. An answer is valid only for an equal question."""
+    """Describes what the planner needs from the nodes. An answer is valid only for an equal question."""
 
     revision: int  # of the app
     update_id: int = 0  # pull the images of this update
@@ -44,6 +44,7 @@ class Answer:
 
 
 def question_of(draft: Draft) -> Question | None:
+    """Returns what the nodes must do now, a pull for the running update or a scheduled check, or None."""
     stored, policy, deadlines = draft.stored, draft.policy, draft.deadlines
     if stored.running is not None:
         is_pulling = stored.running.phase is AppUpdatePhase.PULLING
@@ -56,13 +57,13 @@ def question_of(draft: Draft) -> Question | None:
 
 
 def just_abandoned(draft: Draft, now_ms: int) -> AppUpdate | None:
-    """The latest update, if it has just given up its new images."""
+    """Returns the latest update if it has just given up its new images, or else None."""
     update = draft.stored.running or next(reversed(draft.stored.updates), None)
     return update if update and update.phase in _ABANDONED and now_ms < update.phase_since_ms + _RECENT_MS else None
 
 
 def plan(draft: Draft, answer: Answer | None, *, leading_since_ms: int) -> None:
-    """`answer` is that to `question_of`; None while there is none."""
+    """Plans the app's next step in `draft`. `answer` is that to `question_of`; None while there is none."""
     if draft.stored.running is None:
         starting.blame_rolled_back(draft)
     if draft.stored.running is not None:
@@ -72,16 +73,16 @@ def plan(draft: Draft, answer: Answer | None, *, leading_since_ms: int) -> None:
         _scheduled(draft, answer)
     else:
         if not _is_counting(draft):
-            _count_from_now(draft)
+            _restart_schedule(draft)
         starting.forget_outdated(draft)
         if draft.stored.updates:
-            _prune(draft)
+            _prune_snapshots(draft)
 
 
-def _prune(draft: Draft) -> None:
-    for each in volumes.expired_snapshots(draft.state, draft.app):
-        draft.delete_snapshot(each.metadata.name)
-    if not all(is_available(draft.state, each) for each in volumes.written_volumes(draft.state, draft.app)):
+def _prune_snapshots(draft: Draft) -> None:
+    for snapshot in volumes.expired_snapshots(draft.state, draft.app):
+        draft.delete_snapshot(snapshot.metadata.name)
+    if not all(is_available(draft.state, volume) for volume in volumes.written_volumes(draft.state, draft.app)):
         draft.deadlines.passed(draft.deadlines.now_ms + _UNAVAILABLE_POLL_MS)
 
 
@@ -90,21 +91,22 @@ def _schedule_of(draft: Draft) -> str:
 
 
 def _is_counting(draft: Draft) -> bool:
-    """A new or changed schedule counts from now, so that it is not due at once."""
+    """Returns whether the stored schedule is current. A new or changed one counts from now, so it is not due at
+    once."""
     stored = draft.stored
     return stored.schedule == _schedule_of(draft) and stored.scheduled_until_ms <= draft.deadlines.now_ms + AHEAD_MS
 
 
-def _count_from_now(draft: Draft) -> None:
+def _restart_schedule(draft: Draft) -> None:
     schedule = _schedule_of(draft)
     until_ms = draft.deadlines.now_ms if schedule else 0
     draft.stored = replace(draft.stored, schedule=schedule, scheduled_until_ms=until_ms, obstacle="")
 
 
 def _scheduled(draft: Draft, answer: Answer) -> None:
-    """Several checks that were missed become one."""
+    """Records a scheduled check, and begins an update or reports why not. Several missed checks become one."""
     before = draft.stored.obstacle
-    _count_from_now(draft)
+    _restart_schedule(draft)
     if answer.digests or not answer.refusal:
         starting.record_check(draft, starting.Found(answer.digests, answer.problems))
     why = answer.refusal
@@ -116,13 +118,14 @@ def _scheduled(draft: Draft, answer: Answer) -> None:
 
 
 def _begin(draft: Draft, answer: Answer) -> str:
-    """Returns why it does not. An app's images are released together, so the schedule takes all or none."""
-    for each in draft.stored.available:
-        if each.after in draft.stored.failed_digests:
-            return f"the new {each.reference} has failed or was rolled back before"
-        if each.after == draft.app.current.images.get(each.reference):  # as after `rollout undo` of one workload
-            return f"a workload was given another {each.reference} by hand"
-    if problems := [each for each in answer.problems.items() if each[0] in draft.app.current.images]:
+    """Begins the scheduled update, or returns why not. An app's images are released together, so it takes all or
+    none."""
+    for image in draft.stored.available:
+        if image.after in draft.stored.failed_digests:
+            return f"the new {image.reference} has failed or was rolled back before"
+        if image.after == draft.app.current.images.get(image.reference):  # as after `rollout undo` of one workload
+            return f"a workload was given another {image.reference} by hand"
+    if problems := [problem for problem in answer.problems.items() if problem[0] in draft.app.current.images]:
         return "cannot check {}: {}".format(*min(problems))
     try:
         starting.begin(draft, actor=ACTOR, restore_data=draft.policy.restore_data)

@@ -43,7 +43,7 @@ class PreparationLoop(ReconcileLoop[State, WorkloadKey]):
             store,
             name="preparations",
             dirty=self._dirty,
-            all_keys=lambda state: sorted(key for key, each in state.workloads.items() if each.preparation),
+            all_keys=lambda state: sorted(key for key, record in state.workloads.items() if record.preparation),
             reconcile=self._plan,
             rng=rng,
             actor=ACTOR,
@@ -64,7 +64,7 @@ class PreparationLoop(ReconcileLoop[State, WorkloadKey]):
                 if record is not None and record.preparation is not None:
                     found.append(key)
             if self._waiting and change.kind in ("workload", "volumesnapshot"):
-                found += sorted(each for each in self._waiting if each[0] == change.namespace)
+                found += sorted(waiter for waiter in self._waiting if waiter[0] == change.namespace)
         return found
 
     def _plan(self, state: State, key: WorkloadKey, now_ms: int, _seed: int) -> Plan:
@@ -92,10 +92,12 @@ class PreparationLoop(ReconcileLoop[State, WorkloadKey]):
             self._pulls.pop(key).task.cancel()
 
     async def _pull(self, key: WorkloadKey, pull: _Pull) -> None:
-        """A failure stands until a retry has ended, so that the status does not flap."""
+        """Fetches the workload's images until that succeeds. A failure stands until a retry has ended, so that the
+        status does not flap."""
         now_s, delay_s, due_s = asyncio.get_running_loop().time, _RETRY_S, 0.0
 
         def tell(progress: str) -> None:
+            """Records the pull's progress, at most once per `_REPORT_S`."""
             nonlocal due_s
             if now_s() >= due_s:
                 pull.progress, due_s = progress, now_s() + _REPORT_S

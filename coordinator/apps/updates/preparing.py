@@ -37,7 +37,7 @@ _CAUSE_MIN: Final = 200  # characters
 
 
 class Preparing:
-    """One step of one workload. `index` is the log index of `state`."""
+    """Plans one step of one workload's preparation. `index` is the log index of `state`."""
 
     def __init__(self, state: State, record: WorkloadRecord, *, index: int, deadlines: Deadlines) -> None:
         assert record.preparation is not None
@@ -51,15 +51,18 @@ class Preparing:
 
     @property
     def needs_images(self) -> bool:
-        """Whether `plan` needs the answer of the nodes. If nothing runs, the new replicas pull for themselves."""
+        """Returns whether `plan` needs the answer of the nodes. If nothing runs, the new replicas pull for
+        themselves."""
         return self._guards and self._obstacle is None
 
     @property
     def needs_comparison(self) -> bool:
-        """Whether `plan` needs to know which uploaded files would be replaced."""
+        """Returns whether `plan` needs to know which uploaded files would be replaced."""
         return self._stored.step == WAITING and bool(preparation.uploads_at_stake(self._state, self._record))
 
     def plan(self, fetched: Fetched | None, *, progress: str = "") -> list[Command]:
+        """Returns the commands of the preparation's next step. `fetched` is the nodes' answer, or None while there is
+        none."""
         if self._stored.step != WAITING and (away := self._absent_node()):
             return self._change(reason="", message=f"waits for node {away}, which is unreachable")
         if self._stored.step == PULLING:
@@ -74,6 +77,8 @@ class Preparing:
         return [*step.commands, *self._after(step)]
 
     def _compared(self, fetched: Fetched | None) -> list[Command]:
+        """Plans the step after the comparison of uploaded files: snapshots if any would be replaced, or else the
+        rollout."""
         if fetched is None:
             return []
         if fetched.unanswered:
@@ -83,6 +88,8 @@ class Preparing:
         return self._change(step=SNAPSHOTTING, since_ms=self._deadlines.now_ms, message="", volumes=fetched.replaced)
 
     def _after(self, step: Step) -> list[Command]:
+        """Plans what follows a step of the snapshots: waiting, the rollout, or the failure of a commit that lacks
+        one."""
         if step.waiting:  # a failure stands during the next attempt, or the revision would never get its verdict
             return [] if self._stored.reason else self._change(message=step.waiting)
         if not step.missed or self._app is None or not _is_unattended(self._app, self._record):
@@ -93,6 +100,7 @@ class Preparing:
         return self._fail(Obstacle(NO_SNAPSHOT, step.warning[: max(_CAUSE_MIN, TEXT_MAX - len(remedy))] + remedy))
 
     def _pulling(self, fetched: Fetched | None, progress: str) -> list[Command]:
+        """Plans the step Pulling: reports its progress or failure, or moves on once the nodes have the images."""
         if self._obstacle is not None:
             is_certain = self._deadlines.passed(self._deadlines.since(self._stored.since_ms) + _GRACE_MS)
             return self._fail(self._obstacle) if is_certain else self._change(message=self._obstacle.message)
@@ -113,51 +121,63 @@ class Preparing:
         )
 
     def _has_other_images(self, fetched: Fetched) -> bool:
-        """Only the nodes know whether a tag has moved, or was imported again."""
+        """Returns whether the new generation has other images than those that run. Only the nodes know whether a tag
+        has moved, or was imported again."""
         record, new = self._record, self._record.history[-1]
         if preparation.has_other_images(revision_of(record, self._stored.previous), new):
             return True
         replicas = preparation.live_replicas(self._state, record)
-        running = {each.image_digest for replica in replicas for each in replica.status.containers} - {""}
+        running = {container.image_digest for replica in replicas for container in replica.status.containers} - {""}
         return not fetched.digests <= running if running and fetched.digests else bool(preparation.moving_tags(new))
 
     def _absent_node(self) -> str:
-        """A node that the workload cannot do without. Its replica must not be told to stop when it returns."""
+        """Returns an unreachable node that the workload cannot do without, or "". Its replica must not be told to stop
+        when it returns."""
         state, record = self._state, self._record
         names = (name for _, name in claims(record.metadata.name, record.spec, None))
         held = (state.table(PersistentVolume).get((self._namespace, name)) for name in names)
-        nodes = [each.status.node_id for each in held if each and each.status.phase is VolumePhase.READY]
+        nodes = [volume.status.node_id for volume in held if volume and volume.status.phase is VolumePhase.READY]
         if self._obstacle is not None and self._obstacle.reason == UNPLACEABLE:
-            nodes += [each.node_id for each in preparation.live_replicas(state, record)]
-        return next((each for each in nodes if not state.is_ready(each)), "")
+            nodes += [replica.node_id for replica in preparation.live_replicas(state, record)]
+        return next((node for node in nodes if not state.is_ready(node)), "")
 
     def _group(self) -> list[WorkloadRecord]:
-        """The workloads whose data a new image can change, as a migration changes that of its database."""
+        """Returns the workloads of the same app or Compose project, whose data a new image can change, as by a
+        migration."""
         if self._app is not None:
             return workloads_of(self._state, self._app.metadata)
         if (project := self._record.metadata.labels.get(COMPOSE_PROJECT)) is None:
             return [self._record]
         keys = sorted(key for key in self._state.workloads if key[0] == self._namespace)
         records = (self._state.workloads[key] for key in keys)
-        return [each for each in records if each.metadata.labels.get(COMPOSE_PROJECT) == project and not each.deleting]
+        return [
+            record
+            for record in records
+            if record.metadata.labels.get(COMPOSE_PROJECT) == project and not record.deleting
+        ]
 
     def _siblings(self, group: list[WorkloadRecord]) -> list[tuple[str, Preparation]]:
-        others = ((each.metadata.name, each.preparation) for each in group if each is not self._record)
-        return [(name, each) for name, each in others if each is not None and each.id == self._stored.id]
+        """Returns the name and preparation of each other workload that is part of the same preparation."""
+        others = ((record.metadata.name, record.preparation) for record in group if record is not self._record)
+        return [(name, other) for name, other in others if other is not None and other.id == self._stored.id]
 
     def _fail(self, obstacle: Obstacle) -> list[Command]:
         return self._change(reason=obstacle.reason[:63], message=obstacle.message[:TEXT_MAX])
 
     def _change(self, **fields: object) -> list[Command]:
+        """Returns the command that sets these fields of the preparation, or none if that changes nothing."""
         after = replace(self._stored, **fields)
         return [] if after == self._stored else [self._advance(after)]
 
     def _advance(self, after: Preparation | None, warning: str = "") -> AdvancePreparation:
+        """Returns the command that replaces the preparation with `after`. None ends it, and so starts the rollout."""
         name, generation = self._record.metadata.name, self._record.generation
         return AdvancePreparation(self._namespace, name, generation, self._stored, after, warning[:TEXT_MAX])
 
 
 def _is_unattended(app: App, record: WorkloadRecord) -> bool:
-    """Whether a commit made the newest generation, and no user has deployed the app since."""
+    """Returns whether a commit made the newest generation, and no user has deployed the app since."""
     made_at_ms = record.history[-1].created_at_ms
-    return app.current.unattended and any(each.unattended and each.created_at_ms == made_at_ms for each in app.history)
+    return app.current.unattended and any(
+        revision.unattended and revision.created_at_ms == made_at_ms for revision in app.history
+    )

@@ -29,14 +29,14 @@ _ANSWER_S: Final = 30.0
 
 
 async def ask_nodes(backend: Backend, state: State, record: WorkloadRecord, tell: Callable[[str], None]) -> Fetched:
-    """The answer that the present step of the workload's preparation needs."""
+    """Has the nodes pull the workload's images, or compare its uploaded files, as its preparation's step needs."""
     if record.preparation is not None and record.preparation.step == WAITING:
         return await _compare(backend.hub, Envelope.of(backend.keyring), state, record)
     return await fetch_images(backend.hub, state, record, tell)
 
 
 async def _compare(hub: SessionHub, envelope: Envelope, state: State, record: WorkloadRecord) -> Fetched:
-    """A volume counts as affected if its node cannot tell."""
+    """Asks the nodes in which volumes an uploaded file would be replaced. A volume counts if its node cannot tell."""
     replaced, lookup = [], partial(stored_files, state, envelope, record.metadata.namespace)
     for upload in uploads_at_stake(state, record):
         volume = upload.volume
@@ -51,5 +51,6 @@ async def _compare(hub: SessionHub, envelope: Envelope, state: State, record: Wo
                     unanswered=f"waits to compare the files of volume {volume.metadata.name}: {error.message}"
                 )
             is_affected = True
-        replaced += [volume.metadata.name] * is_affected
+        if is_affected:
+            replaced.append(volume.metadata.name)
     return Fetched(replaced=tuple(replaced))

@@ -28,7 +28,7 @@ async def require_restorable(backend: Backend, namespace: str, volumes: Sequence
     await require_readable(backend, namespace, (volume.before for volume in volumes))
     trials = {}
     try:
-        for name in (each.name for each in volumes if not capture_obstacle(backend.state, namespace, each.name)):
+        for name in (volume.name for volume in volumes if not capture_obstacle(backend.state, namespace, volume.name)):
             trials[name] = metadata = free_name((), (namespace, name), derived_id("restore-trial"))
             await backend.write(PutVolumeSnapshot(metadata, VolumeSnapshotSpec(name)), suffix=f"/trial/{name}")
         await _await_trials(backend, namespace, {name: metadata.name for name, metadata in trials.items()}, volumes)
@@ -41,14 +41,15 @@ async def require_restorable(backend: Backend, namespace: str, volumes: Sequence
 async def _await_trials(
     backend: Backend, namespace: str, trials: dict[str, str], volumes: Sequence[AppUpdateVolume]
 ) -> None:
-    """`trials` has the name of a snapshot for each volume."""
+    """Waits for the trial snapshots, and raises FailedPrecondition if one fails or is stuck. `trials` has the name of a
+    snapshot for each volume."""
     stuck_s = dict.fromkeys(trials, 0.0)
     for _ in range(int(_TRIAL_S / _POLL_S)):
         for volume in list(stuck_s):
             has_ended, error = _outcome(backend.state, namespace, volume, trials[volume])
             stuck_s[volume] = stuck_s[volume] + _POLL_S if error else 0
             if error and (has_ended or stuck_s[volume] >= _STUCK_S):
-                before = next(each.before for each in volumes if each.name == volume)
+                before = next(held.before for held in volumes if held.name == volume)
                 raise FailedPrecondition(
                     f"the data of volume {volume} cannot be kept as a snapshot, so nothing was changed: {error}",
                     reason="RestoreImpossible",
@@ -68,5 +69,7 @@ def _outcome(state: State, namespace: str, volume: str, name: str) -> tuple[bool
         return True, ""
     if trial.status.phase is SnapshotPhase.FAILED:
         return True, "" if trial.status.reason in ONLY_WHILE_RUNNING else trial.status.message
-    running = (each.status.progress for each in snapshots_of(state, namespace, volume))  # it may wait for another
-    return False, next((each.message for each in running if each and each.message), "")
+    running = (
+        snapshot.status.progress for snapshot in snapshots_of(state, namespace, volume)
+    )  # it may wait for another
+    return False, next((progress.message for progress in running if progress and progress.message), "")

@@ -41,6 +41,7 @@ _RETRY_MS_MAX: Final = 600_000
 
 
 def revert(draft: Draft, cause: str) -> None:
+    """Switches the app back to its old images, and stops it first if the update protects volumes."""
     update = draft.update
     draft.switch(new=False, cause=f"rollback of update {update.undoes or update.number}")
     if update.volumes:
@@ -53,7 +54,7 @@ def revert(draft: Draft, cause: str) -> None:
 
 
 def restore(draft: Draft) -> None:
-    """A step of the phases Reverting and Restoring."""
+    """Plans a step of the phases Reverting and Restoring: stops the app, restores its volumes, and starts it."""
     draft.stop()  # also a workload that was added or started meanwhile
     if draft.commands:
         return
@@ -71,42 +72,43 @@ def restore(draft: Draft) -> None:
 
 
 def _note_restored(draft: Draft) -> None:
-    for each in draft.update.volumes:
-        fill = volume.status.fill if (volume := draft.volume(each.name)) else None
-        if fill is not None and fill.snapshot == each.before and fill.id > draft.update.id and fill.snapshot_id:
-            if fill.damaged_files and not each.restored:
-                draft.change(cause=f"volume {each.name}: {damage_of(fill)}; {draft.update.cause}"[:TEXT_MAX])
-            draft.change_volume(each.name, restored=True)
+    """Marks each volume of the update as restored once it has been filled from its earlier snapshot."""
+    for held in draft.update.volumes:
+        fill = volume.status.fill if (volume := draft.volume(held.name)) else None
+        if fill is not None and fill.snapshot == held.before and fill.id > draft.update.id and fill.snapshot_id:
+            if fill.damaged_files and not held.restored:
+                draft.change(cause=f"volume {held.name}: {damage_of(fill)}; {draft.update.cause}"[:TEXT_MAX])
+            draft.change_volume(held.name, restored=True)
 
 
 def _restore_volumes(draft: Draft) -> str:
-    """Returns what it waits for; empty when all volumes have their old data."""
+    """Plans the next step in restoring the volumes. Returns what it waits for; empty when all have their old data."""
     _note_restored(draft)
     left = []
-    for each in (each for each in draft.update.volumes if not each.restored):
-        volume = draft.volume(each.name)
-        if volume is None or draft.snapshot(each.before) is None:
-            return f"volume {each.name} or its snapshot {each.before} was deleted"
+    for held in (held for held in draft.update.volumes if not held.restored):
+        volume = draft.volume(held.name)
+        if volume is None or draft.snapshot(held.before) is None:
+            return f"volume {held.name} or its snapshot {held.before} was deleted"
         if undecided(volume) is not None:
-            return f"restores volume {each.name}"
-        if why := volumes.sharing(draft.state, draft.app, each.name):
+            return f"restores volume {held.name}"
+        if why := volumes.sharing(draft.state, draft.app, held.name):
             return why
         if users := holders(draft.state, volume):
-            return f"{users[0].id} still uses volume {each.name}"
-        left.append((each, volume))
+            return f"{users[0].id} still uses volume {held.name}"
+        left.append((held, volume))
     for _, volume in left:
         last = volume.status.transfer
         failed = last is not None and last.id > draft.update.id and last.phase is TransferPhase.FAILED
         if last is not None and failed and not _may_retry(draft, last.phase_since_ms):
             return f"the restore of volume {volume.metadata.name} failed, and is retried: {last.message}"
-    if waiting := [why for each, volume in left if (why := _keep(draft, each, volume))]:
+    if waiting := [why for held, volume in left if (why := _keep(draft, held, volume))]:
         return waiting[0]
-    for each, volume in left[:1]:  # one at a time, because each needs its size a second time
-        command = starts.restore(draft.state, volume, each.before)
+    for held, volume in left[:1]:  # one at a time, because each needs its size a second time
+        command = starts.restore(draft.state, volume, held.before)
         if command.obstacle:
-            return f"volume {each.name} cannot be restored yet: {command.obstacle}"
+            return f"volume {held.name} cannot be restored yet: {command.obstacle}"
         draft.commands.append(command)
-        return f"restores volume {each.name}"
+        return f"restores volume {held.name}"
     return ""
 
 
@@ -116,7 +118,7 @@ def _may_retry(draft: Draft, failed_at_ms: int) -> bool:
 
 
 def _keep(draft: Draft, held: AppUpdateVolume, volume: PersistentVolume) -> str:
-    """Returns what it waits for; empty if a snapshot has all that the volume has."""
+    """Saves the volume's present data in a snapshot. Returns what it waits for; empty once a snapshot has all of it."""
     snapshot, waiting = draft.snapshot(held.kept), f"keeps the present data of volume {held.name} as a snapshot"
     if volume.status.phase is VolumePhase.LOST:
         if snapshot is not None and snapshot.status.phase is not SnapshotPhase.READY:
@@ -166,9 +168,14 @@ def _verify(draft: Draft, kept: VolumeSnapshot) -> str | None:
 
 
 def recover(draft: Draft, leading_since_ms: int) -> None:
-    active = {name for name, each in draft.records.items() if is_asleep(each) or not each.stopped_by}
+    """Judges the app after its return, and ends the update as rolled back if it is healthy, or else as failed."""
+    active = {name for name, record in draft.records.items() if is_asleep(record) or not record.stopped_by}
     healthy_before = (health.RUNNING, health.COMPLETED, health.AVAILABLE)
-    watched = [each for each in draft.update.workloads if each.condition in healthy_before and each.name in active]
+    watched = [
+        workload
+        for workload in draft.update.workloads
+        if workload.condition in healthy_before and workload.name in active
+    ]
     healthy, failure = judge(draft, watched, leading_since_ms=leading_since_ms)
     if failure is not None:
         why = f"workload {failure.workload}: {failure.message}"[:TEXT_MAX]
@@ -184,15 +191,15 @@ def abandon(draft: Draft, why: str) -> None:
     if update.phase is Phase.VERIFYING:
         draft.end(Phase.FAILED, f"update {update.number} was not verified, and the app keeps its new images: {why}")
         return
-    is_unfinished = update.restore_data and not all(each.restored for each in update.volumes)
+    is_unfinished = update.restore_data and not all(held.restored for held in update.volumes)
     has_earlier_revision = not update.restores or draft.app.current.created_at_ms >= update.started_at_ms
-    is_mixed = is_unfinished and (has_earlier_revision or any(each.restored for each in update.volumes))
+    is_mixed = is_unfinished and (has_earlier_revision or any(held.restored for held in update.volumes))
     if is_mixed:
         draft.stop(USER)
     if is_unfinished:
-        for each in update.volumes:
-            if (volume := draft.volume(each.name)) and (it := undecided(volume)) and it.snapshot == each.before:
-                step = AdvanceVolumeTransfer(draft.namespace, each.name, it.id, it.phase, TransferStep.FAIL, "", why)
+        for held in update.volumes:
+            if (volume := draft.volume(held.name)) and (it := undecided(volume)) and it.snapshot == held.before:
+                step = AdvanceVolumeTransfer(draft.namespace, held.name, it.id, it.phase, TransferStep.FAIL, "", why)
                 draft.commands.append(step)
     draft.start()
     rest = "it stays stopped" if is_mixed else "its health was not checked"
@@ -200,9 +207,10 @@ def abandon(draft: Draft, why: str) -> None:
 
 
 def _summary(draft: Draft) -> str:
+    """Describes why the app has returned, and which images and data it has now."""
     update = draft.update
-    restored = [each.name for each in update.volumes if each.restored]
-    outside = volumes.unprotected(draft.state, draft.app, (each.name for each in update.volumes))
+    restored = [held.name for held in update.volumes if held.restored]
+    outside = volumes.unprotected(draft.state, draft.app, (held.name for held in update.volumes))
     data = " on the data that the new ones left" if update.volumes or outside else ""
     if restored and outside:
         data = f", and only volume {', '.join(restored)} was restored"
@@ -211,7 +219,7 @@ def _summary(draft: Draft) -> str:
     if outside and update.restore_data:
         data += f"; not restored, because no snapshot has it: {', '.join(outside)[:TEXT_MAX]}"
     if update.restores:
-        left = f"; not restored: {', '.join(outside + [each.name for each in update.volumes if not each.restored])}"
+        left = f"; not restored: {', '.join(outside + [held.name for held in update.volumes if not held.restored])}"
         is_whole = not outside and len(restored) == len(update.volumes)
         return update.cause + ("; the app has its data" if is_whole else left[:TEXT_MAX])
     lead = update.cause if update.was_asked_to_return else f"update {update.number} failed ({update.cause})"

@@ -39,6 +39,8 @@ SKIP: Final = "cloudless.dev/snapshot-before-change"  # an annotation of a volum
 
 @dataclass(slots=True)
 class Step:
+    """Holds the commands of one snapshot step, what it waits for, and the volumes that get no snapshot."""
+
     new: str  # "image" or "files"
     commands: list[Command] = field(default_factory=list)
     waiting: str = ""  # empty: the rollout may begin
@@ -54,25 +56,30 @@ class Step:
 
 
 class RevisionSnapshots:
-    """For the preparation of `record`. The volumes are those that its `group` can write."""
+    """Plans the snapshots for the preparation of `record`. The volumes are those that its `group` can write."""
 
     def __init__(self, state: State, record: WorkloadRecord, group: Sequence[WorkloadRecord], app: App | None) -> None:
         assert record.preparation is not None
         self._state, self._record, self._preparation, self._app = state, record, record.preparation, app or App()
         self._namespace, self._policy = record.metadata.namespace, volumes.policy_of(self._app)
         wanted = [
-            each
-            for each in volumes.written_by(state, self._namespace, group)
-            if each.status.phase is VolumePhase.READY
-            if not self._preparation.volumes or each.metadata.name in self._preparation.volumes
-            if each.metadata.name not in self._policy.exclude_volumes and each.metadata.annotations.get(SKIP) != "false"
+            volume
+            for volume in volumes.written_by(state, self._namespace, group)
+            if volume.status.phase is VolumePhase.READY
+            if not self._preparation.volumes or volume.metadata.name in self._preparation.volumes
+            if volume.metadata.name not in self._policy.exclude_volumes
+            and volume.metadata.annotations.get(SKIP) != "false"
         ]
         # The first snapshot of a library can take days, so an update only adds to those that it has.
-        self.volumes = [e for e in wanted if not is_external(e.spec) or any(map(is_usable, own_snapshots(state, e)))]
-        paths = (each.host_path for user in group for each in writable(user.spec).volumes if each.host_path)
-        self.uncovered = [volumes.described(each) for each in wanted if each not in self.volumes]
+        self.volumes = [
+            volume
+            for volume in wanted
+            if not is_external(volume.spec) or any(map(is_usable, own_snapshots(state, volume)))
+        ]
+        paths = (volume.host_path for user in group for volume in writable(user.spec).volumes if volume.host_path)
+        self.uncovered = [volumes.described(volume) for volume in wanted if volume not in self.volumes]
         if not self._preparation.volumes:
-            self.uncovered += sorted({f"host path {each.path}" for each in paths if each.type.startswith("Directory")})
+            self.uncovered += sorted({f"host path {path.path}" for path in paths if path.type.startswith("Directory")})
 
     def plan(self, index: int, deadlines: Deadlines) -> Step:
         step = Step("files" if self._preparation.volumes else "image", uncovered=self.uncovered)
@@ -92,14 +99,15 @@ class RevisionSnapshots:
             else:
                 step.waiting = step.waiting or f"takes a snapshot of volume {name}"
         if not step.waiting:
-            expired = (each for volume in self.volumes for each in self._expired(volume))
-            step.commands += [DeleteVolumeSnapshot(self._namespace, each.metadata.name) for each in expired]
+            expired = (old for volume in self.volumes for old in self._expired(volume))
+            step.commands += [DeleteVolumeSnapshot(self._namespace, old.metadata.name) for old in expired]
         return step
 
     def _attempt(
         self, volume: PersistentVolume, deadlines: Deadlines
     ) -> tuple[PutVolumeSnapshot, VolumeSnapshot | None]:
-        """The current one, with its snapshot if it has begun. Only an attempt that fails soon is repeated."""
+        """Returns the current snapshot request, with its snapshot if it has begun. Only one that fails soon is
+        repeated."""
         snapshots, put = self._state.table(VolumeSnapshot), self._request(volume)
         snapshot = snapshots.get((self._namespace, put.metadata.name))
         for suffix in _RETRIES:
@@ -113,7 +121,8 @@ class RevisionSnapshots:
         return put, snapshot
 
     def _request(self, volume: PersistentVolume, suffix: str = "") -> PutVolumeSnapshot:
-        """The workloads of one revision arrive at the same name, and so share the snapshot."""
+        """Returns the command for the volume's snapshot. The workloads of one revision get the same name, and so share
+        it."""
         app, name = self._app, volume.metadata.name
         if self._preparation.volumes:
             metadata = free_name((), (self._namespace, name), f"before-upload-{self._preparation.id}{suffix}")
@@ -125,12 +134,15 @@ class RevisionSnapshots:
             labels[volumes.BEFORE_REVISION] = str(app.current.number)
             outcome = app.history[-2].outcome if app.history[:-1] else ""
             has_failed = outcome != HEALTHY and (has_failed or (outgoing is None and outcome == FAILED))
-        has_failed |= outgoing is None and not app.history[:-1] and any(each.failed for each in volume.status.left_by)
+        has_failed |= (
+            outgoing is None and not app.history[:-1] and any(version.failed for version in volume.status.left_by)
+        )
         labels[volumes.PURPOSE] = volumes.INTERIM if has_failed else volumes.REVISION
         metadata = free_name((), (self._namespace, name), f"before-{self._preparation.id}{suffix}")
         return PutVolumeSnapshot(replace(metadata, labels=labels), VolumeSnapshotSpec(name))
 
     def _failure(self, snapshot: VolumeSnapshot, deadlines: Deadlines) -> str:
+        """Returns why the snapshot has failed, is stuck or is overdue, or ""."""
         if snapshot.status.phase is SnapshotPhase.FAILED:
             return snapshot.status.message
         progress = snapshot.status.progress
@@ -141,43 +153,63 @@ class RevisionSnapshots:
         return f"it took longer than {format_duration(timeout_ms)}" if is_late else ""
 
     def _give_up(self, snapshot: VolumeSnapshot, why: str) -> list[Command]:
-        """If it went on, it would hold what the new image writes."""
+        """Returns the command that fails or deletes an unfinished snapshot, which would hold what the new image
+        writes."""
         if snapshot.status.phase is SnapshotPhase.CAPTURING:
             return [FailVolumeSnapshot(self._namespace, snapshot.metadata.name, snapshot.status.id, why)]
         return [DeleteVolumeSnapshot(self._namespace, snapshot.metadata.name)]
 
     def _expired(self, volume: PersistentVolume) -> Iterator[VolumeSnapshot]:
-        """A failed snapshot stays until the next revision, or a sibling would ask for it again."""
+        """Yields the volume's expired snapshots. A failed one stays until the next revision, or a sibling would ask for
+        it again."""
         own = {self._request(volume, suffix).metadata.name for suffix in ("", *_RETRIES)}
         if self._preparation.volumes:
             taken = [
-                e for e in own_snapshots(self._state, volume) if e.metadata.labels.get(BEFORE_UPLOAD) == _REPLACEMENT
+                snapshot
+                for snapshot in own_snapshots(self._state, volume)
+                if snapshot.metadata.labels.get(BEFORE_UPLOAD) == _REPLACEMENT
             ]
             yield from _beyond(taken, UPLOAD_SNAPSHOTS_KEPT, own)
             return
         named = snapshots_of(self._state, self._namespace, volume.metadata.name)
-        former = (each for each in named if each.status.id and each.status.volume_created_at_ms != volume.created_at_ms)
+        former = (
+            snapshot
+            for snapshot in named
+            if snapshot.status.id and snapshot.status.volume_created_at_ms != volume.created_at_ms
+        )
         # Of deleted volumes with this name, the newest stay: they may be the only copies.
-        yield from [each for each in former if _purpose(each) in (volumes.REVISION, volumes.INTERIM)][: -KEEP - 1]
+        yield from [snapshot for snapshot in former if _purpose(snapshot) in (volumes.REVISION, volumes.INTERIM)][
+            : -KEEP - 1
+        ]
         for purpose, keep in ((volumes.REVISION, self._policy.keep or KEEP), (volumes.INTERIM, 1)):
-            taken = [each for each in own_snapshots(self._state, volume) if _purpose(each) == purpose]
+            taken = [snapshot for snapshot in own_snapshots(self._state, volume) if _purpose(snapshot) == purpose]
             yield from _beyond(taken, keep, own)
 
 
 def _beyond(taken: Sequence[VolumeSnapshot], keep: int, own: Collection[str]) -> Iterator[VolumeSnapshot]:
-    yield from [each for each in taken if is_usable(each)][:-keep]
-    yield from (each for each in taken if each.status.phase is SnapshotPhase.FAILED and each.metadata.name not in own)
+    """Yields the usable snapshots apart from the newest `keep`, and the failed ones that are not in `own`."""
+    yield from [snapshot for snapshot in taken if is_usable(snapshot)][:-keep]
+    yield from (
+        snapshot
+        for snapshot in taken
+        if snapshot.status.phase is SnapshotPhase.FAILED and snapshot.metadata.name not in own
+    )
 
 
 def taken_before(state: State, app: App, number: int, volume: PersistentVolume) -> VolumeSnapshot | None:
-    """The snapshot of the volume's data from before a revision of the app, unless a failed version had left it."""
+    """Returns the snapshot of the volume's data from before a revision of the app, unless a failed version had left
+    it."""
     wanted = {
         volumes.OF_APP: app.metadata.name,
         volumes.BEFORE_REVISION: str(number),
         volumes.PURPOSE: volumes.REVISION,
     }
-    found = (each for each in own_snapshots(state, volume) if wanted.items() <= each.metadata.labels.items())
-    return next((each for each in found if is_usable(each) and each.created_at_ms >= app.created_at_ms), None)
+    found = (
+        snapshot for snapshot in own_snapshots(state, volume) if wanted.items() <= snapshot.metadata.labels.items()
+    )
+    return next(
+        (snapshot for snapshot in found if is_usable(snapshot) and snapshot.created_at_ms >= app.created_at_ms), None
+    )
 
 
 def _purpose(snapshot: VolumeSnapshot) -> str:

@@ -44,19 +44,20 @@ class UpdateImpossible(FailedPrecondition):
 
 
 class Found(NamedTuple):
-    """The registries' digests, and why the others are unknown; by reference."""
+    """Holds the registries' digests, and why the others are unknown; by reference."""
 
     digests: Mapping[str, str]
     problems: Mapping[str, str]
 
 
 def members(draft: Draft) -> list[WorkloadRecord]:
-    """The workloads whose images an update changes. Orphans keep theirs."""
-    names = (each.name for each in draft.app.current.members if each.kind == "Workload")
+    """Returns the workloads whose images an update changes. Orphans keep theirs."""
+    names = (member.name for member in draft.app.current.members if member.kind == "Workload")
     return [draft.records[name] for name in names if name in draft.records]
 
 
 def record_check(draft: Draft, found: Found) -> None:
+    """Records which tags have new images and which could not be checked, and emits an event for new ones."""
     available, unchecked = dict[str, AppImageChange](), dict(found.problems)
     for record in members(draft):
         for tag in (tag for tag in pinnable_tags(record.spec) if tag in found.digests):
@@ -64,9 +65,9 @@ def record_check(draft: Draft, found: Found) -> None:
                 unchecked[tag] = "no node has reported the digest that it runs, so an update could not be undone"
             elif known != found.digests[tag]:
                 available[tag] = AppImageChange(tag, known, found.digests[tag])
-    changes = tuple(each for tag, each in sorted(available.items()) if tag not in unchecked)
-    if news := [each for each in changes if each not in draft.stored.available]:
-        draft.emit("update_available", f"new images: {_named(news)}")
+    changes = tuple(change for tag, change in sorted(available.items()) if tag not in unchecked)
+    if news := [change for change in changes if change not in draft.stored.available]:
+        draft.emit("update_available", f"new images: {_list_references(news)}")
     unchecked = {tag: why[:TEXT_MAX] for tag, why in sorted(unchecked.items())}
     draft.stored = replace(
         draft.stored, checked_at_ms=draft.deadlines.now_ms, available=changes, unchecked=unchecked, obstacle=""
@@ -74,15 +75,15 @@ def record_check(draft: Draft, found: Found) -> None:
 
 
 def forget_outdated(draft: Draft) -> None:
-    """An image is no longer available once an apply has changed the one that it would replace."""
+    """Drops each available image whose predecessor no workload runs any longer, as after an apply."""
     used = {pair for record in members(draft) for pair in digests_of(record).items()}
-    available = tuple(each for each in draft.stored.available if (each.reference, each.before) in used)
+    available = tuple(image for image in draft.stored.available if (image.reference, image.before) in used)
     if available != draft.stored.available:
         draft.stored = replace(draft.stored, available=available, obstacle="")
 
 
 def blame_rolled_back(draft: Draft) -> None:
-    """The schedule must not bring back the images that a user has just left with `app rollback`."""
+    """Records the images that a user has just left with `app rollback` as failed, so that the schedule avoids them."""
     *earlier, current = draft.app.history or (draft.app.current,)
     if earlier and (current.returns_to or current.cause.startswith(ROLLBACK)):  # before log schema 18, only the cause
         left = [
@@ -92,8 +93,8 @@ def blame_rolled_back(draft: Draft) -> None:
 
 
 def interrupted(draft: Draft, found: Found) -> list[WorkloadRecord]:
-    """The workloads whose replicas an update to these digests would end."""
-    changing = [each for each in members(draft) if images_differ(digests_of(each), found.digests)]
+    """Returns the workloads whose replicas an update to these digests would end."""
+    changing = [record for record in members(draft) if images_differ(digests_of(record), found.digests)]
     return list(draft.records.values()) if changing and volumes.protected_volumes(draft.state, draft.app) else changing
 
 
@@ -102,22 +103,22 @@ def begin(draft: Draft, *, actor: str, restore_data: bool) -> None:
     require_no_update(draft.app)
     changing = members(draft)
     # Nothing would show whether the new image of a stopped workload works.
-    in_use = {tag for each in changing if is_asleep(each) or not each.stopped_by for tag in digests_of(each)}
-    images = tuple(each for each in draft.stored.available if each.reference in in_use)
+    in_use = {tag for record in changing if is_asleep(record) or not record.stopped_by for tag in digests_of(record)}
+    images = tuple(image for image in draft.stored.available if image.reference in in_use)
     if not images:
-        what = f"the workloads that use {_named(draft.stored.available)} are stopped"
+        what = f"the workloads that use {_list_references(draft.stored.available)} are stopped"
         raise _impossible(draft, what, "start them first")
-    if paused := [each.metadata.name for each in changing if each.rollout and each.rollout.paused]:
+    if paused := [record.metadata.name for record in changing if record.rollout and record.rollout.paused]:
         what = f"the rollout of workload {paused[0]} is paused"
         raise _impossible(draft, what, f"cloudlessctl rollout resume workload/{paused[0]}")
-    new = {each.reference: each.after for each in images}
+    new = {image.reference: image.after for image in images}
     workloads = tuple(
         AppUpdateWorkload(
-            each.metadata.name,
-            health.condition_of(draft.state, each, changing),
-            {tag: digest for tag, digest in digests_of(each).items() if new.get(tag, digest) != digest},
+            record.metadata.name,
+            health.condition_of(draft.state, record, changing),
+            {tag: digest for tag, digest in digests_of(record).items() if new.get(tag, digest) != digest},
         )
-        for each in changing
+        for record in changing
     )
     update = AppUpdate(phase=AppUpdatePhase.PULLING, actor=actor, restore_data=restore_data, images=images)
     if versions.schema_of_all(draft.state) >= OUTCOMES_SCHEMA:
@@ -126,28 +127,29 @@ def begin(draft: Draft, *, actor: str, restore_data: bool) -> None:
     protected = volumes_to_protect(draft, restore_data=restore_data)
     require_restartable(draft, new)
     draft.add(replace(update, workloads=workloads, volumes=protected))
-    draft.emit("update_started", f"update {draft.update.number}: new images for {_named(images)}")
+    draft.emit("update_started", f"update {draft.update.number}: new images for {_list_references(images)}")
 
 
 def require_restartable(draft: Draft, digests: Mapping[str, str]) -> None:
     """Passes an update to the planner. Raises FailedPrecondition (UpdateImpossible) if it would end a replica whose
     successor is known not to start, because the old image would then not start either."""
     state, now_ms = draft.state, draft.deadlines.now_ms
-    ending = [each for each in interrupted(draft, Found(digests, {})) if running_generation(state, each)]
-    intent = Intent(restarted=[("Workload", draft.namespace, each.metadata.name) for each in ending])
+    ending = [record for record in interrupted(draft, Found(digests, {})) if running_generation(state, record)]
+    intent = Intent(restarted=[("Workload", draft.namespace, record.metadata.name) for record in ending])
     if (error := refusal(planner.plan(Change(StoredState(state), {}, intent, now_ms)))) is not None:
         raise _impossible(draft, error.message, error.remedy)
     is_stopped = bool(volumes.protected_volumes(state, draft.app))
-    for each in (each for each in ending if is_stopped or stops_first(each.spec)):
-        if (obstacle := start_obstacle(state, each, now_ms=now_ms)) is not None:
-            name = each.metadata.name
+    for record in (record for record in ending if is_stopped or stops_first(record.spec)):
+        if (obstacle := start_obstacle(state, record, now_ms=now_ms)) is not None:
+            name = record.metadata.name
             raise _impossible(draft, f"workload {name} could not start again: {obstacle.message}", "correct that first")
 
 
 def volumes_to_protect(draft: Draft, *, restore_data: bool) -> tuple[AppUpdateVolume, ...]:
-    """Raises FailedPrecondition (UpdateImpossible) unless each can get a snapshot and, if asked, be restored."""
+    """Returns the volumes that an update takes snapshots of. Raises FailedPrecondition (UpdateImpossible) unless each
+    can get a snapshot and, if asked, be restored."""
     state, app = draft.state, draft.app
-    written = [each.metadata.name for each in volumes.written_volumes(state, app)]
+    written = [volume.metadata.name for volume in volumes.written_volumes(state, app)]
     if unknown := [name for name in draft.policy.exclude_volumes if draft.volume(name) is None]:
         what = f"its settings exclude volume {unknown[0]}, which does not exist"
         raise _impossible(draft, what, f"correct excludeVolumes; the app writes {', '.join(written[:20]) or 'none'}")
@@ -166,7 +168,7 @@ def volumes_to_protect(draft: Draft, *, restore_data: bool) -> tuple[AppUpdateVo
 def begin_undo(draft: Draft, *, actor: str) -> None:
     """Begins the return to the images and data from before the latest update that ran. Raises FailedPrecondition."""
     require_no_update(draft.app)
-    last = next((each for each in reversed(draft.stored.updates) if each.revision), None)
+    last = next((update for update in reversed(draft.stored.updates) if update.revision), None)
     if last is None:
         raise _no_undo(
             "it has had no update, and its latest images have no snapshot from before them",
@@ -176,29 +178,30 @@ def begin_undo(draft: Draft, *, actor: str) -> None:
     if not _has_same_tags(draft, last):
         remedy = f"first return to revision {last.revision} with `cloudlessctl app rollback`"
         raise _no_undo(f"it has other images than update {last.number} left", remedy, draft)
-    for each in last.volumes:
-        volume, snapshot = draft.volume(each.name), draft.snapshot(each.before)
+    for saved in last.volumes:
+        volume, snapshot = draft.volume(saved.name), draft.snapshot(saved.before)
         by_hand = "restore single volumes with `cloudlessctl volume restore`"
         if volume is None or snapshot is None or not is_usable(snapshot):
-            raise _no_undo(f"volume {each.name} or its snapshot {each.before} was deleted", by_hand, draft)
-        why = f"volume {each.name} was shared during the update" if each.shared else ""
+            raise _no_undo(f"volume {saved.name} or its snapshot {saved.before} was deleted", by_hand, draft)
+        why = f"volume {saved.name} was shared during the update" if saved.shared else ""
         if why := volumes.restore_obstacle(draft.state, draft.app, volume) or why:
             raise _no_undo(why, by_hand, draft)
-    held = tuple(AppUpdateVolume(each.name, before=each.before) for each in last.volumes)
+    held = tuple(AppUpdateVolume(saved.name, before=saved.before) for saved in last.volumes)
     draft.add(AppUpdate(actor=actor, restore_data=True, undoes=last.number, images=last.images))
     draft.change(workloads=last.workloads, volumes=held)
-    draft.blame(each.after for each in last.images)
+    draft.blame(image.after for image in last.images)
     reverting.revert(draft, f"{actor} undid update {last.number}")
 
 
 def revision_to_undo(state: State, app: App) -> int:
-    """The latest revision that snapshots preceded, apart from rollbacks; 0 if there is none, or an update is later."""
-    updated = max((each.revision for each in app.update.updates), default=0) if app.update else 0
-    held = [each for key, each in state.table(PersistentVolume).items() if key[0] == app.metadata.namespace]
+    """Returns the latest revision that snapshots preceded, apart from rollbacks; 0 if there is none, or an update is
+    later."""
+    updated = max((update.revision for update in app.update.updates), default=0) if app.update else 0
+    held = [volume for key, volume in state.table(PersistentVolume).items() if key[0] == app.metadata.namespace]
     for earlier, revision in reversed(list(pairwise(app.history))):
         if revision.number <= updated or revision.returns_to:
             continue
-        if any(taken_before(state, app, revision.number, each) for each in held):
+        if any(taken_before(state, app, revision.number, volume) for volume in held):
             return revision.number
         is_new = not {*revision.references} <= {*earlier.references} or images_differ(earlier.images, revision.images)
         if is_new and earlier.outcome != FAILED:
@@ -220,7 +223,7 @@ def begin_revision_undo(draft: Draft, number: int, *, actor: str, cause: str) ->
 
 def begin_restore(draft: Draft, update: AppUpdate, *, cause: str) -> None:
     """Stops the app, returns the volumes of `update` to their snapshots, and starts the app as it is defined now."""
-    watched = tuple(AppUpdateWorkload(each.metadata.name, health.expected_of(each)) for each in members(draft))
+    watched = tuple(AppUpdateWorkload(record.metadata.name, health.expected_of(record)) for record in members(draft))
     draft.add(replace(update, restore_data=True, workloads=watched))
     reverting.revert(draft, cause)
     for name, record in draft.records.items():
@@ -229,18 +232,20 @@ def begin_restore(draft: Draft, update: AppUpdate, *, cause: str) -> None:
 
 
 def _has_same_tags(draft: Draft, update: AppUpdate) -> bool:
-    """Whether the old data would meet only images that it has met before."""
-    earlier = next((each for each in draft.app.history if each.number == update.revision), None)
-    changed = {each.reference for each in update.images}
+    """Returns whether the app's images differ from those that the update left only in the digests that it changed, so
+    that the old data would meet only images that it has met before."""
+    earlier = next((revision for revision in draft.app.history if revision.number == update.revision), None)
+    changed = {image.reference for image in update.images}
 
     def others(images: Mapping[str, str]) -> dict[str, str]:
+        """Returns the images with the digests of the updated tags blanked."""
         return {tag: "" if tag in changed else digest for tag, digest in images.items()}
 
     return earlier is not None and others(earlier.images) == others(draft.app.current.images)
 
 
-def _named(changes: Iterable[AppImageChange]) -> str:
-    return ", ".join(each.reference for each in changes)[:TEXT_MAX]
+def _list_references(changes: Iterable[AppImageChange]) -> str:
+    return ", ".join(change.reference for change in changes)[:TEXT_MAX]
 
 
 def _impossible(draft: Draft, why: str, remedy: str) -> FailedPrecondition:

@@ -59,13 +59,15 @@ class JudgeAppRevision(Command):
 
 def advance_update(t: Transition, command: AdvanceAppUpdate) -> ApplyResult:
     app, running = history.find_app(t.state, command.namespace, command.name), command.state.running
-    names = [each.name for each in running.volumes] if running else []
+    names = [volume.name for volume in running.volumes] if running else []
     volumes = (t.state.table(PersistentVolume).get((command.namespace, name)) for name in names)
-    revisions = [each.revision for each in workloads_of(t.state, app.metadata)] + [v.revision for v in volumes if v]
-    if any(command.planned_at_index < each != t.index for each in (app.revision, *revisions)):
+    revisions = [record.revision for record in workloads_of(t.state, app.metadata)] + [
+        volume.revision for volume in volumes if volume
+    ]
+    if any(command.planned_at_index < changed_at != t.index for changed_at in (app.revision, *revisions)):
         raise Conflict(f"app {command.name} has changed meanwhile", reason=DECIDED_BEFORE, remedy="try again")
-    for each in command.workloads:
-        set_digests(t, command.namespace, each.name, each.images, cause=command.cause)
+    for workload in command.workloads:
+        set_digests(t, command.namespace, workload.name, workload.images, cause=command.cause)
     app = replace(app, update=command.state)
     if versions.level(t.state) >= REVISIONS_SCHEMA:  # a revision outlives the record of its update
         app = replace(app, history=history.judged_history(app))
@@ -103,13 +105,14 @@ def advance_preparation(t: Transition, command: AdvancePreparation) -> ApplyResu
 
 
 def judge_revision(t: Transition, command: JudgeAppRevision) -> ApplyResult:
-    """A failed revision stays watched, because it may still recover."""
+    """Stores the verdict on a revision. A failed revision stays watched, because it may still recover."""
     app = history.find_app(t.state, command.namespace, command.name)
     before, has_failed = history.find_revision(app, command.number), command.outcome == FAILED
-    after = replace(before, outcome=command.outcome, failure=command.failure, watched=before.watched * has_failed)
+    watched = before.watched if has_failed else ()
+    after = replace(before, outcome=command.outcome, failure=command.failure, watched=watched)
     if after == before:
         return t.accepted("unchanged", revision=app.revision)
-    t.put(history.TABLE, replace(app, history=tuple(after if each is before else each for each in app.history)))
+    t.put(history.TABLE, replace(app, history=tuple(after if kept is before else kept for kept in app.history)))
     if has_failed and before.outcome != FAILED:
         history.emit(t, app, "revision_failed", f"revision {after.number}: {after.failure}", Severity.WARNING)
     return t.accepted("updated")

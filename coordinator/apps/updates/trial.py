@@ -30,9 +30,11 @@ _WAITS_FOR_USER: Final = (RolloutPhase.PAUSED, RolloutPhase.AWAITING_PROMOTION)
 
 
 def on_trial(before: State, revision: AppRevision, records: list[WorkloadRecord]) -> AppRevision:
-    """`records` are its workloads. One that was unhealthy before, and does not change, is not its concern."""
+    """Returns the revision with the workloads among `records` that its trial watches. One that was unhealthy before,
+    and does not change, is left out."""
 
     def counts(record: WorkloadRecord) -> bool:
+        """Returns whether the trial watches this workload."""
         if USER in record.stopped_by or record.spec.type is WorkloadType.CRON:
             return False
         old = before.workloads.get((record.metadata.namespace, record.metadata.name))
@@ -41,17 +43,19 @@ def on_trial(before: State, revision: AppRevision, records: list[WorkloadRecord]
     def is_suspect(record: WorkloadRecord) -> bool:
         return record.metadata.name in revision.watched  # the revision before has not proved it either
 
-    watched = tuple(each.metadata.name for each in records if counts(each))
-    references = tuple(sorted({name for each in records for name in references_of(each.spec)}))
+    watched = tuple(record.metadata.name for record in records if counts(record))
+    references = tuple(sorted({name for record in records for name in references_of(record.spec)}))
     return replace(revision, outcome=VERIFYING if watched else "", failure="", watched=watched, references=references)
 
 
 def last_verdict(state: State, app: App) -> Iterator[JudgeAppRevision]:
-    """For a revision that is replaced or taken down before its trial has ended."""
+    """Yields the verdict on a revision that is replaced or taken down before its trial has ended."""
     if app.current.outcome == VERIFYING:
-        records = [each for each in workloads_of(state, app.metadata) if each.metadata.name in app.current.watched]
-        failures = ((each.metadata.name, _failure_as_applied(state, app, each)) for each in records)
-        name, why = next((each for each in failures if each[1]), ("", ""))
+        records = [
+            record for record in workloads_of(state, app.metadata) if record.metadata.name in app.current.watched
+        ]
+        failures = ((record.metadata.name, _failure_as_applied(state, app, record)) for record in records)
+        name, why = next((pair for pair in failures if pair[1]), ("", ""))
         failure = why and f"workload {name}: {why}"
         if not why and all(health.finding_of(state, record, "") is None for record in records):
             asked = state, app.metadata.namespace, app.current.watched_routes
@@ -60,36 +64,40 @@ def last_verdict(state: State, app: App) -> Iterator[JudgeAppRevision]:
 
 
 def first_starts(before: State, after: State, app: App, records: Iterable[WorkloadRecord]) -> list[AdvancePreparation]:
-    """Snapshots also precede a new workload with a new image, as after `compose down` or a rename. `app` still has the
-    previous revision. If it has none, its volumes know the earlier images, and the others wait for that snapshot."""
+    """Returns the commands that make snapshots precede a new workload with a new image, as after `compose down` or a
+    rename. `app` still has the previous revision. If it has none, its volumes know the earlier images, and the others
+    wait for that snapshot."""
     namespace, previous = app.metadata.namespace, app.current
-    created = [each for each in records if (namespace, each.metadata.name) not in before.workloads]
+    created = [record for record in records if (namespace, record.metadata.name) not in before.workloads]
     if not (created and volumes.protected_volumes(after, app)):
         return []
     known = {*previous.references, *previous.images}
     is_known = [
-        not app.history or (references_of(e.spec) <= known and not images_differ(previous.images, digests_of(e)))
-        for e in created
+        not app.history or (references_of(new.spec) <= known and not images_differ(previous.images, digests_of(new)))
+        for new in created
     ]
     return [
-        AdvancePreparation(namespace, each.metadata.name, 1, None, Preparation(step=WAITING if same else SNAPSHOTTING))
-        for each, same in zip(created, is_known, strict=True)
-        if each.preparation is None or each.preparation.step == WAITING
+        AdvancePreparation(
+            namespace, record.metadata.name, 1, None, Preparation(step=WAITING if same else SNAPSHOTTING)
+        )
+        for record, same in zip(created, is_known, strict=True)
+        if record.preparation is None or record.preparation.step == WAITING
         if not all(is_known) or any(other.preparation for other in workloads_of(after, app.metadata))
     ]
 
 
 def is_overtaken(draft: Draft) -> bool:
-    """Whether a user has stopped, deleted or edited a workload since. The fabric then leaves the app to them."""
+    """Returns whether a user has stopped, deleted or edited a workload since. The fabric then leaves the app to
+    them."""
     records = [draft.records.get(name) for name in draft.app.current.watched]
     return any(
-        each is None or USER in each.stopped_by or (_replaced(draft.app, each) and not _was_rolled_back(each))
-        for each in records
+        record is None or USER in record.stopped_by or (_replaced(draft.app, record) and not _was_rolled_back(record))
+        for record in records
     )
 
 
 class Trial:
-    """The observations of one revision. They are kept in memory, because an election starts all times again."""
+    """Holds the observations of one revision. They are kept in memory, because an election starts all times again."""
 
     def __init__(self, number: int, *, now_ms: int) -> None:
         self.number = number
@@ -97,17 +105,20 @@ class Trial:
         self._seen = AppUpdate(phase_since_ms=now_ms)
 
     def verdict(self, draft: Draft, *, leading_since_ms: int) -> JudgeAppRevision | None:
-        """None while it is open. The app must not be overtaken. `draft` is used up."""
+        """Returns the revision's verdict, or None while it is open. The app must not be overtaken. `draft` is used
+        up."""
         app, anew = draft.app, AppUpdate(phase_since_ms=draft.deadlines.now_ms)
         records, self.is_intended = [draft.records[name] for name in app.current.watched], False
         failure = next(_known_failures(draft, records), None)
-        if failure is None and any(_is_delayed(draft.state, each) for each in records):
+        if failure is None and any(_is_delayed(draft.state, record) for record in records):
             self._seen = anew
             return None
         if failure is None:
             # A job may take as long as it needs, unless another workload waits for it.
             watched = [
-                AppUpdateWorkload(each.metadata.name) for each in records if not any(map(is_unfinished, each.runs))
+                AppUpdateWorkload(record.metadata.name)
+                for record in records
+                if not any(map(is_unfinished, record.runs))
             ]
             draft.stored = AppUpdateState((self._seen,))
             healthy, failure = judge(draft, watched, leading_since_ms=leading_since_ms)
@@ -131,6 +142,8 @@ class Trial:
 
 
 def _known_failures(draft: Draft, records: Iterable[WorkloadRecord]) -> Iterator[health.Finding]:
+    """Yields a finding for each workload that was rolled back, or whose preparation still fails after the settle
+    time."""
     deadlines, settle_ms = draft.deadlines, draft.policy.settle_ms or SETTLE_MS
     for record in records:
         pending = record.preparation
@@ -141,17 +154,21 @@ def _known_failures(draft: Draft, records: Iterable[WorkloadRecord]) -> Iterator
 
 
 def _is_delayed(state: State, record: WorkloadRecord) -> bool:
-    """Whether time passes that says nothing about the revision."""
+    """Returns whether the workload waits for a preparation, a user, a download or a node, so that time does not
+    count."""
     if record.preparation is not None or (record.rollout is not None and record.rollout.phase in _WAITS_FOR_USER):
         return True
     replicas = state.replicas_of(record.metadata.namespace, record.metadata.name)
-    is_held_up = any(e.status.reason in DOWNLOADING or (e.node_id and not state.is_ready(e.node_id)) for e in replicas)
+    is_held_up = any(
+        replica.status.reason in DOWNLOADING or (replica.node_id and not state.is_ready(replica.node_id))
+        for replica in replicas
+    )
     return is_held_up and health.finding_of(state, record, "") is not None
 
 
 def _replaced(app: App, record: WorkloadRecord) -> WorkloadRevision | None:
-    """The generation that the app's revision gave the workload, if it has another template by now."""
-    applied = next((e for e in reversed(record.history) if e.created_at_ms <= app.current.created_at_ms), None)
+    """Returns the generation that the app's revision gave the workload, if it has another template by now."""
+    applied = next((past for past in reversed(record.history) if past.created_at_ms <= app.current.created_at_ms), None)
     return applied if applied is not None and template_of(applied.spec) != template_of(record.spec) else None
 
 
@@ -165,15 +182,17 @@ def _failure_as_applied(state: State, app: App, record: WorkloadRecord) -> str:
 
 
 def _early_crash(state: State, record: WorkloadRecord) -> str:
-    """A revision that is replaced gets no more attempts, so crashes count before they amount to a crash loop."""
-    replicas = [each for each in live_replicas(state, record) if each.generation == record.generation]
-    if any(each.status.phase is ReplicaPhase.READY for each in replicas):
+    """Returns a message if a new replica has crashed and none is ready. A revision that is replaced gets no more
+    attempts, so crashes count before they amount to a crash loop."""
+    replicas = [replica for replica in live_replicas(state, record) if replica.generation == record.generation]
+    if any(replica.status.phase is ReplicaPhase.READY for replica in replicas):
         return ""
     for replica in replicas:
-        if any(each.reason == RESTARTING and each.last_exit_code for each in replica.status.containers):
+        if any(container.reason == RESTARTING and container.last_exit_code for container in replica.status.containers):
             return f"{replica.id}: {replica.status.message or 'it crashed'}"
     return ""
 
 
 def _judged(app: App, outcome: str, failure: str = "") -> JudgeAppRevision:
+    """Returns the command that records this verdict on the app's current revision."""
     return JudgeAppRevision(app.metadata.namespace, app.metadata.name, app.current.number, outcome, failure[:TEXT_MAX])

@@ -31,7 +31,8 @@ _RETURN_AGAIN_S: Final = 60.0
 
 
 class TrialLoop(ReconcileLoop[State, Key]):
-    """`return_from` stores the verdict together with the app's rollback, or raises CloudlessError."""
+    """Judges applied revisions, and rolls back a failed commit. `return_from` stores the verdict together with the
+    app's rollback, or raises CloudlessError."""
 
     def __init__(
         self, store: Store[State], return_from: ReturnFrom, return_grace_ms: Callable[[], int], *, rng: random.Random
@@ -39,7 +40,9 @@ class TrialLoop(ReconcileLoop[State, Key]):
         super().__init__(
             store,
             name="app-revisions",
-            dirty=lambda batch: [(each.namespace, each.key) for each in batch.changes if each.kind == TABLE.kind],
+            dirty=lambda batch: [
+                (change.namespace, change.key) for change in batch.changes if change.kind == TABLE.kind
+            ],
             all_keys=lambda state: sorted(state.table(App)),
             reconcile=self._plan,
             rng=rng,
@@ -76,6 +79,8 @@ class TrialLoop(ReconcileLoop[State, Key]):
         return Plan(() if verdict is None or verdict.outcome == revision.outcome else (verdict,), due_ms)
 
     async def _return(self, key: Key, verdict: JudgeAppRevision, *, is_news: bool) -> None:
+        """Rolls the app back from a failed commit. If that fails, records the cause and waits before another
+        attempt."""
         try:
             await self._return_from(verdict)
         except CloudlessError as error:

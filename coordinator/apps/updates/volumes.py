@@ -1,4 +1,4 @@
-"""The volumes that an update protects, and the retention of its snapshots."""
+"""Finds the volumes that an update protects, and the snapshots of updates that have expired."""
 
 from __future__ import annotations
 
@@ -32,35 +32,35 @@ def policy_of(app: App) -> AppUpdatePolicy:
 
 
 def written_volumes(state: State, app: App) -> list[PersistentVolume]:
-    """The volumes with data that the app's workloads can write, whoever owns them; by name."""
+    """Returns the volumes with data that the app's workloads can write, whoever owns them, sorted by name."""
     return written_by(state, app.metadata.namespace, workloads_of(state, app.metadata))
 
 
 def written_by(state: State, namespace: str, records: Iterable[WorkloadRecord]) -> list[PersistentVolume]:
-    writers = [(each.metadata.name, writable(each.spec)) for each in records if has_volumes(each.spec)]
+    writers = [(record.metadata.name, writable(record.spec)) for record in records if has_volumes(record.spec)]
     volumes = state.table(PersistentVolume)
     return [
         volumes[key]
         for key in sorted(key for key in volumes if key[0] == namespace)
-        if volumes[key].status.node_id and any(may_mount(*each, key[1]) for each in writers)
+        if volumes[key].status.node_id and any(may_mount(*writer, key[1]) for writer in writers)
     ]
 
 
 def protected_volumes(state: State, app: App) -> list[PersistentVolume]:
-    """A directory or share is never restored, so it is none of these."""
-    own = (each for each in written_volumes(state, app) if not is_external(each.spec))
-    return [each for each in own if each.metadata.name not in policy_of(app).exclude_volumes]
+    """Returns the written volumes that an update takes snapshots of: not excluded ones, directories or shares."""
+    own = (volume for volume in written_volumes(state, app) if not is_external(volume.spec))
+    return [volume for volume in own if volume.metadata.name not in policy_of(app).exclude_volumes]
 
 
 def unprotected(state: State, app: App, covered: Iterable[str]) -> list[str]:
     """Describes the data that the app can write, apart from the `covered` volumes."""
     names = set(covered)
-    found = {described(each) for each in written_volumes(state, app) if each.metadata.name not in names}
-    for spec in (writable(each.spec) for each in workloads_of(state, app.metadata)):
-        found.update(f"host path {each.host_path.path}" for each in spec.volumes if each.host_path)
+    found = {described(volume) for volume in written_volumes(state, app) if volume.metadata.name not in names}
+    for spec in (writable(record.spec) for record in workloads_of(state, app.metadata)):
+        found.update(f"host path {volume.host_path.path}" for volume in spec.volumes if volume.host_path)
         if spec.bucket is not None and not spec.bucket.read_only:
             found.add(f"bucket {spec.bucket.name}")
-    return sorted(found.union(f"bucket {each.name}" for each in app.current.members if each.kind == "Bucket"))
+    return sorted(found.union(f"bucket {member.name}" for member in app.current.members if member.kind == "Bucket"))
 
 
 def described(volume: PersistentVolume) -> str:
@@ -69,12 +69,12 @@ def described(volume: PersistentVolume) -> str:
 
 
 def outside_users(state: State, app: App, volume: str) -> list[WorkloadRecord]:
-    own = {each.metadata.name for each in workloads_of(state, app.metadata)}
-    return [each for each in mounts.users(state, app.metadata.namespace, volume) if each.metadata.name not in own]
+    own = {record.metadata.name for record in workloads_of(state, app.metadata)}
+    return [record for record in mounts.users(state, app.metadata.namespace, volume) if record.metadata.name not in own]
 
 
 def sharing(state: State, app: App, volume: str) -> str:
-    """Why the app must not restore the volume; empty if it may."""
+    """Returns why the app must not restore a volume that others also use; empty if none does."""
     others = outside_users(state, app, volume)
     return f"volume {volume} is also used by {mounts.title(others[0])}, so it is never restored" if others else ""
 
@@ -96,14 +96,19 @@ def restore_obstacle(state: State, app: App, volume: PersistentVolume) -> str:
 
 
 def expired_snapshots(state: State, app: App) -> Iterator[VolumeSnapshot]:
-    """While no update runs. A snapshot of data that a restore replaced is the only copy of that, and never expires.
-    Neither does a snapshot of a volume that is deleted, lost or unreachable."""
+    """Yields the app's update snapshots that may be deleted while no update runs. A snapshot of data that a restore
+    replaced is the only copy of that, and never expires. Neither does a snapshot of a volume that is deleted, lost or
+    unreachable."""
     for volume in written_volumes(state, app):
         if not is_available(state, volume):
             continue
         named = snapshots_of(state, volume.metadata.namespace, volume.metadata.name)
-        yield from (each for each in named if _has_purpose(each, app, COPY) and not each.deleting)
-        usable = [each for each in own_snapshots(state, volume) if _has_purpose(each, app, BEFORE) and is_usable(each)]
+        yield from (snapshot for snapshot in named if _has_purpose(snapshot, app, COPY) and not snapshot.deleting)
+        usable = [
+            snapshot
+            for snapshot in own_snapshots(state, volume)
+            if _has_purpose(snapshot, app, BEFORE) and is_usable(snapshot)
+        ]
         yield from usable[: -(policy_of(app).keep or KEEP)]
 
 

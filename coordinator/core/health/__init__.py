@@ -1,4 +1,4 @@
-"""Pure node health decisions: failure detection, reliability, online hours and duplicate identities.
+"""Makes pure node health decisions: failure detection, reliability, online hours and duplicate identities.
 
 May import: `state` and the other modules of `core`, but none of its subpackages.
 """

@@ -58,7 +58,7 @@ _BACKLOG_WINDOW_MS: Final = 500
 
 
 class Arrivals:
-    """The arrival statistics of one node's heartbeats. Times are monotonic ms of one clock."""
+    """Holds the arrival statistics of one node's heartbeats. Times are monotonic ms of one clock."""
 
     __slots__ = ("_light", "_longest", "_lossy", "_lost", "_seen", "at_ms")
 
@@ -108,16 +108,17 @@ class Arrivals:
         return late > _ON_TIME
 
     def phi(self, missed: int) -> float:
-        """The suspicion level after `missed` consecutive missing heartbeats."""
+        """Returns the suspicion level after `missed` consecutive missing heartbeats."""
         many = -self._lossy - missed * math.log10(self._share())
         return min(many, -self._light + missed * _PER_HEARTBEAT_LIGHT)
 
     def _share(self) -> float:
+        """Returns the assumed loss rate of the link: the observed one, between `LOSS_PRESUMED` and 0.9."""
         return min(max(self._lost / self._seen, LOSS_PRESUMED), 0.9)
 
     def patience_ms(self, *, interval_ms: int, misses_min: int, misses_max: int, correlated: bool = False) -> int:
-        """The node's timeout: the number of missed heartbeats at which `phi` reaches `PHI`, within the bounds, plus
-        slack for the last one. With `correlated`, no link counts as clean."""
+        """Returns the node's timeout: the number of missed heartbeats at which `phi` reaches `PHI`, within the bounds,
+        plus slack for the last one. With `correlated`, no link counts as clean."""
         lossy = max(self._lossy, _LOSSY_IF_CORRELATED) if correlated else self._lossy
         share = self._share()
         per_heartbeat = _PER_HEARTBEAT_PRESUMED if share == LOSS_PRESUMED else -math.log10(share)
@@ -128,7 +129,7 @@ class Arrivals:
 
 
 def stretch_patience_ms(stretch_ms: int, *, misses_min: int) -> int:
-    """The extra timeout for a stretch, which counts once for each of the `misses_min` heartbeats."""
+    """Returns the extra timeout for a stretch, which counts once for each of the `misses_min` heartbeats."""
     return misses_min * stretch_ms
 
 
@@ -145,11 +146,12 @@ class CorrelatedDelays:
         self._late: dict[str, int] = {}  # when each node was last late, most recent last
 
     def late(self, node_id: str, *, at_ms: int) -> None:
+        """Records that a heartbeat of the node was late."""
         self._late.pop(node_id, None)
         self._late[node_id] = at_ms
 
     def are_present(self, *, nodes: int, interval_ms: int, now_ms: int) -> bool:
-        """`nodes`: how many nodes send heartbeats to this coordinator."""
+        """Returns whether many of the `nodes` that send heartbeats to this coordinator were late recently."""
         since_ms = now_ms - _CORRELATION_INTERVALS * interval_ms
         for node_id in [name for name, at_ms in itertools.takewhile(lambda row: row[1] < since_ms, self._late.items())]:
             del self._late[node_id]
@@ -181,6 +183,7 @@ class ReadDelay:
         return self._behind_ms
 
     def _turn(self, now_ms: int) -> None:
+        """Once a window has passed, takes its median delay as the estimate and starts a new window."""
         if now_ms - self._since_ms < _BACKLOG_WINDOW_MS:
             return
         late_ms = sorted(self._late_ms)

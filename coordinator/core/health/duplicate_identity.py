@@ -27,8 +27,8 @@ class Resolution(Enum):
 
 @dataclass(frozen=True, slots=True)
 class SessionClaim:
-    """One agent's session. Times are monotonic ms of this coordinator. `spoke_at_ms`: when the agent sent its last
-    received message; None if unknown."""
+    """Describes one agent's session. Times are monotonic ms of this coordinator. `spoke_at_ms`: when the agent sent its
+    last received message; None if unknown."""
 
     instance_id: str
     began_at_ms: int
@@ -41,7 +41,7 @@ def spoke_at_ms(claim: SessionClaim) -> int:
 
 
 def is_alive(claim: SessionClaim, *, came_at_ms: int, first_at_ms: int, interval_ms: int) -> bool:
-    """Whether `claim` is a separate live agent, rather than a previous process of the newcomer that arrived at
+    """Returns whether `claim` is a separate live agent, rather than a previous process of the newcomer that arrived at
     `came_at_ms`. `first_at_ms`: the time of its first message since then."""
     last_at_ms = spoke_at_ms(claim)
     return last_at_ms >= came_at_ms + interval_ms and last_at_ms - first_at_ms >= interval_ms // 2
@@ -58,7 +58,7 @@ def resolve(
 
 
 def came_first(one: SessionClaim, other: SessionClaim) -> bool:
-    """Whether the claim `one` is the incumbent. Both coordinators reach the same result."""
+    """Returns whether the claim `one` is the incumbent. Both coordinators reach the same result."""
     if abs(one.began_at_ms - other.began_at_ms) > SAME_TIME_MS:
         return one.began_at_ms < other.began_at_ms
     return one.instance_id < other.instance_id

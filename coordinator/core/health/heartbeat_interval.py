@@ -29,13 +29,13 @@ class IntervalCause(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Load:
-    """How many times the budget was halved, and the number of windows without overload since."""
+    """Counts how many times the budget was halved, and the windows without overload since."""
 
     halvings: int = 0
     calm_windows: int = 0
 
     def after(self, lateness_ms: int) -> Load:
-        """The load after one more window with this median lateness."""
+        """Returns the load after one more window with this median lateness."""
         if lateness_ms >= OVERLOADED_MS:
             return Load(min(self.halvings + 1, HALVINGS_MAX))
         if lateness_ms > CALM_MS or not self.halvings:
@@ -46,11 +46,13 @@ class Load:
 
 
 def fabric_interval(*, configured_ms: int, rate_max: int, nodes: int, load: Load) -> tuple[int, IntervalCause]:
-    """`rate_max` is the heartbeat budget without overload. If it is 0, the configured interval always applies."""
+    """Returns the fabric's heartbeat interval and its cause. `rate_max` is the heartbeat budget without overload. If it
+    is 0, the configured interval always applies."""
     if not rate_max:
         return configured_ms, IntervalCause.CONFIGURED
 
     def within_budget(halvings: int) -> int:
+        """Returns the shortest interval that fits the budget after it was halved so many times."""
         times = -(-(nodes * 1000 << halvings) // (rate_max * configured_ms))
         return max(configured_ms, min(times * configured_ms, INTERVAL_MS_MAX))
 
@@ -69,8 +71,9 @@ def node_interval_ms(
     renewal_ms: int | None,
     is_resting: bool = False,
 ) -> int:
-    """`renewal_ms`: the renewal interval of the node's lease. Only a heartbeat response renews it. `is_resting`: the
-    node is a phone or laptop without replicas and volumes, so nothing waits for the detection of its loss."""
+    """Returns one node's heartbeat interval. `renewal_ms`: the renewal interval of its lease, which only a heartbeat
+    response renews. `is_resting`: the node is a phone or laptop without replicas and volumes, so nothing waits for the
+    detection of its loss."""
     interval_ms = fabric_ms
     if is_resting or (usage is not None and (usage.power_source == "battery" or usage.metered)):
         interval_ms = max(interval_ms, battery_ms)

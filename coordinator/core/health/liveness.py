@@ -25,7 +25,7 @@ _BREAK_GRACE_PERCENT: Final = 170  # percent of the heartbeat interval; applies 
 
 
 class SessionLocation(Enum):
-    """The holder of a node's session: the sole coordinator, this coordinator among several, or another one."""
+    """Names the holder of a node's session: the sole coordinator, this coordinator among several, or another one."""
 
     ALONE = auto()
     HERE = auto()
@@ -34,7 +34,7 @@ class SessionLocation(Enum):
 
 @dataclass(frozen=True, slots=True)
 class Timeouts:
-    """The failure detector's timeouts in ms, derived from the `session.*` settings.
+    """Holds the failure detector's timeouts in ms, derived from the `session.*` settings.
 
     - `heartbeat_timeout_ms`: how long a node's last report is valid. It is also the default for a node without a
       learned timeout (`accrual_detector`), which is passed to `judge` separately.
@@ -62,8 +62,8 @@ class Timeouts:
     def adapted(
         cls, *, configured_ms: int, fabric_ms: int, node_ms: int, misses: int, lease_ms: int, held: SessionLocation
     ) -> Timeouts:
-        """The timeouts for a node whose heartbeat interval is `node_ms`. The time allowed to reconnect follows the
-        fabric's interval instead, because it depends on how many other nodes reconnect."""
+        """Returns the timeouts for a node whose heartbeat interval is `node_ms`. The time allowed to reconnect follows
+        the fabric's interval instead, because it depends on how many other nodes reconnect."""
         own = cls.of(heartbeat_interval_ms=node_ms, heartbeat_misses=misses, node_lease_ms=lease_ms)
         fabric = cls.of(heartbeat_interval_ms=fabric_ms, heartbeat_misses=misses, node_lease_ms=lease_ms)
         terms = replace(
@@ -85,7 +85,7 @@ class Timeouts:
 
 @dataclass(frozen=True, slots=True)
 class Contact:
-    """This coordinator's view of one node. Times are its monotonic ms; None: no such event in this term.
+    """Holds this coordinator's view of one node. Times are its monotonic ms; None: no such event in this term.
 
     `broke_at_ms` is None while the node has a session. `left` is the reason in its goodbye, or empty if it sent none.
     `unreachable_since_ms` is when it was first seen recorded as unreachable.
@@ -106,8 +106,8 @@ NO_CONTACT = Contact()
 
 @dataclass(frozen=True, slots=True)
 class LivenessDecision:
-    """`state`: the state to record, or None for no change. `reason` is human-readable. `again_at_ms`: when to evaluate
-    the node again (monotonic ms), or None to wait for an event."""
+    """Holds the verdict on a node. `state`: the state to record, or None for no change. `reason` is human-readable.
+    `again_at_ms`: when to evaluate the node again (monotonic ms), or None to wait for an event."""
 
     state: NodeState | None = None
     reason: str = ""
@@ -115,8 +115,8 @@ class LivenessDecision:
 
 
 def extended_grace_start(terms: Timeouts, *, began_at_ms: int, now_ms: int) -> int:
-    """The `began_at_ms` to use after a node's first connection. While many nodes are still reconnecting, the others get
-    time for two more attempts, however slowly this coordinator admits them."""
+    """Returns the `began_at_ms` to use after a node's first connection. While many nodes are still reconnecting, the
+    others get time for two more attempts, however slowly this coordinator admits them."""
     if not terms.crowded or now_ms >= began_at_ms + terms.return_grace_ms:
         return began_at_ms
     return min(max(began_at_ms, now_ms + 2 * RETURN_MS_MIN - terms.return_grace_ms), now_ms)
@@ -140,7 +140,7 @@ def judge(
     now_ms: int,
     patience_ms: int | None = None,
 ) -> LivenessDecision:
-    """The transition that elapsed time causes for a node. `began_at_ms`: when this coordinator became leader.
+    """Returns the transition that elapsed time causes for a node. `began_at_ms`: when this coordinator became leader.
     `patience_ms`: the node's timeout, or None for the heartbeat timeout. Never returns READY: only the node's own
     report makes it ready."""
     if recorded is NodeState.READY:
@@ -183,19 +183,19 @@ def _judge_ready(
 
 
 def _broke_promptly(broke_at_ms: int, heard_at_ms: int, terms: Timeouts) -> bool:
-    """Whether a broken connection is stronger evidence than silence. A process that exits breaks its connection just
-    after its last heartbeat. A connection that either side drops after a silence indicates a lossy link, on which
+    """Returns whether the connection broke so soon after the last heartbeat that it is stronger evidence than silence.
+    A process that exits does that. A connection that either side drops after a silence indicates a lossy link, on which
     reconnecting takes longer."""
     return broke_at_ms - heard_at_ms <= terms.prompt_ms
 
 
 def is_mass(count: int, nodes: int) -> bool:
-    """Whether `count` absent nodes out of `nodes` are a mass disconnect."""
+    """Returns whether `count` absent nodes out of `nodes` are a mass disconnect."""
     return count >= 2 and 2 * count >= nodes
 
 
 def fell_silent_alone(contact: Contact, others: Sequence[Contact], *, interval_ms: int, now_ms: int) -> bool:
-    """Whether most nodes were heard after this one's heartbeat was overdue, which rules out a mass disconnect.
+    """Returns whether most nodes were heard after this one's heartbeat was overdue, which rules out a mass disconnect.
 
     Only for a link so clean that it timed out within three intervals. After a broken connection the agent may be
     restarting, and on a worse link the silence is weaker evidence.
@@ -208,14 +208,14 @@ def fell_silent_alone(contact: Contact, others: Sequence[Contact], *, interval_m
 
 
 def is_heard(contact: Contact, terms: Timeouts, *, now_ms: int) -> bool:
-    """Whether the node has a session that is not silent."""
+    """Returns whether the node has a session that is not silent."""
     heard_at_ms = contact.heard_at_ms
     return contact.connected and heard_at_ms is not None and now_ms < heard_at_ms + terms.heartbeat_timeout_ms
 
 
 def changed_reports(state: State, node_id: str, reports: Iterable[ReportedReplica]) -> tuple[ReportedReplica, ...]:
-    """The reports that would change the state, sorted by replica id. Duplicates, reports on other nodes' replicas, and
-    transitions that the lifecycle forbids are not logged."""
+    """Returns the reports that would change the state, sorted by replica id. Duplicates, reports on other nodes'
+    replicas, and transitions that the lifecycle forbids are not logged."""
     worthwhile = {}
     for report in reports:
         replica = state.replicas.get(report.replica_id)

@@ -22,13 +22,13 @@ _EPOCH_HOUR: Final = 72  # 1 January 1970 was a Thursday
 
 
 def hour_of_week(at_ms: int) -> int:
-    """The hour of the week; 0 starts on Monday at 00:00 UTC."""
+    """Returns the hour of the week; 0 starts on Monday at 00:00 UTC."""
     return (at_ms // HOUR_MS + _EPOCH_HOUR) % HOURS
 
 
 def observed(node: Node, *, now_ms: int) -> NodePresence | None:
-    """The node's record at `now_ms` (wall clock). Its logged state covers the time since the previous record. None if
-    the node has not been observed yet. If the clock went back, no time counts as elapsed."""
+    """Returns the node's record at `now_ms` (wall clock), or None if it has not been observed yet. Its logged state
+    covers the time since the previous record. If the clock went back, no time counts as elapsed."""
     before = node.presence
     online_since_ms = node.state_since_ms if node.state is NodeState.READY else now_ms
     if before is None:
@@ -47,20 +47,21 @@ def observed(node: Node, *, now_ms: int) -> NodePresence | None:
 
 
 def compact(presence: NodePresence) -> NodePresence:
-    """An equal record whose integers are shared between nodes. With thousands of nodes, that takes a third of the
-    memory."""
+    """Returns an equal record whose integers are shared between nodes. With thousands of nodes, that takes a third of
+    the memory."""
     return NodePresence(tuple(_SHARED[permille] for permille in presence.online_permille), presence.updated_at_ms)
 
 
 def _averaged(permille: int, online: float, *, seen: float, now_ms: int) -> int:
+    """Returns an hour's moving average after observing the fraction `seen` of it, of which `online` was online."""
     if permille == UNSEEN:
         return rounded(1000 * online, now_ms)
     return min(max(rounded(permille + _NEWEST_SHARE * seen * (1000 * online - permille), now_ms), 0), 1000)
 
 
 def likely_online(presence: NodePresence | None, from_ms: int, for_ms: int) -> float | None:
-    """The device's expected online fraction, 0 to 1, of a period. The period starts at `from_ms` (wall clock) and lasts
-    `for_ms`, at most a week. None without observations.
+    """Returns the device's expected online fraction, 0 to 1, of a period; None without observations. The period starts
+    at `from_ms` (wall clock) and lasts `for_ms`, at most a week.
 
     An unobserved hour is estimated from the same hour on other days, or else from all observed hours.
     """
@@ -81,6 +82,7 @@ def likely_online(presence: NodePresence | None, from_ms: int, for_ms: int) -> f
 
 
 def _expected(hours: tuple[int, ...], hour: int, usual: float) -> float:
+    """Returns the hour's online permille; if unseen, the mean of that hour on other days, or else `usual`."""
     if hours[hour] != UNSEEN:
         return hours[hour]
     alike = [permille for permille in hours[hour % 24 :: 24] if permille != UNSEEN]

@@ -36,8 +36,8 @@ def is_supported(state: State) -> bool:
 
 
 def recordable(device: DeviceInfo, state: State) -> DeviceInfo:
-    """The device's description without administrator-only labels, and without fields that some coordinator
-    would drop."""
+    """Returns the device's description without administrator-only labels and fields that some coordinator would
+    drop."""
     if any(key.startswith(RESTRICTED) for key in device.labels):
         own = {key: value for key, value in device.labels.items() if not key.startswith(RESTRICTED)}
         device = replace(device, labels=own)
@@ -49,7 +49,7 @@ def recordable(device: DeviceInfo, state: State) -> DeviceInfo:
 
 
 def with_health(report: ReportNode, state: State, *, now_ms: int, failed_starts: int = 0) -> ReportNode:
-    """The report, with the node's health records as of `now_ms` (wall clock). An unknown node has no records."""
+    """Returns the report with the node's health records as of `now_ms` (wall clock). An unknown node has no records."""
     node = state.nodes.get(report.node_id)
     if node is None or not is_supported(state):
         return report
@@ -69,24 +69,24 @@ def with_health(report: ReportNode, state: State, *, now_ms: int, failed_starts:
 
 
 def skew_to_record(node: Node, skew_ms: int, state: State) -> int | None:
-    """The node's clock offset, if it has changed enough to be recorded."""
+    """Returns the node's clock offset if it has changed enough to be recorded, else None."""
     return skew_ms if abs(skew_ms - node.clock_skew_ms) > SKEW_STEP_MS and is_supported(state) else None
 
 
 def failed_to_start(was: ReplicaStatus, status: ReplicaStatus) -> bool:
-    """Whether the replica failed before it ran, as after a failed image pull or a runtime error."""
+    """Returns whether the replica failed before it ran, as after a failed image pull or a runtime error."""
     return status.phase is ReplicaPhase.FAILED and was.phase in _NOT_STARTED
 
 
 def started(was: ReplicaStatus, status: ReplicaStatus) -> bool:
-    """Whether the replica has just started for the first time."""
+    """Returns whether the replica has just started for the first time."""
     runs = status.phase in (ReplicaPhase.RUNNING, ReplicaPhase.READY)
     return runs and was.phase in _NOT_STARTED and not status.restart_count
 
 
 def to_refresh(nodes: Iterable[Node], *, now_ms: int) -> list[str]:
-    """The nodes whose records are stale because they had no transition, oldest first. Each node adds its own offset to
-    `REFRESH_MS`, so that nodes that joined together are not refreshed together."""
+    """Returns the nodes whose records are stale because they had no transition, oldest first. Each node adds its own
+    offset to `REFRESH_MS`, so that nodes that joined together are not refreshed together."""
     due: list[tuple[int, str]] = []
     for node in nodes:
         if node.reliability is None:

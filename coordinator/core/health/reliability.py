@@ -28,8 +28,8 @@ _ONE: Final = 1_000
 def observed(
     node: Node, *, now_ms: int, state: NodeState, lost: bool = False, failed_starts: int = 0
 ) -> NodeReliability:
-    """The node's record at `now_ms` (wall clock), when it enters, or stays in, `state`. `lost`: it has just timed out,
-    without a goodbye; `failed_starts`: replicas that failed to start there since the previous record.
+    """Returns the node's record at `now_ms` (wall clock), when it enters, or stays in, `state`. `lost`: it has just
+    timed out, without a goodbye; `failed_starts`: replicas that failed to start there since the previous record.
 
     A node that was never ready has no observations yet. If the clock went back, no time counts as elapsed.
     """
@@ -52,7 +52,7 @@ def observed(
     kept = _kept(elapsed_ms)
     return NodeReliability(
         available_permille=_bounded(rounded(share, now_ms), _ONE),
-        losses_milli=_bounded(rounded(before.losses_milli * kept, now_ms) + _ONE * lost, COUNT_MILLI_MAX),
+        losses_milli=_bounded(rounded(before.losses_milli * kept, now_ms) + (_ONE if lost else 0), COUNT_MILLI_MAX),
         failed_starts_milli=_bounded(
             rounded(before.failed_starts_milli * kept, now_ms) + _ONE * failed_starts, COUNT_MILLI_MAX
         ),
@@ -76,11 +76,12 @@ def with_absences(record: NodeReliability, node: Node, *, now_ms: int, state: No
 
 
 def _kept(elapsed_ms: int) -> float:
-    """The remaining weight of an observation after `elapsed_ms`."""
+    """Returns the remaining weight of an observation after `elapsed_ms`."""
     return float(0.5 ** (elapsed_ms / HALF_LIFE_MS))
 
 
 def _moved(share: float, goal: int, elapsed_ms: int) -> float:
+    """Returns `share` after it has decayed towards `goal` for `elapsed_ms`."""
     return goal + (share - goal) * _kept(elapsed_ms)
 
 

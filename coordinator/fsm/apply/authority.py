@@ -70,6 +70,7 @@ def abort(t: Transition, command: AbortAuthorityRotation) -> ApplyResult:
 
 
 def _expect(t: Transition, step: int, *phases: str) -> Authority:
+    """Returns the CA's record. Raises Conflict unless it is at this step and in one of these phases."""
     authority = authority_of(t.state)
     if authority.step != step or authority.phase not in phases:
         raise Conflict(
@@ -81,6 +82,7 @@ def _expect(t: Transition, step: int, *phases: str) -> Authority:
 
 
 def _enter(t: Transition, phase: str, **changes: object) -> None:
+    """Moves the CA's rotation to a new phase and step, and emits the event."""
     before = authority_of(t.state)
     after = replace(before, phase=phase, step=before.step + 1, changed_at_ms=t.now_ms, acknowledged=(), **changes)
     t.put(AUTHORITY, after)
@@ -88,7 +90,8 @@ def _enter(t: Transition, phase: str, **changes: object) -> None:
 
 
 def _swap_roots(t: Transition, phase: str) -> None:
-    """Only currently valid certificates become reissuable, so a rotation readmits no expired member."""
+    """Swaps the signing root with the other one, and enters `phase`. Only currently valid certificates become
+    reissuable, so a rotation readmits no expired member."""
     authority = authority_of(t.state)
     leaving = authority.signing
     _enter(t, phase, signing=authority.other, other=leaving)

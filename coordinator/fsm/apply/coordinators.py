@@ -53,7 +53,7 @@ def enroll_coordinator(t: Transition, command: EnrollCoordinator) -> ApplyResult
 
 
 def enrolled(state: State, command: EnrollCoordinator) -> Coordinator | None:
-    """The coordinator's record if this same enrolment (token, id and key) has already happened, else None."""
+    """Returns the coordinator's record if this same enrolment (token, id and key) has already happened, else None."""
     before, token = state.coordinators.get(command.coordinator_id), state.tokens.get(command.token_id)
     if before is None or before.removed or token is None or before.id not in token.used_by:
         return None
@@ -177,6 +177,7 @@ def record_event(t: Transition, command: RecordEvent) -> ApplyResult:
 
 
 def _check_about(name: str, version: str, log_schema: int) -> None:
+    """Raises InvalidArgument unless a coordinator's id, version and log schema are valid."""
     if not is_name(COORDINATOR, name):
         raise InvalidArgument(
             f"{name[:80]!r} is no id of a coordinator",

@@ -23,7 +23,8 @@ _SUPERSEDED_MAX: Final = 32
 
 @quick_frozen
 class ImportedPlatform:
-    """`manifests` are the claims of nodes. `configs` are what the coordinator saw in the archive."""
+    """Holds one architecture's import. `manifests` are nodes' claims; `configs` are what the coordinator saw in the
+    archive."""
 
     arch: str = ""
     configs: tuple[str, ...] = ()
@@ -40,7 +41,7 @@ class ImportedImage:
 
 @quick_frozen
 class RecordImport(Command):
-    """`configs`: the architecture of each image config in the archive, by its digest."""
+    """Records an import. `configs` has the architecture of each image config in the archive, by its digest."""
 
     name: str = ""
     arch: str = ""
@@ -54,7 +55,7 @@ TABLE: Final = Table(
     record=ImportedImage,
     field="imported_images",
     since=12,
-    metadata=lambda each: Metadata(each.name, ""),
+    metadata=lambda image: Metadata(image.name, ""),
 )
 
 
@@ -71,23 +72,30 @@ def record_import(t: Transition, command: RecordImport) -> ApplyResult:
 
 
 def _with_import(image: ImportedImage, command: RecordImport) -> ImportedImage:
-    """An archive supersedes the imports for all of its architectures, also those whose nodes are all off."""
+    """Returns the record after an import, which supersedes the earlier ones for all of the archive's architectures,
+    also those whose nodes are all off."""
 
     def configs_for(arch: str) -> tuple[str, ...]:
         return tuple(sorted(digest for digest, stated in command.configs.items() if stated in (arch, "")))
 
     covered = {command.arch, *command.configs.values()}
-    stale = [each for each in image.platforms if each.arch in covered and each.configs != configs_for(each.arch)]
-    platforms = {each.arch: each for each in image.platforms if each not in stale}
+    stale = [
+        platform
+        for platform in image.platforms
+        if platform.arch in covered and platform.configs != configs_for(platform.arch)
+    ]
+    platforms = {platform.arch: platform for platform in image.platforms if platform not in stale}
     if command.arch in platforms or len(platforms) < _PLATFORMS_MAX:
         own = platforms.get(command.arch) or ImportedPlatform(command.arch, configs_for(command.arch))
         platforms[own.arch] = replace(own, manifests=_distinct((*own.manifests, command.manifest))[:_MANIFESTS_MAX])
-    earlier = _distinct((*image.superseded, *(one for each in stale for one in each.manifests), command.replaced))
-    current = {one for each in platforms.values() for one in each.manifests}
+    earlier = _distinct(
+        (*image.superseded, *(digest for platform in stale for digest in platform.manifests), command.replaced)
+    )
+    current = {digest for platform in platforms.values() for digest in platform.manifests}
     return replace(
         image,
         platforms=tuple(platforms[arch] for arch in sorted(platforms)),
-        superseded=tuple(each for each in earlier if each not in current)[-_SUPERSEDED_MAX:],
+        superseded=tuple(digest for digest in earlier if digest not in current)[-_SUPERSEDED_MAX:],
     )
 
 

@@ -164,6 +164,7 @@ def _check_labels(labels: Mapping[str, str]) -> None:
 
 
 def _taints(before: tuple[Taint, ...], command: UpdateNode) -> tuple[Taint, ...]:
+    """Returns a node's taints after the command's removals and additions, sorted."""
     taints = {(taint.key, taint.effect): taint for taint in before if taint.key not in command.remove_taints}
     taints.update({(taint.key, taint.effect): taint for taint in command.set_taints})
     return tuple(sorted(taints.values(), key=lambda taint: (taint.key, taint.effect or "")))
@@ -193,8 +194,8 @@ def report_node(t: Transition, command: ReportNode) -> ApplyResult:
 
 
 def _with_records(node: Node, command: ReportNode) -> Node:
-    """Stores the health records that the proposer computed. A record older than the stored record is ignored, because
-    it lacks the later transitions."""
+    """Returns the node with the health records that the proposer computed. A record older than the stored record is
+    ignored, because it lacks the later transitions."""
     record, presence = command.reliability, command.presence
     if record is not None:
         if not 0 <= record.available_permille <= 1000 or record.losses_milli < 0 or record.failed_starts_milli < 0:
@@ -251,6 +252,7 @@ def _evict_over_capacity(t: Transition, node: Node) -> None:
         return
 
     def importance(replica: Replica) -> tuple[int, int, str]:
+        """Returns a sort key that puts the replica to evict first at the end."""
         record = t.state.workloads[replica.namespace, replica.workload]
         return -record.spec.priority, replica.assigned_at_ms, replica.id
 
@@ -302,8 +304,8 @@ def remove_node(t: Transition, command: RemoveNode) -> ApplyResult:
 def _renew_others(t: Transition, gone: Collection[Replica]) -> None:
     """Bumps the revision of the ready replicas whose ready siblings were removed outright. An earlier plan may have
     counted on the removed replicas, and now stops none of the remaining ones (`apply_plan`)."""
-    served = [each for each in gone if each.status.phase is ReplicaPhase.READY and not each.stopping]
-    for namespace, name in sorted({(each.namespace, each.workload) for each in served}):
+    served = [replica for replica in gone if replica.status.phase is ReplicaPhase.READY and not replica.stopping]
+    for namespace, name in sorted({(replica.namespace, replica.workload) for replica in served}):
         for other in t.state.replicas_of(namespace, name):
             if other.status.phase is ReplicaPhase.READY and not other.stopping:
                 t.put_replica(other)

@@ -61,7 +61,7 @@ def apply_plan(t: Transition, command: ApplyPlan) -> ApplyResult:
 
 
 def _is_outdated(record: WorkloadRecord, command: ApplyPlan) -> bool:
-    """Whether a user changed the workload (spec, replica count, pause) after the plan was made. That change has
+    """Returns whether a user changed the workload (spec, replica count, pause) after the plan was made. That change has
     triggered a new plan. Workloads without a rollout or runs skip the check, as they do on members of schema 2."""
     known = record.rollout is not None or record.spec.type in RUN_TYPES
     # A wake-up leaves the revision alone, and the stops that were planned before it must not follow it.
@@ -69,6 +69,7 @@ def _is_outdated(record: WorkloadRecord, command: ApplyPlan) -> bool:
 
 
 def _carry_out(t: Transition, record: WorkloadRecord, command: ApplyPlan) -> None:
+    """Applies a current plan's rollout progress, runs, stops, preemptions and placements."""
     progress = command.rollout if command.rollout and command.rollout.generation == record.generation else None
     if progress is not None and not record.deleting:
         if command.roll_back:
@@ -107,6 +108,7 @@ def _carry_out(t: Transition, record: WorkloadRecord, command: ApplyPlan) -> Non
 def _place(
     t: Transition, record: WorkloadRecord, planned: PlannedReplica, spec: WorkloadSpec, headroom: Headroom
 ) -> None:
+    """Assigns a planned replica to its node if that still fits, or else leaves it pending or skips it."""
     existing = t.state.replicas.get(planned.replica_id)
     if existing is None:
         if not is_dns_label(planned.replica_id):
@@ -179,8 +181,8 @@ def _is_pending_one_of(replica: Replica, record: WorkloadRecord) -> bool:
 def _obstacle(
     t: Transition, spec: WorkloadSpec, node_id: str, fragment: ResourceAmounts, sharing: WorkloadKey | None
 ) -> FilterRejection | None:
-    """Why the node cannot take a replica now, or None. `sharing`: the workload whose host ports count as free, if the
-    node can share them. `sharing` must come from the entry alone, so that entries without it apply as on older
+    """Returns why the node cannot take a replica now, or None. `sharing` is the workload whose host ports count as
+    free, if the node can share them. It must come from the entry alone, so that entries without it apply as on older
     versions."""
     node = t.state.nodes.get(node_id)
     found = _node_obstacle(node)
@@ -245,7 +247,7 @@ def _emit_move(t: Transition, replica: Replica, decision: PlacementDecision) -> 
 
 
 def _leave_pending(t: Transition, replica: Replica, decision: PlacementDecision) -> None:
-    waits = next((_WAITS[each.filter] for each in decision.rejections if each.filter in _WAITS), "")
+    waits = next((_WAITS[rejection.filter] for rejection in decision.rejections if rejection.filter in _WAITS), "")
     t.put_replica(
         replace(
             replica,
@@ -269,7 +271,7 @@ def _leave_pending(t: Transition, replica: Replica, decision: PlacementDecision)
 
 
 def _serving_since(t: Transition, record: WorkloadRecord, command: ApplyPlan) -> frozenset[str]:
-    """The replicas that the plan stops, but that became ready, or changed while ready, after it was made.
+    """Returns the replicas that the plan stops, but that became ready, or changed while ready, after it was made.
 
     The planner stops unready replicas regardless of availability. These replicas may now be needed, so the next plan
     decides again. Workloads without a rollout skip the check, as on members of schema 2.
@@ -289,6 +291,7 @@ def _serving_since(t: Transition, record: WorkloadRecord, command: ApplyPlan) ->
 
 
 def _stop(t: Transition, record: WorkloadRecord, command: ApplyPlan, left_out: frozenset[str]) -> None:
+    """Applies the plan's stops, except for `left_out` and those that availability or a budget no longer allows."""
     namespace, name = record.metadata.namespace, record.metadata.name
     stale = command.stops and lost_availability_since(t, record, command.planned_at_index)
     allowance = AllowedDisruptions(t.state)
@@ -344,8 +347,8 @@ def preempt(t: Transition, record: WorkloadRecord, command: ApplyPlan) -> None:
 def lost_availability_since(
     t: Transition, record: WorkloadRecord, index: int, *, whoever_stopped: bool = False
 ) -> bool:
-    """Whether a replica of the workload may have become unavailable after a plan's log index. Preemptions and capacity
-    evictions count. Stops by the workload's own plans count only with `whoever_stopped`."""
+    """Returns whether a replica of the workload may have become unavailable after a plan's log index. Preemptions and
+    capacity evictions count. Stops by the workload's own plans count only with `whoever_stopped`."""
     if index <= 0:
         return False
     taken = (PREEMPTED, CAPACITY_REDUCED) if versions.recount(t.state) else (PREEMPTED,)

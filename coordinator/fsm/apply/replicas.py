@@ -31,7 +31,7 @@ def report_replicas(t: Transition, command: ReportReplicas) -> ApplyResult:
 
 
 def _report(t: Transition, node_id: str, report: ReportedReplica) -> str:
-    """Why the report is ignored; empty if it was applied."""
+    """Applies one replica's report, and returns why it is ignored, or "" if it is not."""
     replica = t.state.replicas.get(report.replica_id)
     if replica is None:
         return f"replica {report.replica_id} is not known"
@@ -63,6 +63,7 @@ def _report(t: Transition, node_id: str, report: ReportedReplica) -> str:
 
 
 def _gone(t: Transition, replica: Replica) -> str:
+    """Removes a stopping replica that its node reports as gone, and returns "", or else why the report is ignored."""
     if not replica.stopping:
         return f"replica {replica.id} is still assigned"
     t.emit_replica(
@@ -79,6 +80,7 @@ def _gone(t: Transition, replica: Replica) -> str:
 
 
 def _emit(t: Transition, replica: Replica, status: ReplicaStatus) -> None:
+    """Emits the events for a replica's restarts and its change of phase."""
     was, now = replica.status, status
     node = replica.node_id
     if now.restart_count > was.restart_count:

@@ -97,6 +97,7 @@ def _reverted(
     phase: RolloutPhase,
     cause: str,
 ) -> WorkloadRecord:
+    """Stores an earlier revision as a new generation with a promoted rollout, and returns the stored record."""
     after = revert_workload(t, record, to, cause=cause)
     begun = RolloutProgress(
         generation=after.generation,

@@ -115,7 +115,7 @@ def remember_results(t: Transition, replicas: Iterable[Replica]) -> None:
         if run is None or not runs.is_unfinished(run) or not runs.is_result(replica):
             continue
         after = runs.counted(run, (replica,), record.spec)
-        t.put_workload(replace(record, runs=tuple(after if each is run else each for each in record.runs)))
+        t.put_workload(replace(record, runs=tuple(after if other is run else other for other in record.runs)))
 
 
 def _succeeded(replica: Replica) -> bool:
@@ -123,14 +123,14 @@ def _succeeded(replica: Replica) -> bool:
 
 
 def may_place(record: WorkloadRecord, planned: PlannedReplica) -> bool:
-    """Whether a planned replica belongs to an active run, or needs none."""
+    """Returns whether a planned replica belongs to an active run, or needs none."""
     if planned.run == 0:
         return record.spec.type not in runs.RUN_TYPES
     return any(run.number == planned.run and runs.is_unfinished(run) and run.started_at_ms for run in record.runs)
 
 
 def completed_indexes(t: Transition, record: WorkloadRecord) -> dict[int, set[int]]:
-    """The indexes that need no replica any more, by run. One may have succeeded since the plan was made."""
+    """Returns the indexes that need no replica any more, by run. One may have succeeded since the plan was made."""
     replicas = t.state.replicas_of(record.metadata.namespace, record.metadata.name)
     unfinished = (runs.counted(run, replicas, record.spec) for run in record.runs if runs.is_unfinished(run))
     return {run.number: indexes.parse(run.completed_indexes) for run in unfinished}
@@ -155,6 +155,7 @@ def expire(t: Transition, record: WorkloadRecord) -> None:
 
 
 def _check_new(record: WorkloadRecord, run: JobRun, command: ApplyPlan, *, number: int) -> None:
+    """Raises Conflict unless a new run is the next one, for a due time or generation that has none yet."""
     if run.number != number or run.manual:
         raise _outdated(record, f"run {run.number} is not the next one")
     if record.spec.type is WorkloadType.CRON:
@@ -165,6 +166,7 @@ def _check_new(record: WorkloadRecord, run: JobRun, command: ApplyPlan, *, numbe
 
 
 def _check_change(record: WorkloadRecord, before: JobRun, after: JobRun, *, correct_times: bool) -> None:
+    """Raises Conflict unless `after` is the same unfinished run as `before`, and has only progressed."""
     if correct_times:
         before = _restamped(before, after)
     if before == after:
@@ -190,7 +192,7 @@ def _check_change(record: WorkloadRecord, before: JobRun, after: JobRun, *, corr
 
 
 def _restamped(before: JobRun, after: JobRun) -> JobRun:
-    """The stored run with the plan's start and end times, which replace times written by a wrong clock."""
+    """Returns the stored run with the plan's start and end times, which replace times written by a wrong clock."""
     started_ms, finished_ms = before.started_at_ms, before.finished_at_ms
     return replace(
         before,
@@ -200,6 +202,7 @@ def _restamped(before: JobRun, after: JobRun) -> JobRun:
 
 
 def _outdated(record: WorkloadRecord, why: str) -> Conflict:
+    """Returns the Conflict error for a plan that was made on other runs."""
     what = f"workload {record.metadata.namespace}/{record.metadata.name}"
     return Conflict(f"the plan for {what} is of another state: {why}", reason="RunsChanged")
 

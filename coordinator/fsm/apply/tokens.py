@@ -112,7 +112,7 @@ def usable_token(state: State, token_id: str, *, now_ms: int, fresh: str) -> Joi
 
 
 def approving_token(state: State, node_name: str, *, now_ms: int) -> JoinToken | None:
-    """A usable token for exactly this node name, which shows that an administrator expects the node."""
+    """Returns a usable token for exactly this node name, which shows that an administrator expects it; or None."""
     found = (
         token
         for token in state.tokens.values()
@@ -144,7 +144,7 @@ def revoke_token(t: Transition, command: RevokeToken) -> ApplyResult:
 
 
 def pattern_admits(pattern: str, name: str) -> bool:
-    """Whether a node may have this name: `*` stands for any text, `?` for any one character.
+    """Returns whether a node may have this name: `*` stands for any text, `?` for any one character.
 
     Takes at most len(pattern) * len(name) steps, whatever the pattern: it goes back to the last star only.
     """

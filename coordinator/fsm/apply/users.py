@@ -66,12 +66,12 @@ def _keep_an_admin(t: Transition, before: User, after: User) -> None:
     if not roles.is_cluster_admin(before) or roles.is_cluster_admin(after):
         return
     others = [user for user in t.state.users.values() if user.name != before.name and roles.is_cluster_admin(user)]
-    certified = {each.member for each in t.state.table(MemberCertificate).values()}
+    certified = {certificate.member for certificate in t.state.table(MemberCertificate).values()}
     if others and all(user.invited_by and f"user/{user.name}" not in certified for user in others):
         raise FailedPrecondition(
             f"user {before.name} is the last administrator with a certificate",
             reason="LastAdmin",
-            remedy=f"first give one to another: cloudlessctl user put {min(each.name for each in others)} "
+            remedy=f"first give one to another: cloudlessctl user put {min(other.name for other in others)} "
             "--role admin --out FILE",
         )
     if not others:

@@ -50,6 +50,7 @@ def report_volumes(t: Transition, command: ReportVolumes) -> ApplyResult:
 
 
 def _observed(t: Transition, volume: PersistentVolume, seen: VolumeObservation) -> None:
+    """Updates a known volume from what its node has observed."""
     phase = volume.status.phase
     if seen.presence is VolumePresence.PRESENT and volume.status.copy_of and seen.epoch > volume.status.epoch:
         is_recorded = versions.level(t.state) >= generations.SCHEMA
@@ -74,6 +75,7 @@ def _observed(t: Transition, volume: PersistentVolume, seen: VolumeObservation) 
 
 
 def _present(t: Transition, volume: PersistentVolume, seen: VolumeObservation) -> VolumeStatus:
+    """Returns the new status of a volume that its node reports as present, and emits the events of the change."""
     status = volume.status
     if status.phase is VolumePhase.CREATING:
         table.emit(t, volume, "created", f"created on {status.node_id}")
@@ -107,6 +109,7 @@ def _present(t: Transition, volume: PersistentVolume, seen: VolumeObservation) -
 
 
 def _store(t: Transition, volume: PersistentVolume, status: VolumeStatus) -> None:
+    """Stores a volume's status. A mere change of its use gets no new revision."""
     if status.message not in ("", volume.status.message):
         table.emit(t, volume, "problem", status.message, Severity.WARNING)
     before = volume.status
@@ -122,7 +125,7 @@ def _store(t: Transition, volume: PersistentVolume, status: VolumeStatus) -> Non
 
 
 def _fail(t: Transition, volume: PersistentVolume, seen: VolumeObservation) -> None:
-    """The node can mount a failed file system again only when its replicas have released it."""
+    """Marks a volume as failed, and stops its replicas if it is broken: only then can the node mount it again."""
     status = volume.status
     if not status.failed_at_ms:
         table.emit(t, volume, "failed", f"failed on {status.node_id}: {seen.message}", Severity.ERROR)
@@ -145,7 +148,8 @@ def _stop_holders(t: Transition, volume: PersistentVolume, reason: str) -> None:
 
 
 def _unbind(t: Transition, volume: PersistentVolume) -> None:
-    """For a volume that no replica has written to. Drops a record that only a node's report created."""
+    """Returns a volume that no replica has written to Pending, or drops it if it is being deleted or only a node's
+    report created it."""
     if volume.deleting or not volume.updated_at_ms:
         table.remove(t, volume)
     else:
@@ -156,8 +160,8 @@ def _unbind(t: Transition, volume: PersistentVolume) -> None:
 
 
 def _unknown(t: Transition, node: Node, seen: VolumeObservation) -> None:
-    """Records the volume as Unclaimed, so that no empty one takes its name. A user must claim it: otherwise a node
-    could attract any workload, with its secrets, by reporting its volume."""
+    """Records a reported volume that has no record as Unclaimed, so that no empty one takes its name. A user must claim
+    it: otherwise a node could attract any workload, with its secrets, by reporting its volume."""
     if seen.presence is not VolumePresence.PRESENT or not is_dns_label(seen.namespace) or not is_dns_name(seen.name):
         return
     if found_copies.are_listed(t.state) and found_copies.may_list(t.state, node.id, seen):
@@ -195,7 +199,7 @@ def _grow(t: Transition, node: Node, growth: VolumeGrowth) -> None:
 
 def check_node_removal(t: Transition, node: Node, *, abandon: bool) -> None:
     """Raises FailedPrecondition (NodeHoldsVolumes) if data would be lost and `abandon` is not set."""
-    held = (each for each in volumes_on(t.state, node.id) if holds_data(each) or is_last_resort(t.state, each))
+    held = (volume for volume in volumes_on(t.state, node.id) if holds_data(volume) or is_last_resort(t.state, volume))
     at_stake = ["/".join(TABLE.key(volume)) for volume in held]
     if at_stake and not abandon:
         named = ", ".join(at_stake[:_NAMED_MAX]) + (", ..." if len(at_stake) > _NAMED_MAX else "")

@@ -115,12 +115,13 @@ def put_workload(t: Transition, command: PutWorkload) -> ApplyResult:
 
 
 def _with_new_spread(t: Transition, record: WorkloadRecord, spec: WorkloadSpec) -> WorkloadRecord:
+    """Returns the record with `regains_spread` set if the spec has a spread and the log schema supports it."""
     is_regained = spread.skews(record.metadata, spec) and versions.level(t.state) >= spread.SCHEMA
     return replace(record, regains_spread=True) if is_regained else record
 
 
 def _still_serving(record: WorkloadRecord, spec: WorkloadSpec, digests: Mapping[str, str]) -> WorkloadRevision | None:
-    """The running revision, if this write only takes back a change that has not begun."""
+    """Returns the running revision if this write only takes back a change that has not begun, or else None."""
     serving = rollouts.serving_revision(record)
     if serving is None or rollouts.images_differ(serving.image_digests, digests):
         return None
@@ -128,6 +129,7 @@ def _still_serving(record: WorkloadRecord, spec: WorkloadSpec, digests: Mapping[
 
 
 def _adopt(t: Transition, workload: Metadata, revision: WorkloadRevision, generation: int) -> None:
+    """Moves the replicas that run `revision` to the new `generation`, without restarting them."""
     for replica in t.state.replicas_of(workload.namespace, workload.name):
         if replica.generation == revision.generation and not replica.stopping:
             t.put_replica(replace(replica, generation=generation))
@@ -207,10 +209,11 @@ def amend_generation(t: Transition, command: AmendGeneration) -> ApplyResult:
     _expect(t, record, record.metadata, command.expected_revision)
     _check(record.metadata, command.spec)
     history = tuple(
-        replace(each, spec=command.spec) if each.generation == command.generation else each for each in record.history
+        replace(revision, spec=command.spec) if revision.generation == command.generation else revision
+        for revision in record.history
     )
     spec = command.spec if command.generation == record.generation else record.spec
-    amended, had = replace(record, spec=spec, history=history), {each.name for each in record.spec.volumes}
+    amended, had = replace(record, spec=spec, history=history), {volume.name for volume in record.spec.volumes}
     # Only now is it known that a new workload's image uses the volumes that a deleted one has left.
     if record.generation == 1 and not record.preparation and writers.is_new_to_data(t.state, amended, besides=had):
         amended = replace(amended, preparation=preparation.of_first_start(t))
@@ -265,6 +268,7 @@ def _check_replicas(replicas: int) -> None:
 
 
 def _expect(t: Transition, before: WorkloadRecord | None, metadata: Metadata, expected: int | None) -> None:
+    """Raises unless the workload exists or has the revision, as `expected` demands."""
     if expected == EXISTS:
         if before is None:
             t.workload(metadata.namespace, metadata.name)  # raises NotFound
@@ -273,6 +277,7 @@ def _expect(t: Transition, before: WorkloadRecord | None, metadata: Metadata, ex
 
 
 def _same_generation(record: WorkloadRecord, spec: WorkloadSpec) -> WorkloadRecord:
+    """Returns the record with the spec replaced within its current generation."""
     newest = replace(record.history[-1], spec=spec)
     return replace(record, spec=spec, history=(*record.history[:-1], newest))
 
@@ -285,7 +290,7 @@ def revert_workload(t: Transition, record: WorkloadRecord, to: WorkloadRevision,
     """
     spec = rollouts.spec_as_of(record, to)
     replicas = t.state.replicas_of(record.metadata.namespace, record.metadata.name)
-    runs_still = any(each.generation == to.generation and not each.stopping for each in replicas)
+    runs_still = any(replica.generation == to.generation and not replica.stopping for replica in replicas)
     if not runs_still and not image_volumes.keeps(spec) and versions.level(t.state) >= image_volumes.SCHEMA:
         spec = image_volumes.inherited(spec, record.spec)  # the revision predates kept image volumes
     after = next_generation(

@@ -1,4 +1,4 @@
-"""The RPCs of ExposureService that show and change the fabric's ACME CA."""
+"""Implements the RPCs of ExposureService that show and change the fabric's ACME CA."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ _EMAIL: Final = re.compile(r"[^@\s,:?]{1,64}@[A-Za-z0-9.-]{1,253}")
 
 
 class AcmeHandlers:
-    """`check_directory` blocks, and raises FailedPrecondition for a CA that does not answer."""
+    """Serves the ACME RPCs. `check_directory` blocks, and raises FailedPrecondition for a CA that does not answer."""
 
     def __init__(self, backend: Backend, check_directory: Callable[[AcmeChoice, Clock], None]) -> None:
         self._backend, self._check_directory = backend, check_directory
@@ -51,7 +51,7 @@ class AcmeHandlers:
         if settings.directory_url:
             if _is_satisfied_by(request, settings.directory_url) and settings.agree_to_terms:
                 return pb.PutAcmeResponse(changed="unchanged")
-            raise _settings_win(settings.directory_url)
+            raise _settings_precedence_error(settings.directory_url)
         directory = _directory(request.directory_url) or before.directory_url or LETS_ENCRYPT
         is_same = directory == before.directory_url
         if not (is_same or request.agree_to_terms):
@@ -60,7 +60,7 @@ class AcmeHandlers:
                 reason="TermsNotAccepted",
                 remedy=f"read {terms_of(directory)}, then add --agree-to-terms",
             )
-        contact = _contact(request.contact) if request.HasField("contact") else before.contact
+        contact = _checked_contact(request.contact) if request.HasField("contact") else before.contact
         kept_pem = before.ca_pem if is_same else ""
         ca_pem = _certificates(request.ca_pem) if request.HasField("ca_pem") else kept_pem
         if (directory, ca_pem) != (before.directory_url, before.ca_pem) and self._has_issued(before.directory_url):
@@ -71,20 +71,24 @@ class AcmeHandlers:
         return pb.PutAcmeResponse(changed=result.changed)
 
     def _has_issued(self, directory: str) -> bool:
-        stored = (each.stored for each in self._backend.state.table(HostCertificate).values())
-        return bool(directory) and any(each is not None and each.source == directory for each in stored)
+        """Returns whether any stored certificate came from this ACME directory."""
+        stored = (record.stored for record in self._backend.state.table(HostCertificate).values())
+        return bool(directory) and any(
+            certificate is not None and certificate.source == directory for certificate in stored
+        )
 
     async def DeleteAcme(self, request: pb.DeleteAcmeRequest, context: object) -> pb.DeleteAcmeResponse:
         if directory := self._backend.config.acme.directory_url:
-            raise _settings_win(directory)
+            raise _settings_precedence_error(directory)
         return pb.DeleteAcmeResponse(changed=(await self._backend.write(SetAcmeAgreement())).changed)
 
 
 def _is_satisfied_by(request: pb.PutAcmeRequest, directory: str) -> bool:
+    """Returns whether the request asks for nothing other than this directory."""
     return request.directory_url in ("", directory) and not (request.HasField("contact") or request.HasField("ca_pem"))
 
 
-def _settings_win(directory: str) -> FailedPrecondition:
+def _settings_precedence_error(directory: str) -> FailedPrecondition:
     return FailedPrecondition(
         f"the coordinator's settings name the CA {directory}, and they take precedence",
         reason="AcmeInSettings",
@@ -93,6 +97,7 @@ def _settings_win(directory: str) -> FailedPrecondition:
 
 
 def _directory(url: str) -> str:
+    """Returns the stripped URL. Raises InvalidArgument unless it is empty or an https:// URL without a login."""
     url = url.strip()
     try:
         parts = urlsplit(url)
@@ -104,7 +109,7 @@ def _directory(url: str) -> str:
     raise InvalidArgument(message, reason="BadAcme", remedy=f"write it as {LETS_ENCRYPT}")
 
 
-def _contact(text: str) -> str:
+def _checked_contact(text: str) -> str:
     address = text.strip().removeprefix("mailto:")
     if address and not (address.isascii() and address.isprintable() and _EMAIL.fullmatch(address)):
         message = f"{address[:80]!r} is not an email address"
@@ -123,4 +128,4 @@ def _certificates(text: str) -> str:
         found = x509.load_pem_x509_certificates(text.encode())
     except (ValueError, x509.InvalidVersion):
         raise InvalidArgument("the CA file has no PEM certificate", reason="BadAcme", remedy=remedy) from None
-    return "".join(each.public_bytes(Encoding.PEM).decode() for each in found)
+    return "".join(certificate.public_bytes(Encoding.PEM).decode() for certificate in found)

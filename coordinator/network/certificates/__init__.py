@@ -1,4 +1,4 @@
-"""The stored TLS certificates of ingresses, which `ingress.issuance` writes.
+"""Stores the TLS certificates of ingresses, which `ingress.issuance` writes.
 
 `state` has the records and commands; `serving` is what the route table and the status of an ingress read.
 """

@@ -17,7 +17,7 @@ log = structlog.get_logger(__name__)
 
 
 def certificates(state: State, envelope: Envelope) -> Iterator[tuple[tuple[str, ...], bytes, bytes]]:
-    """The hosts, chain and key (PEM) of each certificate. It may be presented for these hosts only: a user's
+    """Yields the hosts, chain and key (PEM) of each certificate. It may be presented for these hosts only: a user's
     certificate can also name the host of another namespace. Raises Unavailable (MasterKeyUnavailable)."""
     hosts: dict[tuple[bytes, bytes], list[str]] = {}
     for _, record in sorted(state.table(HostCertificate).items()):
@@ -34,7 +34,7 @@ def certificates(state: State, envelope: Envelope) -> Iterator[tuple[tuple[str, 
 
 
 def challenges(state: State) -> Iterator[tuple[str, str, str]]:
-    """The host, token and key authorization of each pending HTTP-01 challenge."""
+    """Yields the host, token and key authorization of each pending HTTP-01 challenge."""
     orders = ((record.host, record.order) for record in state.table(HostCertificate).values())
     return iter(sorted((host, order.token, order.key_authorization) for host, order in orders if order and order.token))
 
@@ -65,7 +65,7 @@ def status_of(state: State, namespace: str, host: str, *, now_ms: int) -> Certif
         error, remedy, next_attempt_at_ms = backoff.error, backoff.remedy, backoff.retry_at_ms
     stored = record.stored
     if stored is None:
-        unseen = [each for each in record.dns_records if each.validate_at_ms and not each.visible]
+        unseen = [txt for txt in record.dns_records if txt.validate_at_ms and not txt.visible]
         if unseen and not error:
             waiting = f"waiting for the TXT record {unseen[0].name} to appear on its name servers"
             remedy = "wait; set acme.dns_resolvers if this network has its own view of the domain"

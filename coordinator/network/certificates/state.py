@@ -49,10 +49,12 @@ class ServeChallenges(Command):
 
 
 def certificate_secret(host: str) -> str:
+    """Returns the name of the secret that holds a host's certificate."""
     return _secret_name("tls-wildcard", host[2:]) if host.startswith("*.") else _secret_name("tls", host)
 
 
 def order_secret(host: str) -> str:
+    """Returns the name of the secret that holds the key of a host's pending order."""
     return _secret_name("order", host)
 
 
@@ -66,7 +68,8 @@ def find(state: State, host: str) -> HostCertificate | None:
 
 
 def stored_secret(state: State, record: HostCertificate) -> SecretRecord | None:
-    """None also if the secret was deleted or replaced, since its contents are then unvalidated."""
+    """Returns the secret of a host's stored certificate, or None if there is none. A secret that was replaced also
+    gives None, since its contents are unvalidated."""
     stored, found = record.stored, state.table(SecretRecord).get((NAMESPACE, certificate_secret(record.host)))
     if stored is None or found is None:
         return None
@@ -99,6 +102,7 @@ def put_host_certificate(t: Transition, command: PutHostCertificate) -> ApplyRes
 
 
 def _with_secret(t: Transition, record: HostCertificate, command: PutSecret) -> HostCertificate:
+    """Stores the host's secret, and returns the record with its version if it is the certificate."""
     metadata = command.secret.metadata
     key = (metadata.namespace, metadata.name)
     if key not in ((NAMESPACE, certificate_secret(record.host)), (NAMESPACE, order_secret(record.host))):
@@ -131,6 +135,7 @@ def _emit_events(t: Transition, before: HostCertificate, record: HostCertificate
 
 
 def serve_challenges(t: Transition, command: ServeChallenges) -> ApplyResult:
+    """Records that a node answers the challenges of these hosts."""
     changed = "unchanged"
     for host, token in zip(command.hosts, command.tokens, strict=False):
         record = find(t.state, host)

@@ -12,14 +12,14 @@ from cloudless.core.service import CatalogueNode, is_reachable
 
 
 def has_address(node: Node, replica: Replica) -> bool:
-    """Whether the replica on this node has its own reachable address. A reported address counts only if it is in the
-    node's subnets. Replicas on the host network have none."""
+    """Returns whether the replica on this node has its own reachable address. A reported address counts only if it is
+    in the node's subnets. Replicas on the host network have none."""
     address = replica.status.address
     return node.network is not None and is_reachable(address) and holds(node.network.subnets, address)
 
 
 def address_owners_of(state: State, node_id: str) -> CatalogueNode | None:
-    """The replicas with an address on this node; None if the node has no subnet."""
+    """Returns a node's location and the namespace of each replica address on it, or None if it has no subnet."""
     node = state.nodes.get(node_id)
     if node is None or node.network is None or not node.network.subnets:
         return None
@@ -36,7 +36,7 @@ def address_owners_of(state: State, node_id: str) -> CatalogueNode | None:
 
 
 def nodes_touched(before: State, after: State, changes: Iterable[Change]) -> frozenset[str]:
-    """The nodes whose `address_owners_of` may differ between two states, including removed nodes."""
+    """Returns the nodes whose `address_owners_of` may differ between two states, including removed nodes."""
     touched: set[str] = set()
     for change in changes:
         if change.kind == "replica":
@@ -49,7 +49,7 @@ def nodes_touched(before: State, after: State, changes: Iterable[Change]) -> fro
 
 
 def _address_of(state: State, replica_id: str) -> tuple[str, str]:
-    """The replica's node id and address; both empty if it has no address."""
+    """Returns the replica's node id and address; both are empty if it has no address."""
     replica = state.replicas.get(replica_id)
     return (replica.node_id, replica.status.address) if replica is not None and replica.status.address else ("", "")
 

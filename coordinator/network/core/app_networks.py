@@ -14,7 +14,8 @@ _NAMED_MAX: Final = 5
 
 
 def lone_networks(state: State, namespace: str, app: str, may_see: Callable[[str], bool]) -> Iterator[str]:
-    """A warning for each such network. It names only the namespaces that the caller `may_see`."""
+    """Yields a warning for each external network of the app that joins it with no other app. It names only the
+    namespaces that the caller `may_see`."""
     specs = (state.table(Service)[namespace, name].spec for name in state.links.find("Service", namespace, (APP, app)))
     if not any(network.external for spec in specs if spec.in_app for network in spec.in_app.networks):
         return
@@ -24,10 +25,14 @@ def lone_networks(state: State, namespace: str, app: str, may_see: Callable[[str
         if service.spec.in_app is not None and app_of(service.metadata)
         for network in service.spec.in_app.networks
     ]
-    own = {each.name: each for home, owner, each in members if (home, owner) == (namespace, app) and each.external}
+    own = {
+        joined.name: joined for home, owner, joined in members if (home, owner) == (namespace, app) and joined.external
+    }
     for name, network in sorted(own.items()):
         others = [
-            (home, each) for home, owner, each in members if each.name == name and (home, owner) != (namespace, app)
+            (home, joined)
+            for home, owner, joined in members
+            if joined.name == name and (home, owner) != (namespace, app)
         ]
         if any(are_joined(namespace, network, *other) for other in others):
             continue

@@ -55,7 +55,7 @@ class Selection:
         self._state = state
 
     def workloads_of(self, service: Service) -> tuple[WorkloadKey, ...]:
-        """The keys of the workloads whose replicas the service may select."""
+        """Returns the keys of the workloads whose replicas the service may select."""
         namespace = service.metadata.namespace
         return tuple({key: None for part in service.spec.parts for key in self._workloads_of(namespace, part)})
 
@@ -66,11 +66,12 @@ class Selection:
         if not backend.selector:
             return ()
         self._catch_up()
-        wanted = _of_workloads(backend.selector)
+        wanted = _required_labels(backend.selector)
         found = self._by_label.get((namespace, *min(wanted)), ())
         return tuple(sorted(key for key in found if wanted <= self._labels[key]))
 
     def _catch_up(self) -> None:
+        """Updates the label index for the workloads that have changed, or rebuilds it."""
         newest = self._state.touched_workloads
         if newest is self._followed and newest is not None:
             return
@@ -90,20 +91,20 @@ class Selection:
 
 
 def _possible_labels(record: WorkloadRecord) -> _Labels:
-    """Every label that a replica of one of the workload's generations can have."""
+    """Returns every label that a replica of one of the workload's generations can have."""
     specs = (record.spec, *(revision.spec for revision in record.history))
     found = {pair for spec in specs for pair in replica_labels(record.metadata, spec).items()}
     found.update([_ANY_ORDINAL for label, _ in found if label in ORDINAL_LABELS])
     return frozenset(found | {_ANY_ORDINAL} if any(map(has_ordinals, specs)) else found)
 
 
-def _of_workloads(selector: Mapping[str, str]) -> _Labels:
-    """The labels that a workload's `_possible_labels` must include for the selector to match one of its replicas."""
+def _required_labels(selector: Mapping[str, str]) -> _Labels:
+    """Returns the labels that a workload's `_possible_labels` must include for the selector to match a replica."""
     return frozenset(_ANY_ORDINAL if pair[0] in ORDINAL_LABELS else pair for pair in selector.items())
 
 
 def labels_of(state: State, replica: Replica) -> Mapping[str, str]:
-    """The labels by which services and network policies select a replica: those of the generation that it runs."""
+    """Returns the labels by which services and policies select a replica: those of the generation that it runs."""
     record = state.workloads.get((replica.namespace, replica.workload))
     if record is None:
         return {}
@@ -116,7 +117,7 @@ def selects(selector: Mapping[str, str], labels: Mapping[str, str]) -> bool:
 
 
 def endpoints_of(state: State, service: Service, selection: Selection | None = None) -> tuple[ServiceEndpoint, ...]:
-    """The replicas that get new connections, by id, and the addresses that the service names.
+    """Returns the replicas that get new connections, by id, and the addresses that the service names.
 
     A node that is unreachable from the coordinators may still be reachable from its peers, so its replicas are used if
     there are no others. A replica without an address of its own (`has_address`) is relayed if it can be.
@@ -160,6 +161,8 @@ def endpoints_of(state: State, service: Service, selection: Selection | None = N
 def _relayed_ports(
     service: Service, replica: Replica, spec: WorkloadSpec | None, targets: tuple[int, ...]
 ) -> tuple[int, ...]:
+    """Returns the target ports of a relayed replica, with 0 for each that cannot be relayed; empty if the replica
+    cannot."""
     if spec is None or replica.status.runtime not in relayed.RUNTIMES or service.spec.headless:
         return ()
     obstacles = (relayed.port_obstacle(port, spec, any_port=has_loopback(replica)) for port in service.spec.ports)
@@ -167,15 +170,19 @@ def _relayed_ports(
 
 
 def has_loopback(replica: Replica) -> bool:
-    """Whether the replica's listeners are on a loopback address of its own."""
+    """Returns whether the replica's listeners are on a loopback address of its own."""
     return replica.status.runtime == unsandboxed.RUNTIME and replica.status.address.startswith(loopback.NETWORK)
 
 
 def obstacles_of(state: State, service: Service, selection: Selection) -> Iterator[str]:
-    """For each selected workload that the service cannot reach, wholly or at a port: the cause and its remedy."""
+    """Yields the cause and remedy for each selected workload that the service cannot reach, wholly or at a port."""
     for key in selection.workloads_of(service):
         spec = state.workloads[key].spec
-        placed = {(each.status.runtime, has_loopback(each)) for each in state.replicas_of(*key) if each.status.address}
+        placed = {
+            (replica.status.runtime, has_loopback(replica))
+            for replica in state.replicas_of(*key)
+            if replica.status.address
+        }
         kinds = sorted(placed) or [("", False)]
         found = (relayed.obstacle(service.spec, spec, runtime, any_port=own) for runtime, own in kinds)
         if why := next(filter(None, found), ""):
@@ -183,12 +190,13 @@ def obstacles_of(state: State, service: Service, selection: Selection) -> Iterat
 
 
 def _serves(replica: Replica, not_ready: bool) -> bool:
+    """Returns whether a replica may get traffic: it is not stopping, and is ready unless `not_ready` allows less."""
     phase = replica.status.phase
     return (phase is ReplicaPhase.READY or (not_ready and phase in UNREADY_PHASES)) and not replica.stopping
 
 
 def _backend_of(state: State, service: Service, replica: Replica) -> int | None:
-    """The first backend that selects the replica."""
+    """Returns the index of the first backend that selects the replica, or None."""
     for at, backend in enumerate(service.spec.parts):
         if backend.workload == replica.workload:
             return at
@@ -204,7 +212,7 @@ def _hostname(service: Service, replica: Replica, spec: WorkloadSpec | None) -> 
 
 
 def _target(port: ServicePort, spec: WorkloadSpec | None, replica: Replica | None = None) -> int:
-    """The target port on a replica; 0 if its generation has no port of that name."""
+    """Returns the target port on a replica, or 0 if its generation has no port of that name."""
     text = port.target_port
     if text.isascii() and text.isdigit():
         return int(text)
@@ -232,7 +240,7 @@ def _has_node_ports(service: Service) -> bool:
 
 
 def entry_of(state: State, service: Service, selection: Selection | None = None) -> CatalogueService:
-    """The service's catalog entry, as sent to nodes."""
+    """Returns the service's catalog entry, as sent to nodes."""
     ports, entrances = service.ports, entrances_of(state, service)
     if entrances == ():
         ports = tuple(replace(port, node_port=0) for port in ports)
@@ -265,7 +273,7 @@ def entry_of(state: State, service: Service, selection: Selection | None = None)
 
 
 def services_touched(before: State, after: State, changes: Iterable[Change]) -> frozenset[Key]:
-    """The services whose entries may differ between two states, including deleted ones."""
+    """Returns the services whose entries may differ between two states, including deleted ones."""
     if not before.table(Service) and not after.table(Service):
         return frozenset()
     touched: set[Key] = set()
@@ -291,17 +299,21 @@ def services_touched(before: State, after: State, changes: Iterable[Change]) -> 
 
 
 def _endpoint_fields(state: State, replica_id: str) -> tuple[object, ...] | None:
-    """The replica's fields that affect endpoints; None if it cannot be an endpoint."""
+    """Returns the replica's fields that affect endpoints, or None if it cannot be an endpoint."""
     replica = state.replicas.get(replica_id)
     if replica is None or not _serves(replica, not_ready=True):
         return None
     if not is_reachable(replica.status.address) and replica.status.runtime not in relayed.RUNTIMES:
         return None
-    status, exposed = replica.status, [each.image_port for each in replica.status.containers if each.image_port]
+    status, exposed = (
+        replica.status,
+        [container.image_port for container in replica.status.containers if container.image_port],
+    )
     return replica.node_id, status.address, replica.generation, status.phase is ReplicaPhase.READY, exposed
 
 
 def _reachability(state: State, node_id: str) -> tuple[object, ...] | None:
+    """Returns the node's fields that affect endpoints: its state, zone and subnets."""
     node = state.nodes.get(node_id)
     return None if node is None else (node.state, node.zone, node.network.subnets if node.network else ())
 
@@ -312,13 +324,13 @@ def _opens_ports(state: State, node_id: str) -> bool | None:
 
 
 def _selector_fields(state: State, node_id: str) -> tuple[object, ...] | None:
-    """The node's fields that selectors match."""
+    """Returns the node's fields that selectors match."""
     node = state.nodes.get(node_id)
     return None if node is None else (node.labels, node.region, node.zone, node.device)
 
 
 def _selecting(before: State, after: State, workloads: set[WorkloadKey]) -> Iterable[Key]:
-    """The services that select one of these workloads by its old or new labels."""
+    """Yields the services that select one of these workloads by its name, or by its old or new labels."""
     labels: dict[str, list[_Labels]] = {}
     for key in workloads:
         records = [record for state in (before, after) if (record := state.workloads.get(key)) is not None]
@@ -329,6 +341,6 @@ def _selecting(before: State, after: State, workloads: set[WorkloadKey]) -> Iter
             continue
         for backend in service.spec.parts:
             named = (service_key[0], backend.workload) in workloads
-            if named or (backend.selector and any(map(_of_workloads(backend.selector).issubset, found))):
+            if named or (backend.selector and any(map(_required_labels(backend.selector).issubset, found))):
                 yield service_key
                 break

@@ -18,19 +18,19 @@ _HAS_IT = frozenset({ReplicaPhase.RUNNING, ReplicaPhase.READY})
 
 
 def repository(image: str) -> tuple[str, str]:
-    """The normalised registry and repository of an image."""
+    """Returns the normalised registry and repository of an image."""
     name = image_name(image)
     return name.registry, name.repository
 
 
 def is_assigned(state: State, node_id: str, image: str) -> bool:
-    """Whether a replica assigned to the node uses the image's repository."""
+    """Returns whether a replica assigned to the node uses the image's repository."""
     wanted = repository(image)
     return any(_names(state.spec_of(replica), wanted) for replica in state.replicas_on(node_id))
 
 
 def running(state: State, image: str) -> frozenset[str]:
-    """The nodes that run any tag of the image's repository; tags often share layers."""
+    """Returns the nodes that run any tag of the image's repository; tags often share layers."""
     wanted = repository(image)
     return frozenset(
         replica.node_id
@@ -50,8 +50,8 @@ def candidates(
     without: Collection[str],
     most: int,
 ) -> list[str]:
-    """The nodes to ask for an image, best first: `likely` ones, then by proximity. Nodes on battery or a metered link
-    are excluded. Ties are ordered differently for each asker, to spread the load."""
+    """Returns the nodes to ask for an image, best first: `likely` ones, then by proximity. Nodes on battery or a
+    metered link are excluded. Ties are ordered differently for each asker, to spread the load."""
     own = state.nodes.get(asker) or Node()
 
     def rank(node_id: str) -> tuple[bool, int, int]:
@@ -63,6 +63,7 @@ def candidates(
 
 
 def _willing(state: State, usages: Mapping[str, NodeUsage], without: Collection[str]) -> Iterable[str]:
+    """Yields the ready nodes, other than `without`, that are not on battery or a metered link."""
     for node_id, usage in usages.items():
         node = state.nodes.get(node_id)
         if node is None or node.state is not NodeState.READY or node_id in without:
@@ -72,4 +73,7 @@ def _willing(state: State, usages: Mapping[str, NodeUsage], without: Collection[
 
 
 def _names(spec: WorkloadSpec | None, wanted: tuple[str, str]) -> bool:
-    return spec is not None and any(c.image and repository(c.image) == wanted for c in all_containers(spec))
+    """Returns whether one of the spec's containers uses the wanted registry and repository."""
+    return spec is not None and any(
+        container.image and repository(container.image) == wanted for container in all_containers(spec)
+    )

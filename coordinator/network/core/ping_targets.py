@@ -13,7 +13,7 @@ from cloudless.errors import FailedPrecondition
 
 @dataclass(frozen=True, slots=True)
 class Destination:
-    """A TCP address and port. `name` describes it for users."""
+    """Holds a TCP address and port. `name` describes it for users."""
 
     name: str
     address: str
@@ -21,7 +21,8 @@ class Destination:
 
 
 def of_service(service: Service, port: int = 0) -> Destination:
-    """`port` 0 selects the service's first TCP port. Raises FailedPrecondition if it has no address or no such port."""
+    """Returns the service's virtual IP and port; `port` 0 selects its first TCP port. Raises FailedPrecondition if it
+    has no address or no such port."""
     name = f"service {service.metadata.namespace}/{service.metadata.name}"
     if not service.virtual_ip:
         raise FailedPrecondition(
@@ -29,13 +30,13 @@ def of_service(service: Service, port: int = 0) -> Destination:
             reason="NoAddress",
             remedy="specify one of its replicas",
         )
-    served = (each for each in service.spec.ports if not each.node_only or service.spec.all_ports)
-    ports = [each.port for each in served if (each.protocol or Protocol.TCP) is Protocol.TCP]
+    served = (entry for entry in service.spec.ports if not entry.node_only or service.spec.all_ports)
+    ports = [entry.port for entry in served if (entry.protocol or Protocol.TCP) is Protocol.TCP]
     return Destination(name, service.virtual_ip, _chosen(name, ports, port))
 
 
 def of_replica(state: State, replica: Replica, port: int = 0) -> Destination:
-    """As `of_service`."""
+    """Returns the replica's address and port. Selects the port and raises as `of_service` does."""
     name = f"replica {replica.namespace}/{replica.id}"
     if not is_reachable(replica.status.address):
         raise FailedPrecondition(
@@ -45,17 +46,18 @@ def of_replica(state: State, replica: Replica, port: int = 0) -> Destination:
 
 
 def tcp_ports(spec: WorkloadSpec | None) -> list[int]:
-    """The TCP ports that the containers declare."""
+    """Returns the TCP ports that the containers declare."""
     return [
-        each.container_port
+        port.container_port
         for container in (spec.containers if spec is not None else ())
-        for each in container.ports
-        if (each.protocol or Protocol.TCP) is Protocol.TCP
+        for port in container.ports
+        if (port.protocol or Protocol.TCP) is Protocol.TCP
     ]
 
 
 def _chosen(name: str, ports: list[int], port: int) -> int:
-    """Allows only declared ports, so that read access cannot be used to scan for others."""
+    """Returns `port`, or the first of `ports` for 0. Raises FailedPrecondition for an undeclared port, so that read
+    access cannot be used to scan for others."""
     if ports and port in (0, *ports):
         return port or ports[0]
     what = f"TCP port {port}" if port else "TCP port"

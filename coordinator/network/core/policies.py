@@ -32,7 +32,7 @@ KIND: Final = "networkpolicy"  # of a `Change`
 
 @dataclass(frozen=True, slots=True)
 class ReferencedNames:
-    """The label keys and port names that policies refer to. Nodes learn no others."""
+    """Holds the label keys and port names that policies refer to. Nodes learn no others."""
 
     labels: frozenset[str]
     ports: frozenset[str]
@@ -50,7 +50,7 @@ def has_policies(state: State) -> bool:
 
 
 def referenced_names(state: State) -> ReferencedNames | None:
-    """None: there are no policies."""
+    """Returns the label keys and port names that the policies use, or None if there are no policies."""
     if not has_policies(state):
         return None
     rules = [rule for policy in policies_of(state) for rule in _rules(policy)]
@@ -63,7 +63,8 @@ def referenced_names(state: State) -> ReferencedNames | None:
 
 
 def members_of(state: State, node_id: str, referenced: ReferencedNames | None) -> tuple[CatalogueReplica, ...]:
-    """The replicas of a node, oldest first. Without policies, only those that are `_listed`."""
+    """Returns the catalog entries of a node's replicas, oldest first. Without policies, it lists only those on a
+    Compose network."""
     replicas = sorted(state.replicas_on(node_id), key=lambda replica: (replica.created_at_ms, replica.id))
     newest = {replica.status.address: replica.id for replica in replicas}
     return tuple(
@@ -78,16 +79,18 @@ def runs_apps(state: State, node_id: str) -> bool:
 
 
 def _listed(state: State, replica: Replica) -> bool:
+    """Returns whether the replica's workload is on a Compose network."""
     return has_compose_network(_metadata(state, replica))
 
 
 def _metadata(state: State, replica: Replica) -> Metadata:
+    """Returns the metadata of the replica's workload; empty if the workload is gone."""
     record = state.workloads.get((replica.namespace, replica.workload))
     return Metadata() if record is None else record.metadata
 
 
 def _member(state: State, replica: Replica, referenced: ReferencedNames, *, is_newest: bool) -> CatalogueReplica:
-    """`is_newest`: no later replica reports the same address."""
+    """Builds a replica's catalog entry. `is_newest` means that no later replica reports the same address."""
     metadata = _metadata(state, replica)
     app, labels = app_of(metadata), labels_of(state, replica)
     if app:  # adoption must not change a template's `replicaLabels`
@@ -114,7 +117,7 @@ def _named_ports(spec: WorkloadSpec | None, replica: Replica) -> Iterator[Contai
 
 
 def members_touched(before: State, after: State, changes: Iterable[Change]) -> frozenset[str]:
-    """The nodes whose members may differ between two states with the same policies, besides `nodes_touched`."""
+    """Returns the nodes whose members may differ between two states with the same policies, besides `nodes_touched`."""
     touched: set[str] = set()
     for change in changes:
         if change.kind not in ("replica", "workload") or not (has_policies(after) or _is_of_app(before, after, change)):
@@ -129,10 +132,13 @@ def members_touched(before: State, after: State, changes: Iterable[Change]) -> f
 
 def _is_of_app(before: State, after: State, change: Change) -> bool:
     key = (change.namespace, change.key if change.kind == "workload" else change.workload)
-    return any(has_compose_network(each.workloads[key].metadata) for each in (before, after) if key in each.workloads)
+    return any(
+        has_compose_network(state.workloads[key].metadata) for state in (before, after) if key in state.workloads
+    )
 
 
 def _place(state: State, replica_id: str) -> tuple[str, int, int]:
+    """Returns the replica's node, generation and image port, for comparing two states."""
     replica = state.replicas.get(replica_id)
     if replica is None:
         return "", 0, 0
@@ -140,13 +146,13 @@ def _place(state: State, replica_id: str) -> tuple[str, int, int]:
 
 
 def needs_app_networks(metadata: Metadata, spec: WorkloadSpec) -> bool:
-    """Whether a replica that runs `spec` needs a node that knows the names, networks and addresses of Compose."""
+    """Returns whether a replica that runs `spec` needs a node that knows Compose's names, networks and addresses."""
     return has_compose_network(metadata) and _has_own_network(spec)
 
 
 def is_restricted(state: State, metadata: Metadata, spec: WorkloadSpec) -> bool:
-    """Whether a policy can select a replica that runs `spec`, which then needs a node with `FEATURE`. Replicas without
-    a network of their own never do: no node can restrict them."""
+    """Returns whether a policy can select a replica that runs `spec`, which then needs a node with `FEATURE`. Replicas
+    without a network of their own never do: no node can restrict them."""
     if not has_policies(state) or not _has_own_network(spec):
         return False
     labels = replica_labels(metadata, spec)
@@ -159,7 +165,7 @@ def is_restricted(state: State, metadata: Metadata, spec: WorkloadSpec) -> bool:
 
 
 def selected_by(state: State, policy: NetworkPolicy) -> Iterator[tuple[Replica, str]]:
-    """The placed replicas that a policy selects, each with the reason why it is not enforced there; empty: it is."""
+    """Yields each placed replica that a policy selects, with the reason why it is not enforced there, or ""."""
     for key in sorted(key for key in state.replicas_by_workload if key[0] == policy.metadata.namespace):
         for replica in state.replicas_of(*key):
             if replica.node_id in state.nodes and selects(policy.spec.selector, labels_of(state, replica)):
@@ -172,27 +178,30 @@ def _why_not_enforced(state: State, replica: Replica) -> str:
         return "it uses the network of its node, so only connections through a service are filtered"
     if spec is not None and not _has_own_network(spec):
         return "it uses the network of its node"
-    feature = next((each for each in state.nodes[replica.node_id].device.features if each.name == FEATURE), None)
+    feature = next(
+        (reported for reported in state.nodes[replica.node_id].device.features if reported.name == FEATURE), None
+    )
     if feature is None:
         return "the node's agent is too old; upgrade it"
     return "" if feature.available else f"the node cannot enforce policies: {feature.detail}"
 
 
 def admits_process(state: State, replica: Replica, port: int) -> bool:
-    """Whether a replica's policies let a client without an address of its own connect to a TCP port."""
+    """Returns whether a replica's policies let a client without an address of its own connect to a TCP port."""
     if not has_policies(state):
         return True
     return admits_anyone(policies_of(state), _as_selected(state, replica), port)
 
 
 def admits_replica(state: State, *, client: Replica, server: Replica, port: int) -> bool:
-    """Whether the policies of both let the client connect to a TCP port."""
+    """Returns whether the policies of both replicas let the client connect to a TCP port."""
     return not has_policies(state) or admits(
         policies_of(state), _as_selected(state, client), _as_selected(state, server), port
     )
 
 
 def _as_selected(state: State, replica: Replica) -> CatalogueReplica:
+    """Returns the replica's catalog entry with all its labels and named ports, for evaluating policies."""
     ports = tuple(_named_ports(state.spec_of(replica), replica))
     return CatalogueReplica(replica.id, replica.namespace, labels=labels_of(state, replica), ports=ports)
 

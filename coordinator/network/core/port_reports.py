@@ -38,7 +38,7 @@ class ReportNodePorts(Command):
 
 @quick_frozen
 class NodePorts:
-    """The last `NodePortReport` of a node."""
+    """Holds the last `NodePortReport` of a node."""
 
     metadata: Metadata = Metadata()
     host: str = ""
@@ -65,7 +65,7 @@ COMMAND: Final = CommandType(ReportNodePorts, report_node_ports, since=SCHEMA)
 
 
 def command_of(node_id: str, report: service_pb2.NodePortReport) -> ReportNodePorts:
-    """A node is not trusted, so its texts are bounded."""
+    """Converts a node's report into a command. A node is not trusted, so its texts are bounded."""
     ports, size = {}, 0
     for key, state in sorted(islice(report.ports.items(), PORTS_MAX)):
         size += len(key[:_TEXT_MAX].encode()) + len(state[:_TEXT_MAX].encode())
@@ -75,7 +75,7 @@ def command_of(node_id: str, report: service_pb2.NodePortReport) -> ReportNodePo
 
 
 def needs_entry(state: State, command: ReportNodePorts) -> bool:
-    """Whether the report changes anything and all coordinators support the command."""
+    """Returns whether the report changes anything and all coordinators support the command."""
     node = state.nodes.get(command.node_id)
     if node is None or versions.schema_of_all(state) < SCHEMA:
         return False
@@ -84,7 +84,7 @@ def needs_entry(state: State, command: ReportNodePorts) -> bool:
 
 
 def publication(state: State, service: Service) -> Iterator[service_pb2.ServiceNode]:
-    """Each ready node that should open the service's node ports, with what it reports of them."""
+    """Yields each ready node that should open the service's node ports, with its reported state of them."""
     keys = {
         at: port_key(port.protocol or "TCP", port.node_port, port.node_address)
         for at, port in enumerate(service.ports)
@@ -95,8 +95,8 @@ def publication(state: State, service: Service) -> Iterator[service_pb2.ServiceN
     reports = {node.id: _report(state, node) for node in map(state.nodes.__getitem__, selected) if _forwards(node)}
     # Of the agents that share a host, one binds the port, and it answers at the addresses of all.
     by_host: dict[str, list[NodePorts]] = {}
-    for each in filter(None, reports.values()):
-        by_host.setdefault(each.host or each.metadata.name, []).append(each)
+    for reported in filter(None, reports.values()):
+        by_host.setdefault(reported.host or reported.metadata.name, []).append(reported)
     for node_id, report in reports.items():
         found = service_pb2.ServiceNode(node_id=node_id)
         if report is None or not all(map(report.ports.__contains__, keys.values())):
@@ -106,7 +106,7 @@ def publication(state: State, service: Service) -> Iterator[service_pb2.ServiceN
             for at, key in keys.items():
                 if (said := report.ports[key]) == ABSENT:
                     found.absent.append(at)
-                elif said != OPEN and not any(each.ports.get(key) == OPEN for each in siblings):
+                elif said != OPEN and not any(sibling.ports.get(key) == OPEN for sibling in siblings):
                     found.closed[at] = said
         yield found
 
@@ -119,14 +119,16 @@ def affects_publication(before: State, after: State, change: Change) -> bool:
 
 
 def _report(state: State, node: Node) -> NodePorts | None:
-    """None also if it is from an earlier device of that name."""
+    """Returns the node's last port report, or None if there is none or it is from an earlier node of that name."""
     record = state.table(NodePorts).get(("", node.id))
     return record if record is not None and record.enrolled_at_ms == node.enrolled_at_ms else None
 
 
 def _forwards(node: Node) -> bool:
+    """Returns whether the node is ready and can forward the traffic of services."""
     return node.state is NodeState.READY and node.device.has_feature("containerd.services")
 
 
 def _text(text: str) -> str:
-    return "".join(each if each.isprintable() else " " for each in text[:_TEXT_MAX])
+    """Truncates a node's text and replaces its unprintable characters with spaces."""
+    return "".join(char if char.isprintable() else " " for char in text[:_TEXT_MAX])

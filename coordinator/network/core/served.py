@@ -1,4 +1,4 @@
-"""Ingresses as they are served: with the settings of their namespace's proxy configs."""
+"""Computes ingresses as they are served: with the settings of their namespace's proxy configs."""
 
 from __future__ import annotations
 
@@ -22,13 +22,14 @@ _known: dict[Key, tuple[Ingress, object, Effective]] = {}  # the last result, an
 
 
 def effective_of(state: State, ingress: Ingress) -> Effective:
+    """Returns the ingress's spec with its namespace's proxy configs applied. Results are cached."""
     if ingress.spec.proxy is None:
         return Effective(ingress.spec)
     key, configs = (ingress.metadata.namespace, ingress.metadata.name), state.table(ProxyConfig)
     if (known := _known.get(key)) is not None and known[0] is ingress and known[1] is configs:
         return known[2]
     allowance.spend(_ROUTE_UNITS)
-    found = effective(ingress.metadata, ingress.spec, (each for at, each in configs.items() if at[0] == key[0]))
+    found = effective(ingress.metadata, ingress.spec, (config for at, config in configs.items() if at[0] == key[0]))
     if len(_known) >= _KEPT_MAX:
         _known.clear()
     _known[key] = ingress, configs, found
@@ -36,28 +37,36 @@ def effective_of(state: State, ingress: Ingress) -> Effective:
 
 
 def served(state: State) -> Iterator[tuple[Key, Ingress]]:
-    """Each ingress, with its effective spec."""
-    for key, each in state.table(Ingress).items():
-        yield key, each if each.spec.proxy is None else replace(each, spec=effective_of(state, each).spec)
+    """Yields each ingress with its effective spec."""
+    for key, ingress in state.table(Ingress).items():
+        yield key, ingress if ingress.spec.proxy is None else replace(ingress, spec=effective_of(state, ingress).spec)
 
 
 def _may_use(route: Effective, config: str) -> bool:
+    """Returns whether the route uses this proxy config, or might because its config is ambiguous."""
     is_undecided = not route.config and route.closed is not None and route.closed.reason == AMBIGUOUS
     return is_undecided or route.config == config
 
 
 def remains_of(state: State, key: Key) -> ProxyConfigSpec | None:
-    """What must stay of a proxy config that is deleted, if other projects use it or can join its networks."""
+    """Returns the spec that must outlive a deleted proxy config if other projects use it or can join its networks, and
+    None otherwise."""
     config = state.table(ProxyConfig).get(key)
     if config is None or config.spec.removed or not config.spec.program:
         return None
     project = config.metadata.labels.get(COMPOSE_PROJECT)
-    routes = (each for at, each in state.table(Ingress).items() if at[0] == key[0])
-    users = {e.metadata.labels.get(COMPOSE_PROJECT, "") for e in routes if _may_use(effective_of(state, e), key[1])}
-    others = tuple(sorted(each for each in users if each != project))[:USERS_MAX]
-    if not others and all(each.startswith(f"{project}_") for each in config.spec.networks):
+    routes = (ingress for at, ingress in state.table(Ingress).items() if at[0] == key[0])
+    users = {
+        route.metadata.labels.get(COMPOSE_PROJECT, "")
+        for route in routes
+        if _may_use(effective_of(state, route), key[1])
+    }
+    others = tuple(sorted(user for user in users if user != project))[:USERS_MAX]
+    if not others and all(network.startswith(f"{project}_") for network in config.spec.networks):
         return None
-    middlewares = tuple(replace(each, defined_by=None) for each in config.spec.middlewares)  # viewers can read it
+    middlewares = tuple(
+        replace(middleware, defined_by=None) for middleware in config.spec.middlewares
+    )  # viewers can read it
     return replace(config.spec, middlewares=middlewares, removed=key[1], used_by=others)
 
 

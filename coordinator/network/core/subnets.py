@@ -28,7 +28,7 @@ _SUBNET_LENGTH_MAX: Final = 32  # longer than any IPv4 CIDR; bounds node input t
 
 
 def is_understood(state: State) -> bool:
-    """Whether every coordinator supports the log entries for the overlay network."""
+    """Returns whether every coordinator supports the log entries for the overlay network."""
     return versions.schema_of_all(state) >= SCHEMA
 
 
@@ -69,12 +69,12 @@ def report(
     of_host: tuple[str, ...] = ()
     if versions.schema_of_all(state) >= _SCHEMA_OF_HOST_NETWORKS:
         valid = filter(subnets.is_network, reported.host_networks[:_REPORTED_MAX])
-        of_host = tuple(each for each in valid if subnets.overlaps(each, (replicas, *had)))[:HOST_NETWORKS_MAX]
+        of_host = tuple(network for network in valid if subnets.overlaps(network, (replicas, *had)))[:HOST_NETWORKS_MAX]
     return ReportNetwork(node_id, replicas, subnet, held, endpoints, relays, refused, of_host)
 
 
 def _outside(had: Sequence[str], subnet: str, networks: Sequence[str]) -> str:
-    """Why this subnet is outside the allowed networks. Empty if it is allowed, or if `placed` rejects it anyway."""
+    """Returns why this subnet is outside the allowed networks, or "" if it is allowed or `placed` rejects it anyway."""
     if not subnets.blocks(subnet) or subnet in had or subnets.lies_in(subnet, networks):
         return ""
     return (
@@ -84,10 +84,10 @@ def _outside(had: Sequence[str], subnet: str, networks: Sequence[str]) -> str:
 
 
 def _excess(had: Sequence[str], subnet: str, held: Sequence[str]) -> str:
-    """Why the node cannot have this subnet in addition to those it still uses; empty if it can. A node's subnets
-    together may not exceed the largest single subnet, or a few nodes could take the fabric's whole network."""
-    kept = [each for each in had if each != subnet and each in held]
-    if not subnet or subnet in had or sum(len(subnets.blocks(each)) for each in (subnet, *kept)) <= subnets.BLOCKS_MAX:
+    """Returns why the node cannot have this subnet in addition to those it still uses, or "" if it can. A node's
+    subnets together may not exceed the largest single subnet, or a few nodes could take the fabric's whole network."""
+    kept = [old for old in had if old != subnet and old in held]
+    if not subnet or subnet in had or sum(len(subnets.blocks(cidr)) for cidr in (subnet, *kept)) <= subnets.BLOCKS_MAX:
         return ""
     return (
         f"{subnet} is too much beside {' and '.join(kept)}, which its replicas still use: a node has addresses for no"
@@ -125,15 +125,16 @@ def placed(state: State, node: Node, command: ReportNetwork) -> NodeNetwork:
 
 
 def _free(state: State, command: ReportNetwork) -> str:
-    """Avoids the networks of all hosts if it can, because a node does not route a subnet that overlaps its own."""
+    """Returns the first free subnet, or "". It avoids the networks of all hosts if it can, because a node does not
+    route a subnet that overlaps its own."""
     others = (networks for node_id, networks in state.host_networks.items() if node_id != command.node_id)
-    every = (*command.host_networks, *(each for networks in others for each in networks))
+    every = (*command.host_networks, *(network for networks in others for network in networks))
     first_free = partial(subnets.first_free, command.replicas, state.subnets, full_groups=state.full_subnet_groups)
     return first_free(every) or first_free(command.host_networks)
 
 
 def _collision(state: State, node_id: str, subnet: str) -> str:
-    """Why the node cannot have this subnet; empty: it can."""
+    """Returns why the node cannot have this subnet, or "" if it can."""
     taken = subnets.blocks(subnet)
     if not taken:
         return f"{subnet} is no subnet of a node: it is larger than /{subnets.WIDEST_PREFIX}"

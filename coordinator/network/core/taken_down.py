@@ -29,9 +29,10 @@ def missing_part(state: State, namespace: str, service: str) -> tuple[str, str] 
 
 
 def app_that_is_down(state: State, ingress: Metadata, service: str) -> tuple[App, str] | None:
-    """Returns the app, and the name of the removed part without that of the app in front.
+    """Returns the app whose user took this service down, and the removed part's name without the app's prefix; or None.
 
-    The app is the ingress's own, or one whose name begins that of the part."""
+    The app is the ingress's own, or one whose name begins that of the part.
+    """
     if (missing := missing_part(state, ingress.namespace, service)) is None:
         return None
     _, part = missing

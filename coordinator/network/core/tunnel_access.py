@@ -29,7 +29,7 @@ def admit(state: State, node_id: str, *, namespace: str, replica_id: str, port: 
     replica, if it has an address. Raises NotFound
     (`ReplicaNotFound`) and PermissionDenied (`NamespaceNotHere`, `NamespaceKeptOut`, `PortNotDeclared`,
     `NetworkPolicyDenied`)."""
-    if not any(each.namespace == namespace and not each.stopping for each in state.replicas_on(node_id)):
+    if not any(local.namespace == namespace and not local.stopping for local in state.replicas_on(node_id)):
         raise PermissionDenied(f"no replica of namespace {namespace} runs on node {node_id}", reason="NamespaceNotHere")
     replica = state.replicas.get(replica_id)
     if replica is None or not replica.node_id:
@@ -60,11 +60,13 @@ def admit(state: State, node_id: str, *, namespace: str, replica_id: str, port: 
 
 
 def admit_published(state: State, node_id: str, *, namespace: str, service: str, replica_id: str, port: int) -> Replica:
-    """As `admit`, for a node's ingress or node port. Raises NotFound (`ReplicaNotFound`) and PermissionDenied
-    (`NotPublished`, `NetworkPolicyDenied`)."""
+    """Returns the relayed target replica if the node's ingress or node port may reach it. Raises NotFound
+    (`ReplicaNotFound`) and PermissionDenied (`NotPublished`, `NetworkPolicyDenied`)."""
     found = state.table(Service).get((namespace, service))
     endpoints = endpoints_of(state, found) if found is not None else ()
-    endpoint = next((each for each in endpoints if each.relayed and each.replica_id == replica_id), None)
+    endpoint = next(
+        (candidate for candidate in endpoints if candidate.relayed and candidate.replica_id == replica_id), None
+    )
     if found is None or endpoint is None:
         raise NotFound(f"replica {replica_id} is no relayed endpoint of service {service}", reason="ReplicaNotFound")
     if not port or port not in (endpoint.ports[at] for at in _published(state, node_id, found)):
@@ -76,7 +78,7 @@ def admit_published(state: State, node_id: str, *, namespace: str, service: str,
 
 
 def _published(state: State, node_id: str, service: Service) -> Iterator[int]:
-    """The indexes of the service's ports that the node publishes."""
+    """Yields the indexes of the service's ports that the node publishes."""
     if (entrances := entrances_of(state, service)) is None or node_id in entrances:
         yield from (at for at, port in enumerate(service.ports) if port.node_port)
     node = state.nodes.get(node_id)
@@ -87,6 +89,7 @@ def _published(state: State, node_id: str, service: Service) -> Iterator[int]:
 
 
 def _is_filtered(state: State, replica: Replica) -> bool:
+    """Returns whether network policies can apply to the replica: it has its own network, or is relayed."""
     return _has_own_network(state, replica) or replica.status.runtime in relayed.RUNTIMES
 
 
@@ -98,6 +101,7 @@ def _has_own_network(state: State, replica: Replica) -> bool:
 
 
 def _opened(state: State, replica: Replica, namespace: str, port: int) -> bool:
+    """Returns whether a service that is open to `namespace` exposes this port of the replica."""
     opening = (
         entry_of(state, service)
         for (home, _), service in state.table(Service).items()

@@ -1,4 +1,4 @@
-"""AccessDeviceService."""
+"""Implements AccessDeviceService."""
 
 from __future__ import annotations
 
@@ -53,13 +53,13 @@ class AccessDevices(BaseHandlers):
     ) -> pb.ListAccessDevicesResponse:
         state, caller, now_ms = self._backend.state, current().caller, self._backend.clock.now_ms()
         response = pb.ListAccessDevicesResponse(knows_apps=True)
-        for device in sorted(state.table(AccessDevice).values(), key=lambda each: (each.owner, each.name)):
+        for device in sorted(state.table(AccessDevice).values(), key=lambda entry: (entry.owner, entry.name)):
             if rights.manages(caller, device) and (namespaces := reaches(state, device)) is not None:
                 expired, own = device.is_expired(now_ms), device.owner == caller.actor
                 message = to_proto(device, pb.AccessDevice)
                 response.devices.add(device=message, reaches=() if expired else namespaces, expired=expired, own=own)
         if rights.sees_gateways(caller):
-            response.gateways.extend(to_proto(each, pb.AccessGateway) for each in gateways.statuses(state))
+            response.gateways.extend(to_proto(gateway, pb.AccessGateway) for gateway in gateways.statuses(state))
         return response
 
     async def RevokeAccessDevice(
@@ -82,8 +82,8 @@ def _violations(request: pb.AddAccessDeviceRequest) -> Iterator[Violation]:
         yield Violation("public_key", "it is not a WireGuard key", "give the 44 characters that `wg pubkey` prints")
     if len(request.namespaces) > NAMESPACES_MAX or not all(map(is_dns_label, request.namespaces)):
         yield Violation("namespaces", f"it must be at most {NAMESPACES_MAX} names", "leave it out for all of yours")
-    parts = [each.split("/") for each in request.apps]
-    if len(parts) > APPS_MAX or not all(len(each) == 2 and all(map(is_dns_label, each)) for each in parts):
+    parts = [app.split("/") for app in request.apps]
+    if len(parts) > APPS_MAX or not all(len(pair) == 2 and all(map(is_dns_label, pair)) for pair in parts):
         yield Violation("apps", f"it must be at most {APPS_MAX} names", "write each as NAMESPACE/APP")
     if len(request.owner) > _OWNER_LENGTH_MAX or not request.owner.isprintable() or request.owner.endswith("/"):
         yield Violation("owner", "it is not a person's name", "see `cloudlessctl user list`")
@@ -92,16 +92,16 @@ def _violations(request: pb.AddAccessDeviceRequest) -> Iterator[Violation]:
 
 
 def _routed(plan: NetworkConfig) -> list[str]:
-    """The networks that a device sends into its tunnel. Headless services need those of the replicas."""
+    """Returns the networks that a device sends into its tunnel. Headless services need those of the replicas."""
     devices = IPv4Network(plan.devices)
-    fabric = [IPv4Network(each) for each in (plan.services, plan.replicas, *plan.own_subnets)]
-    if any(devices.overlaps(each) for each in fabric):
+    fabric = [IPv4Network(cidr) for cidr in (plan.services, plan.replicas, *plan.own_subnets)]
+    if any(devices.overlaps(network) for network in fabric):
         raise FailedPrecondition(
             f"network.devices ({devices}) overlaps the network of services or replicas",
             reason="BadSetting",
             remedy="set network.devices of the coordinators to an unused network",
         )
-    return [str(each) for each in collapse_addresses([IPv4Network(devices[1]), *fabric])]
+    return [str(network) for network in collapse_addresses([IPv4Network(devices[1]), *fabric])]
 
 
 SERVICERS: Final = (

@@ -42,20 +42,26 @@ class GatewayFeed:
         return link
 
     def changed(self, changes: Sequence[Change] | None) -> None:
-        for node_id in self.links if changes is None else (each.key for each in changes if each.kind == "node"):
+        """Marks the sessions whose table these changes may affect as stale. None means that anything may have
+        changed."""
+        for node_id in self.links if changes is None else (change.key for change in changes if change.kind == "node"):
             if (link := self.links.get(node_id)) is not None and (link.gateway() is None) == (link in self.serving):
                 link.outdate()
-        if self.serving and self._gathering is None and (changes is None or any(c.kind in _SOURCES for c in changes)):
-            self._gathering = asyncio.get_running_loop().call_later(_GATHER_S, self._outdate)
+        if (
+            self.serving
+            and self._gathering is None
+            and (changes is None or any(change.kind in _SOURCES for change in changes))
+        ):
+            self._gathering = asyncio.get_running_loop().call_later(_GATHER_S, self._outdate_serving)
 
-    def _outdate(self) -> None:
+    def _outdate_serving(self) -> None:
         self._gathering = None
         for link in self.serving:
             link.outdate()
 
 
 class Link:
-    """The feed's state for one session."""
+    """Holds the feed's state for one session."""
 
     def __init__(self, feed: GatewayFeed, peer: RolePeer) -> None:
         self._feed, self._peer = feed, peer
@@ -65,6 +71,7 @@ class Link:
         self._recording: asyncio.Task[None] | None = None
 
     def gateway(self) -> Node | None:
+        """Returns the session's node if it is a gateway, and None otherwise."""
         node = self._feed.store.snapshot.state.nodes.get(self._peer.node_id)
         return node if node is not None and gateways.is_gateway(node) and not self._peer.is_other(node) else None
 
@@ -73,6 +80,7 @@ class Link:
         self._peer.wake()
 
     def due(self) -> Sequence[pb.AccessTable]:
+        """Returns the table to send, or nothing if it has not changed. It counts as sent afterwards."""
         if not self._stale:
             return ()
         feed, before, self._stale = self._feed, self._sent, False
@@ -85,6 +93,7 @@ class Link:
         return () if self._sent == before else (self._sent,)
 
     def take(self, report: pb.AccessReport) -> None:
+        """Accepts a gateway's report, and records the newest one in the background."""
         self._report = report
         if self._recording is None or self._recording.done():
             self._recording = asyncio.create_task(self._record(), name="access-report")
@@ -103,7 +112,7 @@ class Link:
             await asyncio.sleep(_RECORD_PAUSE_S)
 
     async def _propose(self, node: Node, report: pb.AccessReport) -> bool:
-        """Returns False if it must be retried."""
+        """Proposes the report if it is worth a log entry. Returns False if that must be retried."""
         state = self._feed.store.snapshot.state
         if versions.schema_of_all(state) < SCHEMA:  # during an upgrade
             return False

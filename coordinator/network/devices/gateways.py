@@ -1,4 +1,4 @@
-"""The status of gateways, and which of their reports are worth a log entry. Pure."""
+"""Derives the status of gateways, and decides which of their reports are worth a log entry. Pure."""
 
 from __future__ import annotations
 
@@ -26,13 +26,13 @@ _TEXT_MAX: Final = 300
 
 
 def is_gateway(node: Node) -> bool:
-    """Only an administrator or a join token sets `labels`."""
+    """Returns whether the node has the gateway label, which only an administrator or a join token can set."""
     return node.labels.get(GATEWAY_LABEL) == "true"
 
 
 def statuses(state: State) -> list[AccessGateway]:
     found = (_status(state, node) for node in state.nodes.values() if is_gateway(node))
-    return sorted(found, key=lambda each: each.node_id)
+    return sorted(found, key=lambda gateway: gateway.node_id)
 
 
 def _status(state: State, node: Node) -> AccessGateway:
@@ -43,15 +43,15 @@ def _status(state: State, node: Node) -> AccessGateway:
 
 
 def choose(state: State, node_id: str) -> AccessGateway:
-    """That gateway, or else any that serves, preferably at a public address. Raises FailedPrecondition."""
-    found = [each for each in statuses(state) if node_id in ("", each.node_id)]
+    """Returns the named gateway, or else any that serves, preferably at a public address. Raises FailedPrecondition."""
+    found = [gateway for gateway in statuses(state) if node_id in ("", gateway.node_id)]
     if not found:
         raise FailedPrecondition(
             f"node {node_id[:63]!r} is not a gateway" if node_id else "the fabric has no gateway",
             reason="NoGateway",
             remedy=f"choose a node that devices can reach: `cloudlessctl label node NODE {GATEWAY_LABEL}=true`",
         )
-    best = min(found, key=lambda each: (bool(each.problem), _scope(each.endpoint.rpartition(":")[0])))
+    best = min(found, key=lambda gateway: (bool(gateway.problem), _scope(gateway.endpoint.rpartition(":")[0])))
     if best.problem:
         raise FailedPrecondition(
             f"gateway {best.node_id} does not serve: {best.problem}",
@@ -62,7 +62,7 @@ def choose(state: State, node_id: str) -> AccessGateway:
 
 
 def too_old_for_apps(state: State, node_id: str) -> str:
-    """A warning, or nothing."""
+    """Returns a warning if the gateway's agent is too old for devices that name apps, and "" otherwise."""
     node = state.nodes.get(node_id)
     if node is None or node.device.has_feature(APPS_FEATURE):
         return ""
@@ -70,7 +70,7 @@ def too_old_for_apps(state: State, node_id: str) -> str:
 
 
 def _scope(host: str) -> tuple[bool, bool, bool]:
-    """Sorts the hosts first that the most devices can reach."""
+    """Returns a sort key that puts first the hosts that the most devices can reach."""
     address = parse_address(host.strip("[]"))
     if address is None:
         return False, False, False
@@ -78,22 +78,24 @@ def _scope(host: str) -> tuple[bool, bool, bool]:
 
 
 def command_for(state: State, node: Node, report: pb.AccessReport, *, seen_at: str) -> ReportAccessGateway | None:
-    """None if the state is recent enough. `seen_at`: the IP address that the node's session comes from."""
+    """Returns the command that records a gateway's report, or None if the state is recent enough. `seen_at` is the IP
+    address that the node's session comes from."""
     gateway = _checked(node, report, seen_at)
-    recorded = {each.public_key: each.last_handshake_ms for each in state.table(AccessDevice).values()}
+    recorded = {device.public_key: device.last_handshake_ms for device in state.table(AccessDevice).values()}
     newer = {key: at_ms for key in recorded if (at_ms := report.handshakes_ms.get(key, 0)) > recorded[key]}
     known = state.table(AccessGateway).get(("", node.id))
     lagging = any(at_ms - recorded[key] >= HANDSHAKE_LAG_MS for key, at_ms in newer.items())
     if known is None or replace(known, revision=0) != gateway or lagging:
-        return ReportAccessGateway(gateway, tuple(AccessHandshake(*each) for each in sorted(newer.items())))
+        return ReportAccessGateway(gateway, tuple(AccessHandshake(*handshake) for handshake in sorted(newer.items())))
     return None
 
 
 def _checked(node: Node, report: pb.AccessReport, seen_at: str) -> AccessGateway:
-    """A node is not trusted, and its key and endpoint become part of users' configuration files."""
+    """Builds a gateway's record from its validated report. A node is not trusted, and its key and endpoint become part
+    of users' configuration files."""
     key, endpoint, problem = report.public_key, report.endpoint, _text(report.problem)
     if endpoint.startswith(":"):
-        own = [each.rpartition(":")[0] for each in node.network.endpoints] if node.network is not None else []
+        own = [address.rpartition(":")[0] for address in node.network.endpoints] if node.network is not None else []
         hosts = filter(None, (f"[{seen_at}]" if ":" in seen_at else seen_at, *own))
         endpoint = min(hosts, key=_scope, default="") + endpoint
     if not is_key(key) or not is_endpoint(endpoint):
@@ -102,4 +104,5 @@ def _checked(node: Node, report: pb.AccessReport, seen_at: str) -> AccessGateway
 
 
 def _text(text: str) -> str:
-    return "".join(each if each.isprintable() else " " for each in text[:_TEXT_MAX])
+    """Truncates a node's text and replaces its unprintable characters with spaces."""
+    return "".join(char if char.isprintable() else " " for char in text[:_TEXT_MAX])

@@ -1,4 +1,4 @@
-"""Who may add and manage devices. A device is a credential, so it gets no more than the one that adds it. Pure."""
+"""Decides who may add and manage devices. A device is a credential, so it gets no more than its creator has. Pure."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ LOGIN_TTL_MS_MAX: Final = 30 * 24 * 3_600_000
 
 
 def granted(state: State, caller: Principal, request: AddAccessDeviceRequest, *, now_ms: int) -> AccessDevice:
-    """The requested device, within the caller's roles and lifetime. Raises PermissionDenied, NotFound,
+    """Returns the requested device, limited to the caller's roles and lifetime. Raises PermissionDenied, NotFound or
     InvalidArgument."""
     ends_ms, token_id = [now_ms + request.ttl_ms] if request.ttl_ms else [], ""
     if not caller.in_person:
@@ -43,7 +43,9 @@ def granted(state: State, caller: Principal, request: AddAccessDeviceRequest, *,
     # A new key must not widen a device, nor a renewal by a client that knows no apps.
     if before is not None and not (namespaces or apps) and (request.replace or before.public_key == request.public_key):
         apps = before.apps
-        namespaces = tuple(each for each in before.namespaces if each != ALL_NAMESPACES and request.replace)
+        namespaces = tuple(
+            namespace for namespace in before.namespaces if namespace != ALL_NAMESPACES and request.replace
+        )
         _check_apps(state, caller, apps, known=apps)
     if before is not None and request.replace and not request.ttl_ms and now_ms < before.expires_at_ms:
         ends_ms.append(before.expires_at_ms)
@@ -68,6 +70,7 @@ def granted(state: State, caller: Principal, request: AddAccessDeviceRequest, *,
 
 
 def _owner(state: State, caller: Principal, asked: str) -> str:
+    """Returns the owner of a new device: the caller, or another user if the caller is a cluster admin."""
     owner = asked if "/" in asked else USER + asked
     if not asked or owner == caller.actor:
         return caller.actor
@@ -87,11 +90,11 @@ def _owner(state: State, caller: Principal, asked: str) -> str:
 
 
 def _check_apps(state: State, caller: Principal, apps: Sequence[str], *, known: Sequence[str]) -> None:
-    """`known` need not exist any more."""
-    for each in apps:
-        namespace, _, name = each.partition("/")
+    """Raises unless the caller may grant each app and it exists. Apps in `known` need not exist any more."""
+    for app in apps:
+        namespace, _, name = app.partition("/")
         _namespaces(caller, [namespace])
-        if each not in known and (namespace, name) not in state.table(App):
+        if app not in known and (namespace, name) not in state.table(App):
             raise NotFound(
                 f"app {name} does not exist in namespace {namespace}",
                 reason="AppNotFound",
@@ -100,8 +103,9 @@ def _check_apps(state: State, caller: Principal, apps: Sequence[str], *, known: 
 
 
 def _namespaces(caller: Principal, asked: Sequence[str]) -> tuple[str, ...]:
-    held = {each.namespace for each in caller.bindings if caller.may(ROLE, each.namespace)}
-    missing = [each for each in asked if not caller.may(ROLE, each)]
+    """Returns the namespaces to grant: those asked for, or else the caller's. Raises PermissionDenied."""
+    held = {binding.namespace for binding in caller.bindings if caller.may(ROLE, binding.namespace)}
+    missing = [namespace for namespace in asked if not caller.may(ROLE, namespace)]
     if missing or not held:
         raise PermissionDenied(
             f"a device needs role {ROLE}, which {caller.actor} lacks in {', '.join(missing) or 'any namespace'}",

@@ -61,13 +61,13 @@ class ReportAccessGateway(Command):
 
 
 def _id(*, owner: str, name: str) -> str:
-    """Hashed, because an external identity may contain any character."""
+    """Returns a device's record key, which is a hash because an external identity may contain any character."""
     return hashlib.sha256(f"{owner}\0{name}".encode()).hexdigest()[:32]
 
 
 def _invariants(devices: Map[Key, AccessDevice], epoch: int) -> None:
-    assert len({each.address for each in devices.values()}) == len(devices), "two devices have one address"
-    assert len({each.public_key for each in devices.values()}) == len(devices), "two devices have one key"
+    assert len({device.address for device in devices.values()}) == len(devices), "two devices have one address"
+    assert len({device.public_key for device in devices.values()}) == len(devices), "two devices have one key"
 
 
 TABLE: Final = Table(
@@ -93,22 +93,23 @@ def find(state: State, *, owner: str, name: str) -> AccessDevice | None:
 
 
 def reaches(state: State, device: AccessDevice) -> tuple[str, ...] | None:
-    """The namespaces, and the apps as NAMESPACE/APP, that the device may use until it expires. None if its owner, its
-    token or whoever added it was revoked."""
+    """Returns the namespaces, and the apps as NAMESPACE/APP, that the device may use until it expires. Returns None if
+    its owner, its token or the user who added it was revoked."""
     if device.token_id and tokens.find(state, device.token_id) is None:
         return None
-    if not all(is_present(state, each) for each in (device.owner, device.added_by or device.owner)):
+    if not all(is_present(state, actor) for actor in (device.owner, device.added_by or device.owner)):
         return None
     if not (sponsor := device.added_by or device.owner).startswith(USER):
         return (*device.namespaces, *device.apps)  # the roles of an external identity are known only at its login
     held = state.users[sponsor.removeprefix(USER)].bindings
-    common = rbac.limited((RoleBinding(ROLE, each) for each in device.namespaces), held)
-    found = {each.namespace for each in common if each.role is ROLE}
-    apps = (each for each in device.apps if rbac.grants(held, ROLE, each.partition("/")[0]))
+    common = rbac.limited((RoleBinding(ROLE, namespace) for namespace in device.namespaces), held)
+    found = {binding.namespace for binding in common if binding.role is ROLE}
+    apps = (app for app in device.apps if rbac.grants(held, ROLE, app.partition("/")[0]))
     return (ALL_NAMESPACES,) if ALL_NAMESPACES in found else (*sorted(found), *apps)
 
 
 def is_present(state: State, actor: str) -> bool:
+    """Returns whether a user or external identity exists and was not revoked or removed."""
     if not actor.startswith(USER):
         return not accounts.is_removed(state, actor)
     user = state.users.get(actor.removeprefix(USER))
@@ -116,8 +117,8 @@ def is_present(state: State, actor: str) -> bool:
 
 
 def add_device(t: Transition, command: AddAccessDevice) -> ApplyResult:
-    for key, each in sorted(t.state.table(AccessDevice).items()):
-        if reaches(t.state, each) is None:
+    for key, stored in sorted(t.state.table(AccessDevice).items()):
+        if reaches(t.state, stored) is None:
             t.remove(TABLE, key)
     device = command.device
     for actor in (device.owner, device.added_by):
@@ -140,7 +141,7 @@ def add_device(t: Transition, command: AddAccessDevice) -> ApplyResult:
             remedy=f"choose another name, or first run `cloudlessctl access revoke {device.name}`",
         )
     else:
-        others = [each for each in t.state.table(AccessDevice).values() if each is not before]
+        others = [other for other in t.state.table(AccessDevice).values() if other is not before]
         _check_new(device, others)
         device = replace(device, address=_free_address(command, others), created_at_ms=t.now_ms)
         changed = "created"
@@ -150,11 +151,12 @@ def add_device(t: Transition, command: AddAccessDevice) -> ApplyResult:
 
 
 def _check_new(device: AccessDevice, others: list[AccessDevice]) -> None:
-    if any(each.public_key == device.public_key for each in others):
+    """Raises if another device has the same key, or a limit on the number of devices is reached."""
+    if any(other.public_key == device.public_key for other in others):
         raise AlreadyExists(
             "another device has this public key", reason="AccessKeyInUse", remedy="make a new key with `wg genkey`"
         )
-    if len(others) >= DEVICES_MAX or sum(each.owner == device.owner for each in others) >= DEVICES_PER_OWNER_MAX:
+    if len(others) >= DEVICES_MAX or sum(other.owner == device.owner for other in others) >= DEVICES_PER_OWNER_MAX:
         raise ResourceExhausted(
             f"a user can have at most {DEVICES_PER_OWNER_MAX} devices, and the fabric {DEVICES_MAX}",
             reason="TooManyAccessDevices",
@@ -163,12 +165,13 @@ def _check_new(device: AccessDevice, others: list[AccessDevice]) -> None:
 
 
 def _free_address(command: AddAccessDevice, others: list[AccessDevice]) -> str:
-    """The search starts at the key's hash, so that a revoked device's address is not the next one to be used."""
+    """Returns an unused address of the network. The search starts at the key's hash, so that a revoked device's address
+    is not the next one to be used."""
     try:
         network = IPv4Network(command.network)
     except ValueError:
         raise InvalidArgument(f"{command.network[:40]!r} is not an IPv4 network", reason="BadNetwork") from None
-    taken, size = {each.address for each in others}, network.num_addresses - _RESERVED - 1
+    taken, size = {other.address for other in others}, network.num_addresses - _RESERVED - 1
     start = int.from_bytes(hashlib.sha256(command.device.public_key.encode()).digest()[:8], "big")
     for step in range(size):
         if (address := str(network[_RESERVED + (start + step) % size])) not in taken:
@@ -200,7 +203,7 @@ def report_gateway(t: Transition, command: ReportAccessGateway) -> ApplyResult:
     for key in sorted(key for key in t.state.table(AccessGateway) if key[1] not in t.state.nodes):
         t.remove(GATEWAYS, key)
     t.put(GATEWAYS, command.gateway)
-    handshakes_ms = {each.public_key: each.at_ms for each in command.handshakes}
+    handshakes_ms = {handshake.public_key: handshake.at_ms for handshake in command.handshakes}
     for _, device in sorted(t.state.table(AccessDevice).items()):
         at_ms = min(handshakes_ms.get(device.public_key, 0), t.now_ms)
         if at_ms > device.last_handshake_ms:

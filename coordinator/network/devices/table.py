@@ -23,32 +23,38 @@ def build(state: State, network: str) -> pb.AccessTable:
             peer = table.peers.add(
                 public_key=device.public_key,
                 address=device.address,
-                namespaces=[each for each in reach if "/" not in each],
+                namespaces=[grant for grant in reach if "/" not in grant],
                 expires_at_ms=device.expires_at_ms,
             )
-            for app in (each for each in reach if "/" in each):
+            for app in (grant for grant in reach if "/" in grant):
                 peer.MergeFrom(parts_of(app))
     return table
 
 
 def _parts_of(state: State, app: str) -> pb.AccessPeer:
-    """An app's services, its ingresses, and the hosts of those and of other routes to its services."""
+    """Returns an app's services, its ingresses, and the hosts of those and of other routes to its services."""
     namespace, _, name = app.partition("/")
 
     def is_own(metadata: Metadata) -> bool:
         return metadata.namespace == namespace and metadata.labels.get(APP) == name
 
-    services = {each.metadata.name for each in state.table(Service).values() if is_own(each.metadata)}
-    nearby = [each for each in state.table(Ingress).values() if each.metadata.namespace == namespace]
-    rules = (rule for each in nearby for rule in each.spec.rules if is_own(each.metadata) or rule.service in services)
+    services = {service.metadata.name for service in state.table(Service).values() if is_own(service.metadata)}
+    nearby = [ingress for ingress in state.table(Ingress).values() if ingress.metadata.namespace == namespace]
+    rules = (
+        rule
+        for ingress in nearby
+        for rule in ingress.spec.rules
+        if is_own(ingress.metadata) or rule.service in services
+    )
     return pb.AccessPeer(
-        services=sorted(f"{namespace}/{each}" for each in services),
-        ingresses=sorted(f"{namespace}/{each.metadata.name}" for each in nearby if is_own(each.metadata)),
+        services=sorted(f"{namespace}/{service}" for service in services),
+        ingresses=sorted(f"{namespace}/{ingress.metadata.name}" for ingress in nearby if is_own(ingress.metadata)),
         hosts=sorted({rule.host for rule in rules if rule.host}),
     )
 
 
 def _hosts(state: State) -> dict[str, str]:
-    rules = [(rule.host, each) for _, each in served(state) for rule in each.spec.rules if rule.host]
+    """Maps each private host to its namespace, and each public host under a private wildcard to ""."""
+    rules = [(rule.host, ingress) for _, ingress in served(state) for rule in ingress.spec.rules if rule.host]
     private = {host: ingress.metadata.namespace for host, ingress in rules if ingress.spec.private}
     return {host: "" for host, _ in rules if f"*.{host.partition('.')[2]}" in private} | private

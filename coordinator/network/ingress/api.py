@@ -1,4 +1,4 @@
-"""IngressService."""
+"""Implements IngressService."""
 
 from __future__ import annotations
 
@@ -53,6 +53,7 @@ _SHARING: Final = (
 
 
 def login_problems(backend: Backend) -> Callable[[State, Ingress], Iterator[IngressProblem]]:
+    """Returns a function that yields the problems of an ingress's login settings."""
     return partial(
         login_status.problems,
         config=backend.config.oidc,
@@ -82,7 +83,7 @@ class Ingresses(KindHandlers[Ingress, IngressSpec]):
         site_api.admit_change(self._backend, key, spec)
         audits = await self._admit(metadata, spec, dry_run=request.dry_run)
         if not has_plenty(self._backend.state.totals(Ingress), (spec, *(other for _, other in self._writing))):
-            stored = {at: each.spec for at, each in self._backend.state.table(Ingress).items()}
+            stored = {at: ingress.spec for at, ingress in self._backend.state.table(Ingress).items()}
             check_shares(stored | dict(self._writing), key, spec)
         if request.dry_run:
             return await self._write(request, metadata, spec)
@@ -116,6 +117,7 @@ class Ingresses(KindHandlers[Ingress, IngressSpec]):
             put.dry_run = False  # the stage decides that
 
         async def write(stage: Stage) -> list[str]:
+            """Puts each ingress on the stage, and returns how each has changed."""
             return [(await stage.call("PutIngress", put)).changed for put in request.ingresses]
 
         changes, state = await transact(self._backend, write, dry_run=request.dry_run)
@@ -134,6 +136,7 @@ class Ingresses(KindHandlers[Ingress, IngressSpec]):
         return super().deletion(request)
 
     def renderer(self, state: State) -> Callable[[Ingress], Message]:
+        """Returns a function that converts an ingress into its API message, with the status that the caller may see."""
         statuses = self._statuses_of(state)
         caller = current().caller
 
@@ -155,6 +158,7 @@ class Ingresses(KindHandlers[Ingress, IngressSpec]):
         return await work_pool.compute(share, lambda: contextvars.copy_context().run(as_caller))
 
     def _statuses_of(self, state: State) -> Statuses:
+        """Returns the status calculator for a state, which is cached within a second outside the work pool."""
         now_ms = self._backend.clock.now_ms()
         of_login = login_problems(self._backend)
         if allowance.is_background():  # the cached statuses are not thread-safe
@@ -164,7 +168,8 @@ class Ingresses(KindHandlers[Ingress, IngressSpec]):
         return self._statuses[1]
 
     async def _admit(self, metadata: Metadata, spec: IngressSpec, *, dry_run: bool) -> tuple[PolicyFinding, ...]:
-        """Returns the findings of audit rules. Raises PermissionDenied (PolicyDenied)."""
+        """Checks an ingress against the admission policies, and returns the findings of audit rules. Raises
+        PermissionDenied (PolicyDenied)."""
         state, caller = self._backend.state, current().caller
         role = role_in(caller, metadata.namespace)
         policies.refuse_denied_secrets(state, metadata, spec, actor=caller.actor, role=role)

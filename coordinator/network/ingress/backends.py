@@ -1,4 +1,4 @@
-"""The problems of the services behind ingresses: those that the state shows, and those that probes have found."""
+"""Finds the problems of the services behind ingresses, from the state and from probes."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ from cloudless.resources.ingress.model import Ingress, IngressNodeReport, Ingres
 
 
 class Backends:
-    """For one state."""
+    """Finds the problems of ingress backends in one state."""
 
     def __init__(self, state: State) -> None:
         self.state = state
@@ -41,13 +41,15 @@ class Backends:
             for node in nodes
             if node and is_ingress_node(node) and (report := report_of_node(state, node)) and not report.reason
         }
-        self._verdicts = Verdicts({node: each.backends for node, each in self._reports.items() if each.backends})
+        self._verdicts = Verdicts({node: report.backends for node, report in self._reports.items() if report.backends})
 
     def problems(self, ingress: Ingress, services: Container[str] | None = None) -> Iterator[IngressProblem]:
-        """`services`: only of the routes to these."""
+        """Yields the problems of an ingress's backends. `services` limits them to the routes to these services."""
         namespace, name = ingress.metadata.namespace, ingress.metadata.name
-        routes = {(each.service, each.port, each.protocol): each for each in routes_of(ingress.spec) if each.service}
-        for route in (each for each in routes.values() if services is None or each.service in services):
+        routes = {
+            (route.service, route.port, route.protocol): route for route in routes_of(ingress.spec) if route.service
+        }
+        for route in (candidate for candidate in routes.values() if services is None or candidate.service in services):
             if (problem := self._backend_problem(namespace, route)) is not None:
                 is_missing = problem.reason == "ServiceMissing"
                 if down := app_that_is_down(self.state, ingress.metadata, route.service):
@@ -63,28 +65,31 @@ class Backends:
             yield from self._verdicts.problems(key, route, self._ports(key, namespace, route))
 
     def outage(self, ingress: Ingress, services: Container[str] | None) -> str:
-        """Why a route does not reach its service; empty if all do, or if no node serves them. `services`: as above."""
+        """Returns why a route does not reach its service, or "" if all do or no node serves them. `services` is as for
+        `problems`."""
         if not self._reports:
             return ""
         if (closed := effective_of(self.state, ingress).closed) is not None:
-            is_meant = services is None or any(each.service in services for each in ingress.spec.rules)
+            is_meant = services is None or any(rule.service in services for rule in ingress.spec.rules)
             return closed.message if is_meant and closed.reason != NOT_ENABLED else ""
-        if found := next((each for each in self.problems(ingress, services) if not each.warning), None):
+        if found := next((problem for problem in self.problems(ingress, services) if not problem.warning), None):
             return found.message
-        for route in routes_of(ingress.spec) if all(each.rejected for each in self._reports.values()) else ():
+        for route in routes_of(ingress.spec) if all(report.rejected for report in self._reports.values()) else ():
             key = f"{ingress.metadata.namespace}/{ingress.metadata.name}/{route.number}"
-            reasons = [each.rejected.get(key, "") for each in self._reports.values()]
+            reasons = [report.rejected.get(key, "") for report in self._reports.values()]
             if all(reasons) and (services is None or route.service in services):
                 return f"{route.host}{route.path}: {reasons[0]}"
         return ""
 
     def _ports(self, backend: str, namespace: str, route: Route) -> dict[str, int]:
+        """Returns the target port of each of the route's endpoints, by endpoint id."""
         service = self.state.table(Service)[namespace, route.service]
         at = port_index(service.ports, route.port) or 0
-        endpoints = (each for each in self._endpoints[namespace, route.service] if each.ports[at])
-        return {endpoint_id(backend, service.ports[at], each): each.ports[at] for each in endpoints}
+        endpoints = (endpoint for endpoint in self._endpoints[namespace, route.service] if endpoint.ports[at])
+        return {endpoint_id(backend, service.ports[at], endpoint): endpoint.ports[at] for endpoint in endpoints}
 
     def _backend_problem(self, namespace: str, route: Route) -> IngressProblem | None:
+        """Returns the problem that the state alone shows for a route's service, or None."""
         name, key = route.service, (namespace, route.service)
         describe = f"cloudlessctl describe service {name} -n {namespace}"
         service = self.state.table(Service).get(key)
@@ -103,9 +108,11 @@ class Backends:
         if key not in self._endpoints:
             self._endpoints[key] = endpoints_of(self.state, service, self._selection)
         if not any(endpoint.ports[index] for endpoint in self._endpoints[key]):
-            workloads = [self.state.workloads.get(each) for each in self._selection.workloads_of(service)]
+            workloads = [
+                self.state.workloads.get(workload_key) for workload_key in self._selection.workloads_of(service)
+            ]
             if workloads and all(
-                each and (each.stopped_by or phase_of(each) is SleepPhase.WAKING) for each in workloads
+                workload and (workload.stopped_by or phase_of(workload) is SleepPhase.WAKING) for workload in workloads
             ):
                 return None
             if why := next(obstacles_of(self.state, service, self._selection), ""):
@@ -113,14 +120,15 @@ class Backends:
                 return IngressProblem("NoEndpoint", f"service {name} cannot reach {cause}", remedy)
             what = "has no ready replica" + (" with that port" if self._endpoints[key] else "")
             return IngressProblem("NoReadyReplica", f"service {name} {what}", describe)
-        serving = [each for each in self._endpoints[key] if each.ports[index]]
-        if not any(self._may_enter(each, each.ports[index]) for each in serving):
+        serving = [endpoint for endpoint in self._endpoints[key] if endpoint.ports[index]]
+        if not any(self._may_enter(endpoint, endpoint.ports[index]) for endpoint in serving):
             message = f"a network policy closes the port of service {name} to the proxy"
             return IngressProblem("RouteRejected", message, "allow the port with a rule that has no peers")
         return None
 
     def _may_enter(self, endpoint: ServiceEndpoint, port: int) -> bool:
-        """The nodes report this for endpoints that have an address."""
+        """Returns whether network policies let the proxy reach a relayed endpoint. Endpoints with an address always
+        pass, because the nodes report on those."""
         return not endpoint.relayed or admits_process(self.state, self.state.replicas[endpoint.replica_id], port)
 
 
@@ -133,25 +141,26 @@ def _taken_down(app: App, service: str) -> IngressProblem:
 
 
 def report_of_node(state: State, node: Node) -> IngressNodeReport | None:
-    """The report of a connected node, unless it is from an earlier device of that name."""
+    """Returns the report of a connected node, unless it is from an earlier node of that name."""
     record = state.table(IngressNode).get(("", node.id))
     return record.report if record and is_present(node) and record.enrolled_at_ms == node.enrolled_at_ms else None
 
 
 def namespaces_affected(before: State, after: State, changes: Sequence[Change]) -> set[str]:
-    """Those in which an `outage` may differ, apart from changes of workloads."""
+    """Returns the namespaces in which an `outage` may differ, apart from changes of workloads."""
     if not (before.table(Ingress) or after.table(Ingress)):
         return set()
     namespaces = {
-        each.namespace for each in changes if each.kind in ("ingress", "service", "networkpolicy", "proxyconfig")
+        change.namespace for change in changes if change.kind in ("ingress", "service", "networkpolicy", "proxyconfig")
     }
-    for node_id in (each.key for each in changes if each.kind == NODES.kind):
+    for node_id in (change.key for change in changes if change.kind == NODES.kind):
         namespaces.update(name.partition("/")[0] for name, _ in _faults(before, node_id) ^ _faults(after, node_id))
     return namespaces
 
 
 def _faults(state: State, node_id: str) -> set[tuple[str, object]]:
+    """Returns the rejected routes and the failing backends that a node has reported."""
     if (record := state.table(IngressNode).get(("", node_id))) is None:
         return set()
     failures = record.report.backends.failures if record.report.backends else ()
-    return {*record.report.rejected.items(), *((each.backend, each) for each in failures)}
+    return {*record.report.rejected.items(), *((failure.backend, failure) for failure in failures)}

@@ -1,4 +1,4 @@
-"""Why a rule's bucket does not answer."""
+"""Explains why a rule's bucket does not answer."""
 
 from __future__ import annotations
 

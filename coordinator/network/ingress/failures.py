@@ -15,14 +15,17 @@ _SET_PORT: Final = "with `domain add --port`, the proxy's port label or the serv
 
 
 class Verdicts:
-    """The checks of the ingress nodes that make them, by node."""
+    """Judges backends by the probe results of the ingress nodes that report them."""
 
     def __init__(self, reported: Mapping[str, IngressBackendChecks]) -> None:
-        self._answered = {node: frozenset(each.answered) for node, each in reported.items()}
-        self._failures = {node: {f.backend: f for f in each.failures} for node, each in reported.items()}
+        self._answered = {node: frozenset(result.answered) for node, result in reported.items()}
+        self._failures = {
+            node: {failure.backend: failure for failure in result.failures} for node, result in reported.items()
+        }
 
     def problems(self, backend: str, route: Route, ports: Mapping[str, int]) -> Iterator[IngressProblem]:
-        """`ports`: of the backend's present endpoints, by id; none while it sleeps."""
+        """Yields a backend's problems as each node's probes show them. `ports` has the ports of its present endpoints
+        by id, and is empty while it sleeps."""
         answering = {node for node, answered in self._answered.items() if not answered.isdisjoint(ports)}
         for node, failures in self._failures.items():
             failure = failures.get(backend)
@@ -51,17 +54,19 @@ class Verdicts:
 
 
 def _lasts(failure: IngressBackendFailure, failing_s: int) -> bool:
+    """Returns whether a failure has outlasted its grace period, which differs if the app may still be starting."""
     listeners = failure.listeners
     may_be_starting = failure.cause in (checks.REFUSED, checks.CLOSED) and listeners in (None, ReplicaListeners())
     return failing_s >= (checks.START_S if may_be_starting else checks.GRACE_S)
 
 
 def _asleep_s(failure: IngressBackendFailure) -> int:
+    """Returns the failure time to assume for a sleeping backend: at least the grace period."""
     return max(failure.backend_failing_s, checks.GRACE_S)
 
 
 def _explanation(failure: IngressBackendFailure, route: Route, port: int, node: str) -> tuple[str, str]:
-    """The predicate of a sentence about the service, and the remedy."""
+    """Returns what is wrong with the service, as the predicate of a sentence, and the remedy."""
     at, cause, detail = f"on port {port}" if port else "on its port", failure.cause, failure.detail
     logs = f"read the output of replica {failure.replica_id} with `cloudlessctl logs`"
     if not failure.replica_id:
@@ -90,6 +95,7 @@ def _explanation(failure: IngressBackendFailure, route: Route, port: int, node: 
 
 
 def _listens_elsewhere(failure: IngressBackendFailure, port: int) -> tuple[str, str] | None:
+    """Returns where the replica listens instead of on `port`, and the remedy; None if that is not the cause."""
     found = failure.listeners
     if found is None or not port or port in found.ports:
         return None
@@ -98,14 +104,14 @@ def _listens_elsewhere(failure: IngressBackendFailure, port: int) -> tuple[str, 
         return "it listens there only on 127.0.0.1", everywhere
     if found.ports:
         which = f"port {found.ports[0]}" if len(found.ports) == 1 else "one of these"
-        return f"it listens on {_listed(found.ports)}", f"route to {which}: {_SET_PORT}"
+        return f"it listens on {_format_ports(found.ports)}", f"route to {which}: {_SET_PORT}"
     if found.loopback_ports:
         return (
-            f"it listens only on 127.0.0.1, on {_listed(found.loopback_ports)}",
+            f"it listens only on 127.0.0.1, on {_format_ports(found.loopback_ports)}",
             f"{everywhere}, and route to its port",
         )
     return "it listens on no port", ""
 
 
-def _listed(ports: tuple[int, ...]) -> str:
-    return f"port{'s' * (len(ports) > 1)} {', '.join(map(str, ports))}"
+def _format_ports(ports: tuple[int, ...]) -> str:
+    return f"port{'s' if len(ports) > 1 else ''} {', '.join(map(str, ports))}"

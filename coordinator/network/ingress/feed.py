@@ -81,6 +81,8 @@ class Feed:
         return link
 
     def changed(self, changes: Sequence[Change] | None) -> None:
+        """Wakes the links of changed nodes, and schedules a rebuild if the table may differ. None means that anything
+        may have changed."""
         for link in self.links.values() if changes is None else ():
             link.node_changed()
         for change in changes or ():
@@ -105,7 +107,7 @@ class Feed:
 
     @property
     def locked(self) -> bool:
-        """Whether the last table lacks its certificates, because this coordinator has no master key."""
+        """Returns whether the last table lacks its certificates, because this coordinator has no master key."""
         return self._built is not None and self._built.locked
 
     def parts(self, *, index_min: int) -> list[pb.IngressTable] | None:
@@ -148,6 +150,7 @@ class Feed:
         *,
         began_ms: float,
     ) -> None:
+        """Stores a newly built table, and schedules the next build."""
         if self._deadline is not None:
             self._deadline.cancel()
         if built.stale_at_ms is not None:
@@ -169,14 +172,14 @@ def _records(state: State) -> tuple[object, object]:
 def _build(
     snapshot: Snapshot[State], envelope: Envelope, users: Users, before: table.RouteTable | None, now_ms: int
 ) -> _Result:
-    """The parts are None if the table equals that of `before`."""
+    """Builds the route table and its parts. The parts are None if the table equals that of `before`."""
     built = table.build(snapshot.state, envelope, users, now_ms=now_ms)
     same = before is not None and built.table == before.table
     return built, None if same else table.parts_of(built.table, snapshot.index)
 
 
 class Link:
-    """The feed's state for one session."""
+    """Holds the feed's state for one session."""
 
     def __init__(self, feed: Feed, peer: RolePeer) -> None:
         self.peer = peer
@@ -197,6 +200,8 @@ class Link:
             self.peer.wake()
 
     def due(self) -> Sequence[pb.IngressTable]:
+        """Returns the table parts to send now, which then count as sent. A node that has lost its label gets an empty
+        table."""
         feed = self._feed
         if not self._is_labelled():
             feed.labelled.discard(self)
@@ -216,6 +221,7 @@ class Link:
         return parts
 
     def take(self, report: pb.IngressReport) -> None:
+        """Accepts a node's report, and records the newest one in the background."""
         self._report = report
         if self._recording is None or self._recording.done():
             self._recording = asyncio.create_task(self._record(), name="ingress-report")
@@ -228,6 +234,7 @@ class Link:
             del self._feed.links[self.peer.node_id]
 
     async def _record(self) -> None:
+        """Writes the newest report and the challenges that it answers to the log, and retries failures."""
         store, node_id = self._feed.store, self.peer.node_id
         while (report := self._report) is not None and self._is_labelled():
             state = store.snapshot.state

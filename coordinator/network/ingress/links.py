@@ -1,4 +1,4 @@
-"""The URLs at which browsers reach sites and the console."""
+"""Builds the URLs at which browsers reach sites and the console."""
 
 from __future__ import annotations
 
@@ -10,21 +10,26 @@ from cloudless.resources.ingress.model import Ingress
 
 
 def site_url(state: State, host: str, *, scheme: str = "https") -> str:
-    """With the port on which the ingress nodes listen, unless one has the scheme's own."""
-    reports = (each.report for _, each in sorted(state.table(IngressNode).items()))
-    addresses = (one for each in reports for one in (each.https_addresses if scheme == "https" else each.addresses))
+    """Returns a site's URL, with the port of the ingress nodes unless one listens on the scheme's default."""
+    reports = (record.report for _, record in sorted(state.table(IngressNode).items()))
+    addresses = (
+        address for report in reports for address in (report.https_addresses if scheme == "https" else report.addresses)
+    )
     ports = [address.rpartition(":")[2] for address in addresses]
     is_usual = not ports or ("443" if scheme == "https" else "80") in ports
     return f"{scheme}://{host}" + ("" if is_usual else f":{ports[0]}")
 
 
 def published_console(state: State) -> str:
-    """Empty if there is none. One that is behind a login cannot be that login's page."""
-    specs = (each.spec for each in state.table(Ingress).values() if each.spec.console and each.spec.login is None)
+    """Returns the URL of the console's ingress, or "". One that is behind a login does not count: it cannot be that
+    login's page."""
+    specs = (
+        ingress.spec for ingress in state.table(Ingress).values() if ingress.spec.console and ingress.spec.login is None
+    )
     hosts = [(bool(spec.private or spec.allow_from), rule.host) for spec in specs for rule in spec.rules if rule.host]
     return site_url(state, min(hosts)[1]) if hosts else ""
 
 
 def console_url(backend: Backend) -> str:
-    """Empty if browsers reach no console."""
+    """Returns the console's URL, or "" if browsers reach no console."""
     return published_console(backend.state) or served.console_url(backend)

@@ -23,24 +23,29 @@ _PORTS_MAX: Final = 8
 
 
 class Listeners:
-    """For the reports of one node. A replica's node is asked once for each change of its failure."""
+    """Looks up listening ports for one node's reports. A replica's node is asked once for each change of its
+    failure."""
 
     def __init__(self, open_channel: OpenChannel | None) -> None:
         self._open_channel = open_channel
         self._known: dict[str, tuple[IngressBackendFailure, ReplicaListeners | None]] = {}  # by backend
 
     async def added(self, state: State, command: ReportIngress) -> ReportIngress:
+        """Returns the command with each failing replica's listening ports added."""
         if (checks := command.report.backends) is None:
             return command
         self._known = {
-            each.backend: self._known[each.backend] for each in checks.failures if each.backend in self._known
+            failure.backend: self._known[failure.backend]
+            for failure in checks.failures
+            if failure.backend in self._known
         }
-        stale = [each for each in checks.failures if self._known.get(each.backend, (None,))[0] != each]
-        await asyncio.gather(*(self._refresh(state, each) for each in stale[:_ASKED_MAX]))
-        failures = tuple(_stored(each, self._last(each)) for each in checks.failures)
+        stale = [failure for failure in checks.failures if self._known.get(failure.backend, (None,))[0] != failure]
+        await asyncio.gather(*(self._refresh(state, failure) for failure in stale[:_ASKED_MAX]))
+        failures = tuple(_stored(failure, self._last(failure)) for failure in checks.failures)
         return replace(command, report=replace(command.report, backends=replace(checks, failures=failures)))
 
     def _last(self, failure: IngressBackendFailure) -> ReplicaListeners | None:
+        """Returns the cached ports for a failure, or None if there are none for its endpoint."""
         asked, listeners = self._known.get(failure.backend, (failure, None))
         return listeners if asked.endpoint == failure.endpoint else None
 
@@ -54,7 +59,7 @@ class Listeners:
                         if frame.HasField("listeners"):
                             told = frame.listeners
                             found = ReplicaListeners(
-                                *(tuple(e[:_PORTS_MAX]) for e in (told.ports, told.loopback_ports))
+                                *(tuple(ports[:_PORTS_MAX]) for ports in (told.ports, told.loopback_ports))
                             )
             except (CloudlessError, TimeoutError):  # the failure is reported without them
                 pass
@@ -62,7 +67,8 @@ class Listeners:
 
 
 def _stored(failure: IngressBackendFailure, listeners: ReplicaListeners | None) -> IngressBackendFailure:
-    """Without the time beyond the longest grace, so that a lasting failure writes nothing to the log."""
+    """Returns the failure with its listeners, and with its times capped at the longest grace period, so that a lasting
+    failure writes nothing to the log."""
     return replace(
         failure,
         endpoint_failing_s=min(failure.endpoint_failing_s, START_S),

@@ -1,4 +1,4 @@
-"""Why the people whom an ingress names cannot log in. Pure."""
+"""Explains why the users whom an ingress names cannot log in. Pure."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from cloudless.resources.ingress.model import Ingress, IngressProblem
 
 
 def problems(state: State, ingress: Ingress, *, config: OidcConfig, serves_console: bool) -> Iterator[IngressProblem]:
-    """`serves_console`: the coordinators have a console of their own."""
+    """Yields the problems of an ingress's login. `serves_console` means that the coordinators serve a console."""
     if ingress.spec.login is None:
         return
     own = [name.removeprefix(OWN) for name in audiences.names(ingress, config) if name.startswith(OWN)]

@@ -1,4 +1,5 @@
-"""A host belongs to the namespace whose ingress named it first, until no ingress names it. Pure; apply calls it.
+"""Enforces that a host belongs to the namespace whose ingress named it first, until no ingress names it. Pure; apply
+calls it.
 
 Two namespaces share a host if each of their ingresses for it lists the other namespace.
 """
@@ -31,7 +32,8 @@ def has_rivals(totals: Mapping[Hashable, int], before: IngressSpec | None, spec:
 
 
 def check_claim(ingresses: Mapping[Key, Ingress], key: Key, spec: IngressSpec) -> None:
-    """Raises AlreadyExists (HostTaken, RouteTaken) or ResourceExhausted (TooManyRoutes)."""
+    """Checks that an ingress takes no host or route of another. Raises AlreadyExists (HostTaken, RouteTaken) or
+    ResourceExhausted (TooManyRoutes)."""
     hosts = hosts_of(spec)
     near = {*hosts, *filter(None, map(wildcard_of, hosts))}
     wildcards = {host for host in hosts if host.startswith("*.")}
@@ -72,7 +74,8 @@ def check_claim(ingresses: Mapping[Key, Ingress], key: Key, spec: IngressSpec) -
 
 
 def _refuse_hosts(wanted: tuple[str, ...], taken: tuple[str, ...]) -> None:
-    """The caller may have no role in the other namespace, so it is not named."""
+    """Raises AlreadyExists (HostTaken) if a wanted host overlaps a taken one. The error does not name the other
+    namespace, in which the caller may have no role."""
     names = set(taken)
     covered = {wildcard_of(host) for host in taken} - {""}
     for host in wanted:

@@ -13,7 +13,8 @@ from cloudless.resources.ingress.model import IngressSpec
 def decide_hosts(
     state: State, metadata: Metadata, spec: IngressSpec, *, actor: str | None = None, role: str = ""
 ) -> Decision:
-    """Validation has made sure that every TLS host is the host of a rule. No actor: for a stored ingress."""
+    """Evaluates the host policies for the hosts of an ingress's rules, which after validation include every TLS host.
+    `actor` is None for a stored ingress."""
     fields: dict[str, str] = {}
     for index, rule in enumerate(spec.rules):
         fields.setdefault(rule.host, f"spec.rules[{index}].host")

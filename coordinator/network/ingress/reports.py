@@ -24,7 +24,8 @@ _REASONS: Final = ("", "ProxyMissing", "PortTaken", "ProxyFailed")
 
 
 def report_of(node_id: str, report: pb.IngressReport, *, seen_at: str, schema: int = 0) -> ReportIngress:
-    """`seen_at`: the node's address as others see it. `schema`: the one that all coordinators know."""
+    """Converts a node's report into a bounded command. `seen_at` is the node's address as others see it, and `schema`
+    the one that all coordinators know."""
     has_checks = report.HasField("backends") and schema >= backend_checks.SCHEMA
     return ReportIngress(
         node_id,
@@ -34,7 +35,7 @@ def report_of(node_id: str, report: pb.IngressReport, *, seen_at: str, schema: i
             https_addresses=_addresses(report.https_addresses[:ADDRESSES_MAX], seen_at),
             reason=report.reason if report.reason in _REASONS else "ProxyFailed",
             message=_text(report.message),
-            rejected={_text(each.id): _text(each.message) for each in report.rejected[:REJECTIONS_MAX]},
+            rejected={_text(rejection.id): _text(rejection.message) for rejection in report.rejected[:REJECTIONS_MAX]},
             backends=_checks(report.backends) if has_checks else None,
             closed=tuple(map(_closed, report.closed[:_CLOSED_MAX])) if schema >= backend_checks.SCHEMA else (),
         ),
@@ -42,6 +43,7 @@ def report_of(node_id: str, report: pb.IngressReport, *, seen_at: str, schema: i
 
 
 def _closed(port: ingress_backends_pb2.IngressClosedPort) -> IngressClosedPort:
+    """Converts a node's report of a closed port, with every field bounded."""
     return IngressClosedPort(
         "https" if port.scheme == "https" else "http",
         port.port if 0 < port.port < 1 << 16 else 0,
@@ -52,27 +54,32 @@ def _closed(port: ingress_backends_pb2.IngressClosedPort) -> IngressClosedPort:
 
 
 def _checks(checks: ingress_backends_pb2.IngressBackendChecks) -> IngressBackendChecks:
+    """Converts a node's backend checks, with every field bounded."""
     failures = (
         IngressBackendFailure(
-            _text(each.backend),
-            each.endpoint[:_ID_MAX],
-            _text(each.replica_id),
-            each.port if 0 < each.port < 1 << 16 else 0,
-            each.cause if each.cause in backend_checks.CAUSES else backend_checks.CLOSED,
-            _text(each.detail),
-            max(each.endpoint_failing_s, 0),
-            max(each.backend_failing_s, 0),
+            _text(failure.backend),
+            failure.endpoint[:_ID_MAX],
+            _text(failure.replica_id),
+            failure.port if 0 < failure.port < 1 << 16 else 0,
+            failure.cause if failure.cause in backend_checks.CAUSES else backend_checks.CLOSED,
+            _text(failure.detail),
+            max(failure.endpoint_failing_s, 0),
+            max(failure.backend_failing_s, 0),
         )
-        for each in checks.failures[:REJECTIONS_MAX]
+        for failure in checks.failures[:REJECTIONS_MAX]
     )
-    return IngressBackendChecks(tuple(each[:_ID_MAX] for each in checks.answered[:BACKENDS_MAX]), tuple(failures))
+    return IngressBackendChecks(
+        tuple(endpoint[:_ID_MAX] for endpoint in checks.answered[:BACKENDS_MAX]), tuple(failures)
+    )
 
 
 def _text(text: str) -> str:
-    return "".join(each if each.isprintable() else " " for each in text[:_TEXT_MAX])
+    """Truncates a node's text and replaces its unprintable characters with spaces."""
+    return "".join(char if char.isprintable() else " " for char in text[:_TEXT_MAX])
 
 
 def _addresses(reported: Iterable[str], seen_at: str) -> tuple[str, ...]:
+    """Returns the valid host:port entries, with `seen_at` in place of an empty or unspecified host."""
     found = []
     for text in reported:
         host, _, port = text[:_TEXT_MAX].rpartition(":")

@@ -40,12 +40,12 @@ def has_plenty(totals: Mapping[Hashable, int], added: Iterable[IngressSpec]) -> 
 
 
 def check_shares(specs: Mapping[Key, IngressSpec], key: Key, spec: IngressSpec) -> None:
-    """`specs`: all ingresses before the write. An ingress that does not grow is always accepted. Raises
-    ResourceExhausted."""
+    """Raises ResourceExhausted if the write would exceed its namespace's share. `specs` has all ingresses before the
+    write. An ingress that does not grow is always accepted."""
     namespace, before = key[0], specs.get(key)
-    own = [each for (other, _), each in specs.items() if other == namespace]
+    own = [stored for (other, _), stored in specs.items() if other == namespace]
     _check(namespace, "ingresses", INGRESSES_MAX, used=len(specs), own=len(own), more=int(before is None))
-    rules, own_rules = (sum(len(each.rules) or 1 for each in some) for some in (specs.values(), own))
+    rules, own_rules = (sum(len(stored.rules) or 1 for stored in some) for some in (specs.values(), own))
     more = (len(spec.rules) or 1) - ((len(before.rules) or 1) if before else 0)
     _check(namespace, "rules", RULES_MAX, used=rules, own=own_rules, more=more)
     more = _option_bytes(spec) - (_option_bytes(before) if before else 0)
@@ -73,11 +73,11 @@ def _option_bytes(spec: IngressSpec) -> int:
         deny_from=spec.deny_from,
         trusted_proxies=spec.trusted_proxies,
     )
-    each = len(encode(shared, ingress_pb2.IngressSpec))
-    each += sum(_STEP_BYTES + _REGEX_GROWTH * sum(map(len, regexes_in(step))) for step in spec.middlewares)
+    per_route = len(encode(shared, ingress_pb2.IngressSpec))
+    per_route += sum(_STEP_BYTES + _REGEX_GROWTH * sum(map(len, regexes_in(step))) for step in spec.middlewares)
     tests = (test for rule in spec.rules for test in rule.when)
     own = sum(_STEP_BYTES + sum(map(len, test.values)) + _REGEX_GROWTH * len(test.regex) for test in tests)
-    return each * (len(spec.rules) or 1) + own
+    return per_route * (len(spec.rules) or 1) + own
 
 
 def _certificates_by_namespace(specs: Mapping[Key, IngressSpec]) -> Counter[str]:
@@ -91,6 +91,7 @@ def _certificates_by_namespace(specs: Mapping[Key, IngressSpec]) -> Counter[str]
 
 
 def _check(namespace: str, what: str, pool: int, *, used: int, own: int, more: int) -> None:
+    """Raises ResourceExhausted if adding `more` would exceed the namespace's share of the pool."""
     if more > (left := room(pool, used=used, own=own)):
         raise ResourceExhausted(
             f"namespace {namespace} has {own} of the fabric's {pool} {what} and may add {left}, not {more}: "

@@ -1,4 +1,5 @@
-"""SiteService: logs the visitors of an ingress in, for its nodes. The nodes hold no key and decide nothing."""
+"""Implements SiteService, which logs in an ingress's visitors for its nodes. The nodes hold no key and decide
+nothing."""
 
 from __future__ import annotations
 
@@ -28,7 +29,8 @@ from cloudless.resources.ingress.model import Ingress, IngressSpec
 
 
 def admit_change(backend: Backend, key: Key, spec: IngressSpec) -> None:
-    """Raises PermissionDenied (ConsoleNeedsAdmin), FailedPrecondition (LoginNotConfigured), InvalidArgument."""
+    """Checks the console, webhook and login settings of a change to an ingress. Raises PermissionDenied
+    (ConsoleNeedsAdmin), FailedPrecondition (LoginNotConfigured) or InvalidArgument."""
     stored = backend.state.table(Ingress).get(key)
     # Whoever serves the console's host next could read the sessions of its users.
     if (spec.console or (stored and stored.spec.console)) and not current().caller.may(Role.ADMIN, EVERYWHERE):
@@ -55,7 +57,7 @@ def admit_change(backend: Backend, key: Key, spec: IngressSpec) -> None:
 
 
 def has_own_names(backend: Backend, key: Key, spec: IngressSpec) -> bool:
-    """The value of `Ingress.own_names` after a put."""
+    """Returns the value that `Ingress.own_names` has after a put."""
     stored = backend.state.table(Ingress).get(key)
     if spec.login is None:
         return False
@@ -63,7 +65,7 @@ def has_own_names(backend: Backend, key: Key, spec: IngressSpec) -> bool:
 
 
 def _flow(origin: str) -> str:
-    """Neither another site nor the API can finish a login whose ticket has this flow."""
+    """Returns the ticket flow of an origin, so that neither another site nor the API can finish its login."""
     return f"site {origin}"
 
 
@@ -74,7 +76,7 @@ class Sites(Logins):
         ingress = audiences.ingress_of(backend.state, request.ingress, origin=origin)
         url, login = "", {"state": secrets.token_urlsafe(32)}
         has_own_people = audiences.has_own_people(ingress, self._config)
-        with self._limit.call(_source(request.client)):
+        with self._limit.call(_rate_limit_key(request.client)):
             try:
                 if self._provider is not None and audiences.of_provider(ingress, self._config) is not None:
                     url, login = await self._authorization(self._provider, origin + CALLBACK_PATH)
@@ -99,7 +101,7 @@ class Sites(Logins):
     async def FinishSiteLogin(self, request: pb.FinishSiteLoginRequest, context: object) -> pb.FinishSiteLoginResponse:
         backend, origin = self._backend, request.origin
         require_ingress_node(backend.state)
-        with self._limit.call(_source(request.client)):
+        with self._limit.call(_rate_limit_key(request.client)):
             login = self._open(_flow(origin), request.login)
             ingress = audiences.ingress_of(backend.state, login.pop("ingress"), origin=origin)
             target = login.pop("target")
@@ -136,6 +138,7 @@ class Sites(Logins):
         return pb.EndSiteSessionResponse()
 
     async def _begin(self, token: ApiToken, ingress: Ingress, origin: str, ttl_ms: int) -> str:
+        """Creates a session for an admitted user, and returns its credential. Raises PermissionDenied for others."""
         backend, description = self._backend, f"login to {origin}"
         note_for_audit(actor=token.owner, detail=description)
         if not audiences.admits(ingress, token.owner, token.groups, self._config):
@@ -150,11 +153,12 @@ class Sites(Logins):
         return f"{token.id}_{secret}"
 
     def _session(self, text: str, *, origin: str) -> ApiToken | None:
+        """Returns the token of a site session, or None. Raises unless the caller is an ingress node."""
         require_ingress_node(state := self._backend.state)
         return site_sessions.session_of(state, text, origin=origin, now_ms=self._backend.clock.now_ms())
 
 
-def _source(client: str) -> str:
+def _rate_limit_key(client: str) -> str:
     return source_of(peer_name((client, 0)))
 
 

@@ -1,4 +1,4 @@
-"""Logs the fabric's own people in to a site, with the console in the place of an identity provider.
+"""Logs the fabric's own users in to a site, with the console in the place of an identity provider.
 
 A page of a site can read whatever is typed at its origin, so no password is. The site sends the browser to the console
 with a sealed request, and the console sends it back with a sealed code. The code works only at that origin, and only
@@ -34,7 +34,7 @@ class SiteRequest(NamedTuple):
 
 
 def page_for(backend: Backend, request: SiteRequest, ttl_ms: int) -> str:
-    """The console's page for this request; empty if browsers reach no console."""
+    """Returns the URL of the console's login page for this request, or "" if browsers reach no console."""
     if not (console := console_url(backend)):
         return ""
     sealed = _tickets(backend).seal(_REQUEST, request._asdict(), expires_at_ms=backend.clock.now_ms() + ttl_ms)
@@ -42,12 +42,13 @@ def page_for(backend: Backend, request: SiteRequest, ttl_ms: int) -> str:
 
 
 def request_of(backend: Backend, sealed: str) -> SiteRequest:
-    """Raises Unauthenticated."""
+    """Opens a sealed login request. Raises Unauthenticated."""
     return SiteRequest(**_tickets(backend).open(_REQUEST, sealed, now_ms=backend.clock.now_ms()))
 
 
 def authorize(backend: Backend, sealed: str, caller: Principal) -> str:
-    """The URL that returns the browser to the site. Raises PermissionDenied (NotAdmitted), NotFound."""
+    """Admits the caller to the site, and returns the URL that sends the browser back with a code. Raises
+    PermissionDenied (NotAdmitted) or NotFound."""
     try:
         request = request_of(backend, sealed)
     except Unauthenticated as error:  # the console would take that for the end of its own session
@@ -62,7 +63,8 @@ def authorize(backend: Backend, sealed: str, caller: Principal) -> str:
 
 
 def redeem(backend: Backend, code: str, *, origin: str, state: str) -> tuple[str, str]:
-    """The person, and the id for the session, which makes a second use of the code fail. Raises Unauthenticated."""
+    """Checks a code, and returns the user and the id for the session, which makes a second use of the code fail. Raises
+    Unauthenticated."""
     values = _tickets(backend).open(_flow(origin), code, now_ms=backend.clock.now_ms())
     has_ended = values["by"] and find(backend.state, values["by"]) is None
     if not id_tokens.is_same(values["state"], state) or has_ended or find(backend.state, values["id"]) is not None:

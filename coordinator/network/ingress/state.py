@@ -65,6 +65,7 @@ TABLES: Final = (NODES,)
 
 
 def _prepare(t: Transition, before: Ingress | None, record: Ingress) -> Ingress:
+    """Checks a new record's claims to hosts, and returns it with `exempts_known_monitors` set."""
     totals = t.state.totals(Ingress)
     is_nearly_full = totals.get((RULES, ""), 0) + len(record.spec.rules) > RULES_MAX
     if is_nearly_full or has_rivals(totals, before.spec if before else None, record.spec):

@@ -60,7 +60,7 @@ OfLogin = Callable[[State, Ingress], Iterable[IngressProblem]]
 
 
 class Statuses:
-    """The statuses of ingresses in one state."""
+    """Computes the statuses of ingresses in one state."""
 
     def __init__(self, state: State, users: Users, *, now_ms: int, of_login: OfLogin = lambda *_: ()) -> None:
         self.state, self._of_login = state, of_login
@@ -75,12 +75,16 @@ class Statuses:
         if ingress.spec.proxy is None:
             return self._of(ingress, None)
         spec, closed, config = effective_of(self.state, ingress)
-        configs = (each for key, each in self.state.table(ProxyConfig).items() if key[0] == ingress.metadata.namespace)
-        revision = max([ingress.revision, *(each.revision for each in configs)])  # the nodes need theirs too
+        configs = (
+            proxy for key, proxy in self.state.table(ProxyConfig).items() if key[0] == ingress.metadata.namespace
+        )
+        revision = max([ingress.revision, *(proxy.revision for proxy in configs)])  # the nodes need theirs too
         status = self._of(replace(ingress, spec=spec, revision=revision), closed)
         return replace(status, effective=spec, proxy_config=config)
 
     def _of(self, ingress: Ingress, closed: IngressProblem | None) -> IngressStatus:
+        """Computes the status of an ingress whose spec is the effective one. `closed` is the problem that closes its
+        routes, if any."""
         allowance.spend(_RULE_UNITS * (len(ingress.spec.rules) + 1 + len(self._nodes)))
         key = (ingress.metadata.namespace, ingress.metadata.name)
         reports = {node.id: report_of_node(self.state, node) for node in self._nodes}
@@ -90,7 +94,7 @@ class Statuses:
         problems = [replace(fault, warning=some_serve) for fault in faults.values() if fault is not None]
         for node_id, report in reports.items():
             if report is not None and faults[node_id] is None:
-                problems += (_port_problem(node_id, each, warning=True) for each in _closed_for(ingress, report))
+                problems += (_port_problem(node_id, port, warning=True) for port in _closed_for(ingress, report))
         if not self._nodes:
             remedy = f"for a node that was installed as root, run: cloudlessctl label node NAME {INGRESS_LABEL}=true"
             problems.append(IngressProblem("NoIngressNode", "no node is labelled for ingress", remedy))
@@ -121,12 +125,12 @@ class Statuses:
             problems = [problem for problem in problems if problem.reason != PENDING]
         ranked = sorted(dict.fromkeys(problems), key=lambda problem: problem.warning)
         ways = ways_of(Resource("Ingress", ingress.metadata, ingress.spec), StoredState(self.state).get)
-        audiences = sorted(dict.fromkeys(each.audience for each in ways), key=lambda each: KINDS.index(each.kind))
+        audiences = sorted(dict.fromkeys(way.audience for way in ways), key=lambda audience: KINDS.index(audience.kind))
         return IngressStatus(
             audience=audiences[0].kind if audiences else NOBODY,
             open_to="; ".join(map(str, audiences[:_AUDIENCES_MAX])) or NOBODY,
-            addresses=tuple(dict.fromkeys(each for report in answering for each in report.addresses)),
-            https_addresses=tuple(dict.fromkeys(each for report in answering for each in report.https_addresses)),
+            addresses=tuple(dict.fromkeys(address for report in answering for address in report.addresses)),
+            https_addresses=tuple(dict.fromkeys(address for report in answering for address in report.https_addresses)),
             ready=all(problem.warning for problem in ranked),
             problems=tuple(ranked[:PROBLEMS_MAX]),
             certificates=certificates,
@@ -137,6 +141,7 @@ class Statuses:
         )
 
     def _bypasses(self, ingress: Ingress) -> Iterator[IngressProblem]:
+        """Yields a warning for each path that reaches a restricted ingress's backends without its protection."""
         place = self._place(ingress.metadata.namespace)
         guards = (guard for host in hosts_of(ingress.spec) for guard in place.guards(host).values())
         for guard in (guard for guard in guards if guard.ingress == ingress.metadata.name):
@@ -146,7 +151,8 @@ class Statuses:
                 yield IngressProblem("Bypassed", search.describe(bypass), remedy, guard.host, warning=True)
 
     def _certifier(self, namespace: str, host: str) -> str:
-        """The namespace whose certificate serves a host of `namespace`: another one if the two share the host."""
+        """Returns the namespace whose certificate serves a host of `namespace`: another one if the two share the
+        host."""
         record = find(self.state, host)
         owner = record and self.state.table(Ingress).get((record.namespace, record.ingress))
         return owner.metadata.namespace if owner and namespace in owner.spec.share_hosts_with else namespace
@@ -164,19 +170,20 @@ def _node_problem(node: Node, report: IngressNodeReport | None, ingress: Ingress
         return IngressProblem(report.reason, f"node {node.id} runs no proxy: {report.message}", remedy)
     closed = _closed_for(ingress, report)
     listening = {"http": report.addresses, "https": report.https_addresses}
-    if closed and {scheme for scheme, listed in listening.items() if listed} <= {each.scheme for each in closed}:
+    if closed and {scheme for scheme, listed in listening.items() if listed} <= {port.scheme for port in closed}:
         first = _port_problem(node.id, closed[0], warning=False)
         others = closed[1:]
-        message = "; ".join((first.message, *(f"nor port {each.port}: {each.cause}" for each in others)))
-        return replace(first, message=message, remedy="; ".join(each.remedy for each in closed))
+        message = "; ".join((first.message, *(f"nor port {port.port}: {port.cause}" for port in others)))
+        return replace(first, message=message, remedy="; ".join(port.remedy for port in closed))
     if report.table_revision < ingress.revision:
         return IngressProblem("NotApplied", f"node {node.id} has not applied the last change yet")
     return None
 
 
 def _closed_for(ingress: Ingress, report: IngressNodeReport) -> list[IngressClosedPort]:
-    """Private devices come through a tunnel, for which the agent opens the firewall."""
-    return [each for each in report.closed if each.reason == TAKEN or not ingress.spec.private]
+    """Returns the node's closed ports that affect the ingress. A firewall does not affect a private one: its devices
+    come through a tunnel, for which the agent opens the firewall."""
+    return [port for port in report.closed if port.reason == TAKEN or not ingress.spec.private]
 
 
 def _port_problem(node_id: str, closed: IngressClosedPort, *, warning: bool) -> IngressProblem:
@@ -186,6 +193,7 @@ def _port_problem(node_id: str, closed: IngressClosedPort, *, warning: bool) -> 
 def _rejections(
     node_id: str, report: IngressNodeReport, ingress: Ingress, routes: list[Route]
 ) -> Iterator[IngressProblem]:
+    """Yields a problem for each of the ingress's routes and certificates that the node has rejected."""
     prefix = f"{ingress.metadata.namespace}/{ingress.metadata.name}/"
     for route in routes:
         if (why := report.rejected.get(prefix + route.number)) is not None:
@@ -198,24 +206,25 @@ def _rejections(
 
 
 def _certificate_problems(ingress: Ingress, certificates: Iterable[CertificateStatus]) -> Iterator[IngressProblem]:
-    """A missing certificate is only a warning if the ingress did not ask for HTTPS: plain HTTP works meanwhile."""
+    """Yields a problem for each certificate that is not ready or not renewed. A missing one is only a warning if the
+    ingress did not ask for HTTPS: plain HTTP works meanwhile."""
     sources = tls_of(ingress.spec)
-    for each in certificates:
-        name, cause = each.host or "other hosts", f": {each.last_error}" if each.last_error else ""
-        if each.state != READY:
-            needed = ingress.spec.redirect_to_https or sources[each.host].explicit or each.expires_at_ms
+    for cert in certificates:
+        name, cause = cert.host or "other hosts", f": {cert.last_error}" if cert.last_error else ""
+        if cert.state != READY:
+            needed = ingress.spec.redirect_to_https or sources[cert.host].explicit or cert.expires_at_ms
             needed = needed or (
                 ingress.spec.redirect_to_https is None and bool(ingress.spec.login or ingress.spec.console)
             )
-            message = f"the certificate of {name} is {each.state}{cause}"
-            yield IngressProblem(f"Certificate{each.state}", message, each.remedy, each.host, warning=not needed)
+            message = f"the certificate of {name} is {cert.state}{cause}"
+            yield IngressProblem(f"Certificate{cert.state}", message, cert.remedy, cert.host, warning=not needed)
         elif cause:
             message = f"the certificate of {name} is not renewed{cause}"
-            yield IngressProblem("CertificateNotRenewed", message, each.remedy, each.host, warning=True)
+            yield IngressProblem("CertificateNotRenewed", message, cert.remedy, cert.host, warning=True)
 
 
 def ingresses_touched(before: State, after: State, changes: Iterable[Change]) -> Iterable[Key]:
-    """The ingresses whose status may differ between two states, for watches."""
+    """Returns the ingresses whose status may differ between two states, for watches."""
     changes, ingresses = tuple(changes), after.table(Ingress)
     if not ingresses:
         return ()
@@ -235,18 +244,18 @@ def ingresses_touched(before: State, after: State, changes: Iterable[Change]) ->
     hosts = {change.key for change in changes if change.kind == "certificate"}
     if applied_before is None and not (services or secrets or hosts):
         return ()
-    newest_config = max((each.revision for each in after.table(ProxyConfig).values()), default=0)
+    newest_config = max((config.revision for config in after.table(ProxyConfig).values()), default=0)
     return sorted(
         key
-        for key, each in served(after)
-        if (applied_before is not None and max(each.revision, newest_config) > applied_before)
-        or (each.spec.basic_auth is not None and (key[0], each.spec.basic_auth.secret) in secrets)
-        or any(route.host in hosts or (key[0], route.service) in services for route in routes_of(each.spec))
+        for key, ingress in served(after)
+        if (applied_before is not None and max(ingress.revision, newest_config) > applied_before)
+        or (ingress.spec.basic_auth is not None and (key[0], ingress.spec.basic_auth.secret) in secrets)
+        or any(route.host in hosts or (key[0], route.service) in services for route in routes_of(ingress.spec))
     )
 
 
 def _node_view(state: State, node_id: str) -> tuple[object, int]:
-    """The node's fields that affect ingress statuses, and the revision of its table."""
+    """Returns the node's fields that affect ingress statuses, and the revision of its table."""
     node = state.nodes.get(node_id)
     if node is None or not is_ingress_node(node):
         return None, 0

@@ -54,17 +54,18 @@ class RouteTable:
 
 
 def routes_message(specs: Mapping[Key, IngressSpec]) -> list[pb.IngressRoute]:
-    """The routes of some effective specs in order of precedence, as if no host had a certificate."""
+    """Returns the routes of some effective specs in order of precedence, as if no host had a certificate."""
     return _ordered([pair for key, spec in specs.items() for pair in _routes(key, spec, (), "")])
 
 
 def _ordered(routes: list[tuple[Route, pb.IngressRoute]], confined: Collection[Key] = ()) -> list[pb.IngressRoute]:
-    """`confined`: the ingresses that policies limit to their own hosts."""
+    """Sorts the routes by precedence, and adds one for unknown hosts if a default backend may serve them. `confined`
+    has the ingresses that policies limit to their own hosts."""
     # A client chooses its Host header, so this must not be a way around the protection of another route.
     guarded = {
-        each.namespace for _, each in routes if each.user_list or each.allow_from or each.deny_from or each.closed
+        entry.namespace for _, entry in routes if entry.user_list or entry.allow_from or entry.deny_from or entry.closed
     }
-    guarded |= {each.namespace for _, each in routes if each.login or each.HasField("forward_auth")}
+    guarded |= {entry.namespace for _, entry in routes if entry.login or entry.HasField("forward_auth")}
     fallbacks = [pair for pair in routes if pair[0].fallback and pair[1].namespace not in guarded]
     fallbacks = [pair for pair in fallbacks if (pair[1].namespace, pair[1].ingress) not in confined]
     if fallbacks and all(route.host for route, _ in routes):
@@ -85,6 +86,7 @@ def _ordered(routes: list[tuple[Route, pb.IngressRoute]], confined: Collection[K
 def _routes(
     key: Key, spec: IngressSpec, certified: Collection[str], closed: str
 ) -> Iterator[tuple[Route, pb.IngressRoute]]:
+    """Yields each route of an ingress with its message for the table."""
     namespace, name = key
     sources, auth = tls_of(spec), spec.basic_auth
     networks = [str(network) for text in spec.allow_from if (network := parse_network(text)) is not None]
@@ -124,7 +126,7 @@ def _routes(
             backend_tls=to_proto(spec.backend_tls, options_pb.IngressBackendTls) if spec.backend_tls else None,
             deny_from=spec.deny_from,
             trusted_proxies=spec.trusted_proxies,
-            when=[to_proto(each, options_pb.IngressCondition) for each in route.when],
+            when=[to_proto(condition, options_pb.IngressCondition) for condition in route.when],
             priority=route.priority,
         )
         if auth is not None and not closed:
@@ -133,7 +135,7 @@ def _routes(
 
 
 def build(state: State, envelope: Envelope, users: Users, *, now_ms: int) -> RouteTable:
-    rules = sum(len(each.spec.rules) + 1 + len(each.spec.allow_from) for each in state.table(Ingress).values())
+    rules = sum(len(stored.spec.rules) + 1 + len(stored.spec.allow_from) for stored in state.table(Ingress).values())
     allowance.spend(_ENTRY_UNITS * (rules + len(state.table(HostCertificate))))
     table = pb.IngressTable(enabled=True)
     deadlines: list[int] = []
@@ -166,8 +168,10 @@ def build(state: State, envelope: Envelope, users: Users, *, now_ms: int) -> Rou
             table.exemptions.add(
                 namespace=key[0], ingress=key[1], monitors=to_proto(exempt, options_pb.IngressMonitors)
             )
-    with_default = ((key, each) for key, each in state.table(Ingress).items() if each.spec.default_backend is not None)
-    confined = {key for key, each in with_default if not may_serve_any_host(state, each.metadata)}
+    with_default = (
+        (key, stored) for key, stored in state.table(Ingress).items() if stored.spec.default_backend is not None
+    )
+    confined = {key for key, stored in with_default if not may_serve_any_host(state, stored.metadata)}
     table.routes.extend(_ordered(routes, confined))
     for (namespace, name), hashes in sorted(lists.items()):
         listed = [pb.IngressUser(name=user, password_hash=hashed) for user, hashed in hashes.items()]
@@ -176,6 +180,7 @@ def build(state: State, envelope: Envelope, users: Users, *, now_ms: int) -> Rou
 
 
 def parts_of(table: pb.IngressTable, revision: int) -> list[pb.IngressTable]:
+    """Splits a table into messages of about `PART_BYTES`."""
     parts = [pb.IngressTable(revision=revision, enabled=table.enabled)]
     size = 0
     for field in ("routes", "certificates", "user_lists", "challenges", "exemptions"):

@@ -1,4 +1,4 @@
-"""The users of an ingress with basic authentication. Any problem with the secret closes the routes."""
+"""Reads the users of an ingress with basic authentication. Any problem with the secret closes the routes."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ class Users:
         self._known: dict[Key, tuple[SecretRecord, Mapping[str, str] | IngressProblem]] = {}
 
     def of(self, state: State, ingress: Key, name: str, *, now_ms: int) -> Mapping[str, str] | IngressProblem:
-        """The password hash of each user in the secret `name`, or why the ingress cannot have them."""
+        """Returns the password hash of each user in the secret `name`, or why the ingress cannot have them."""
         key = (ingress[0], name)
         record = state.table(SecretRecord).get(key)
         if record is None:

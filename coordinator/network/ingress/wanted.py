@@ -1,4 +1,4 @@
-"""The hosts that need certificates, and the nodes that serve them."""
+"""Lists the hosts that need certificates, and the nodes that serve them."""
 
 from __future__ import annotations
 
@@ -23,8 +23,9 @@ class TlsHost:
 
 
 def tls_hosts(state: State) -> dict[str, TlsHost]:
-    """A host has one certificate. Where its ingresses disagree, a stated source wins over the default,
-    then a secret over ACME over the fabric's CA, then the first name. Only a secret can serve the empty host."""
+    """Returns the source of each host's single certificate. Where its ingresses disagree, a stated source wins over the
+    default, then a secret over ACME over the fabric's CA, then the first name. Only a secret can serve the empty
+    host."""
     best: dict[str, tuple[tuple[bool, int, str, str], TlsHost]] = {}
     for (namespace, name), ingress in served(state):
         for host, source in tls_of(ingress.spec).items():
@@ -36,9 +37,10 @@ def tls_hosts(state: State) -> dict[str, TlsHost]:
 
 
 def ingress_nodes(state: State) -> list[str]:
-    """The ids of the ingress nodes that are connected."""
+    """Returns the ids of the ingress nodes that are connected."""
     return sorted(node.id for node in state.nodes.values() if is_ingress_node(node) and is_present(node))
 
 
 def is_present(node: Node) -> bool:
+    """Returns whether the node is ready."""
     return node.state is NodeState.READY

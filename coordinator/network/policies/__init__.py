@@ -1,1 +1,1 @@
-"""The NetworkPolicy kind: storage and API."""
+"""Stores and serves the NetworkPolicy kind."""

@@ -1,4 +1,4 @@
-"""NetworkPolicyService."""
+"""Implements NetworkPolicyService."""
 
 from __future__ import annotations
 

@@ -1,1 +1,1 @@
-"""The ProxyConfig kind: storage and API. `ingress.served` applies the configs to routes."""
+"""Stores and serves the ProxyConfig kind. `ingress.served` applies the configs to routes."""

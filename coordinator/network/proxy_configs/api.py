@@ -1,4 +1,4 @@
-"""ProxyConfigService."""
+"""Implements ProxyConfigService."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ class ProxyConfigs(KindHandlers[ProxyConfig, ProxyConfigSpec]):
         def render(record: ProxyConfig) -> Message:
             message = to_proto(record, proxyconfig_pb2.ProxyConfig)
             if compose_values.are_hidden(record.metadata):
-                compose_values.hide_labels(each.defined_by for each in message.spec.middlewares)
+                compose_values.hide_labels(middleware.defined_by for middleware in message.spec.middlewares)
             return message
 
         return render

@@ -34,13 +34,14 @@ TABLE: Final = Table(kind="proxyconfig", record=ProxyConfig, field="proxyconfigs
 _KIND: Final = PlainKind(TABLE, "proxy config", "proxy configs")
 
 
-def _remains_of(name: str) -> str:
+def _remains_name(name: str) -> str:
+    """Returns the name of the record that takes the place of a deleted proxy config."""
     return dns_label(f"{name}-removed")
 
 
 def put_proxy_config(t: Transition, command: PutProxyConfig) -> ApplyResult:
     result = _KIND.put(t, command)
-    key = command.metadata.namespace, _remains_of(command.metadata.name)
+    key = command.metadata.namespace, _remains_name(command.metadata.name)
     remains = t.state.table(ProxyConfig).get(key)
     if remains is None or (remains.spec.removed, remains.spec.program) != (command.metadata.name, command.spec.program):
         return result
@@ -51,9 +52,9 @@ def put_proxy_config(t: Transition, command: PutProxyConfig) -> ApplyResult:
 def delete_proxy_config(t: Transition, command: DeleteProxyConfig) -> ApplyResult:
     _KIND.delete(t, command)
     if command.remains is not None:
-        name = _remains_of(command.name)
+        name = _remains_name(command.name)
         while (taken := t.state.table(ProxyConfig).get((command.namespace, name))) and not taken.spec.removed:
-            name = _remains_of(name)
+            name = _remains_name(name)
         _KIND.put(t, PutProxyConfig(Metadata(name, command.namespace), command.remains))
     return t.accepted("deleted")
 

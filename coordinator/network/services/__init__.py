@@ -1,1 +1,1 @@
-"""The Service kind: storage, virtual IP allocation and its API. `network.core.endpoints` computes endpoints."""
+"""Stores and serves the Service kind, and allocates virtual IPs. `network.core.endpoints` computes endpoints."""

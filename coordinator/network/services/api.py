@@ -1,4 +1,4 @@
-"""DiscoveryService: writes, reads and watches services. Responses include each service's current endpoints."""
+"""Implements DiscoveryService, which writes, reads and watches services, with their current endpoints."""
 
 from __future__ import annotations
 
@@ -44,12 +44,12 @@ _OBSTACLES_MAX: Final = 16
 
 
 def _touched(before: State, after: State, changes: Iterable[Change]) -> Iterable[Key]:
-    """For watches: the services whose endpoints or published ports may differ."""
+    """Returns the services whose endpoints or published ports may differ, for watches."""
     changes = tuple(changes)
     touched = services_touched(before, after, changes)
     if any(port_reports.affects_publication(before, after, change) for change in changes):
         services = after.table(Service).items()
-        return touched | {key for key, each in services if any(port.is_published for port in each.spec.ports)}
+        return touched | {key for key, record in services if any(port.is_published for port in record.spec.ports)}
     return touched
 
 
@@ -106,7 +106,8 @@ def _render(state: State, selection: Selection, service: Service) -> service_pb2
 
 
 def _check_node_ports(state: State, metadata: Metadata, spec: ServiceSpec) -> None:
-    """Opening node ports requires the admin role in the namespace. Other users may change the rest of the service."""
+    """Raises PermissionDenied if a caller without the admin role in the namespace opens node ports. Other users may
+    change the rest of the service."""
     stored = state.table(Service).get((metadata.namespace, metadata.name))
     same_nodes = stored is not None and stored.spec.node_selector == spec.node_selector
     before = _published(stored.spec) if stored is not None and same_nodes else Counter()
@@ -120,7 +121,8 @@ def _check_node_ports(state: State, metadata: Metadata, spec: ServiceSpec) -> No
 
 
 def _published(spec: ServiceSpec) -> Counter[tuple[object, ...]]:
-    """The node ports that a spec asks for. An automatic one keeps its number only while `port` stays the same."""
+    """Counts the node ports that a spec asks for. An automatic one keeps its number only while `port` stays the
+    same."""
     return Counter(
         (port.node_port, port.protocol or "TCP", port.node_address, port.port if port.auto_node_port else 0)
         for port in spec.ports

@@ -19,7 +19,7 @@ _Port: TypeAlias = tuple[int, str]  # number and protocol
 
 
 class _Holders:
-    """The node ports in use, each with its addresses and their holders."""
+    """Holds the node ports in use, each with its addresses and their holders."""
 
     def __init__(self) -> None:
         self._held: defaultdict[_Port, list[tuple[str, str]]] = defaultdict(list)
@@ -28,12 +28,13 @@ class _Holders:
         self._held[port].append((address, holder))
 
     def of(self, port: _Port, address: str) -> str:
-        """The holder of the port at this address; empty if it is free."""
+        """Returns the holder of the port at this address, or "" if it is free."""
         return next((holder for other, holder in self._held.get(port, ()) if addresses_overlap(address, other)), "")
 
 
 def allocate(state: State, metadata: Metadata, spec: ServiceSpec, before: Service | None) -> tuple[int, ...]:
-    """The value of `Service.node_ports`. Raises Conflict(NodePortInUse) and ResourceExhausted(NoNodePort)."""
+    """Checks the fixed node ports, allocates the automatic ones, and returns the value of `Service.node_ports`. Raises
+    Conflict (NodePortInUse) and ResourceExhausted (NoNodePort)."""
     if not any(port.is_published for port in spec.ports):
         return ()
     holders, order = _holders(state, (metadata.namespace, metadata.name))
@@ -62,18 +63,21 @@ def require_addresses(state: State, spec: ServiceSpec, before: Service | None, *
     Nodes do not report their addresses in the fabric's `own` networks."""
     if before is None or not (asked := {port.node_address for port in spec.ports if port.is_published} - {""}):
         return
-    known = {each for node in state.nodes.values() for each in node.device.addresses}
-    networks = [ip_network(each) for each in own]
+    known = {address for node in state.nodes.values() for address in node.device.addresses}
+    networks = [ip_network(cidr) for cidr in own]
 
     def may_exist(text: str) -> bool:
+        """Returns whether a node has reported the address, or it is one that nodes do not report."""
         address = ip_address(text or "::")
         is_unreported = address.is_unspecified or address.is_loopback or address.is_link_local
-        return is_unreported or text in known or any(address in each for each in networks)
+        return is_unreported or text in known or any(address in network for network in networks)
 
-    absent = {each for each in asked if known and not may_exist(each)}
-    for old in (each for each in before.spec.ports if absent and each.is_published and may_exist(each.node_address)):
+    absent = {address for address in asked if known and not may_exist(address)}
+    for old in (port for port in before.spec.ports if absent and port.is_published and may_exist(port.node_address)):
         now = {
-            e.node_address for e in spec.ports if e.is_published and (e.port, e.protocol) == (old.port, old.protocol)
+            port.node_address
+            for port in spec.ports
+            if port.is_published and (port.port, port.protocol) == (old.port, old.protocol)
         }
         if now and now <= absent:
             raise FailedPrecondition(
@@ -85,6 +89,8 @@ def require_addresses(state: State, spec: ServiceSpec, before: Service | None, *
 
 
 def _automatic(ports: tuple[ServicePort, ...], before: Service | None, holders: _Holders) -> tuple[int, ...]:
+    """Returns each port's node port, with a free number for each automatic one, preferably its earlier or requested
+    number."""
     numbers = [0 if port.auto_node_port else port.node_port for port in ports]
     kept: defaultdict[tuple[object, ...], list[int]] = defaultdict(list)
     if before is not None:
@@ -100,7 +106,11 @@ def _automatic(ports: tuple[ServicePort, ...], before: Service | None, holders: 
     ):
         for at, port in enumerate(ports):
             if port.auto_node_port and not numbers[at]:
-                free = (each for each in candidates(port) if not holders.of(_key(port, each), port.node_address))
+                free = (
+                    candidate
+                    for candidate in candidates(port)
+                    if not holders.of(_key(port, candidate), port.node_address)
+                )
                 numbers[at] = next(free, 0)
                 if numbers[at]:
                     holders.add(_key(port, numbers[at]), port.node_address, "itself")
@@ -114,7 +124,8 @@ def _automatic(ports: tuple[ServicePort, ...], before: Service | None, holders: 
 
 
 def _holders(state: State, own: tuple[str, str]) -> tuple[_Holders, dict[str, int]]:
-    """Also returns each holder's rank. A conflict error names the first holder, and its text is replicated state."""
+    """Returns the node ports of workloads and other services, and each holder's rank. A conflict error names the first
+    holder, and its text is replicated state."""
     holders, order = _Holders(), dict[str, int]()
     for key, service in sorted(state.table(Service).items()):
         for port in service.ports if key != own else ():
@@ -133,5 +144,5 @@ def _key(port: ServicePort, number: int) -> _Port:
 
 
 def _identity(port: ServicePort) -> tuple[object, ...]:
-    """A port keeps its allocation while these stay the same."""
+    """Returns the fields that must stay the same for a port to keep its allocation."""
     return port.port, port.protocol, port.node_port

@@ -93,7 +93,7 @@ def delete_service(t: Transition, command: DeleteService) -> ApplyResult:
 
 
 def _lowest_free(t: Transition, text: str) -> str:
-    """The lowest unallocated address of the network, excluding its first and last address."""
+    """Returns the lowest unallocated address of the network, excluding its first and last address."""
     try:
         network = IPv4Network(text)
     except ValueError:
@@ -112,7 +112,7 @@ def _lowest_free(t: Transition, text: str) -> str:
     )
 
 
-def _schema(command: PutService) -> int:
+def _needed_schema(command: PutService) -> int:
     spec = command.spec
     if spec.needs_schema_14:
         return 14
@@ -128,7 +128,7 @@ def _emit_events(t: Transition, namespace: str, name: str, word: str, descriptio
 
 
 COMMANDS: Final = (
-    CommandType(PutService, put_service, since=6, needs=_schema),
+    CommandType(PutService, put_service, since=6, needs=_needed_schema),
     CommandType(DeleteService, delete_service, since=6),
     port_reports.COMMAND,
 )

@@ -1,4 +1,4 @@
-"""AlertService."""
+"""Implements AlertService."""
 
 from __future__ import annotations
 
@@ -33,11 +33,11 @@ _TEXT_MAX: Final = {"name": 253, "reason": 63, "comment": 200}
 class Alerts(BaseHandlers):
     async def GetAlertStatus(self, request: pb.GetAlertStatusRequest, context: object) -> pb.GetAlertStatusResponse:
         state = self._backend.state
-        deliveries = sorted(state.table(ChannelDelivery).values(), key=lambda each: each.channel)
+        deliveries = sorted(state.table(ChannelDelivery).values(), key=lambda delivery: delivery.channel)
         return pb.GetAlertStatusResponse(
-            alerts=[to_proto(each, pb.Alert) for each in alerts_of(state).values()],
-            deliveries=[to_proto(each, pb.ChannelDelivery) for each in deliveries],
-            silences=[to_proto(each, pb.Silence) for each in silences_of(state, self._backend.clock.now_ms())],
+            alerts=[to_proto(alert, pb.Alert) for alert in alerts_of(state).values()],
+            deliveries=[to_proto(delivery, pb.ChannelDelivery) for delivery in deliveries],
+            silences=[to_proto(silence, pb.Silence) for silence in silences_of(state, self._backend.clock.now_ms())],
         )
 
     async def CreateSilence(self, request: pb.CreateSilenceRequest, context: object) -> pb.CreateSilenceResponse:
@@ -64,7 +64,7 @@ class Alerts(BaseHandlers):
 
 
 def _violations(request: pb.CreateSilenceRequest) -> Iterator[Violation]:
-    """A silence that can match nothing is refused: its user would expect quiet."""
+    """Yields a silence request's violations. One that can match nothing is refused: its user would expect quiet."""
     if not 0 < request.duration_ms <= DURATION_MS_MAX:
         yield Violation("durationMs", "the duration is out of range", "use more than 0 and at most 366 days")
     if request.namespace and not is_dns_label(request.namespace):

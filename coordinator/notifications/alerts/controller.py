@@ -1,4 +1,4 @@
-"""The leader's loop: looks at the problems, stores the alerts, and sends each channel what it is due."""
+"""Runs the leader's loop that finds the problems, stores the alerts, and sends each channel what it is due."""
 
 from __future__ import annotations
 
@@ -34,7 +34,8 @@ log = structlog.get_logger(__name__)
 
 
 class AlertLoop(LeaderLoop):
-    """Delivery is at least once: a leader that dies between a message and its record leaves it to be sent again."""
+    """Sends alerts to the channels. Delivery is at least once: a leader that dies between a message and its record
+    leaves it to be sent again."""
 
     def __init__(
         self,
@@ -95,6 +96,7 @@ class AlertLoop(LeaderLoop):
         return max(self._pause_s, _IDLE_FACTOR * (monotonic_ms - began_ms) / 1000)
 
     async def _deliver(self, channel: NotificationChannel, notices: Sequence[Notice], term: int) -> None:
+        """Sends a channel its notices as one message, unless a retry is not due yet, and records the result."""
         name, before = channel.name, delivery_of(self._store.snapshot.state, channel.name)
         if not notices:
             if before.failure:
@@ -118,10 +120,12 @@ class AlertLoop(LeaderLoop):
             await self._record(RecordDelivery(name, routing.marks_of(notices)), term)
 
     async def _record(self, record: RecordDelivery, term: int) -> None:
+        """Writes a delivery record to the log, and keeps it for a retry until that succeeds."""
         self._unrecorded[record.channel] = record
         await self._store.propose(record, actor=ACTOR, term=term)
         del self._unrecorded[record.channel]
 
 
 def _channels(state: State) -> list[NotificationChannel]:
+    """Returns the channels that take problems."""
     return [channel for channel in channels_of(state) if channel.takes_problems]

@@ -23,13 +23,14 @@ _READ_S_MAX: Final = 60.0  # a list that hangs, as on a stalled disk, must not h
 _VIEWER: Final = Principal(USER, "", "", 0, bindings=(RoleBinding(Role.VIEWER, EVERYWHERE),), actor="system/alerts")
 
 # It looks every few seconds, which is too often to ask the nodes.
-_SOURCES: Final = [replace(each, only="") if each.only == "ask_nodes" else each for each in SOURCES]
+_SOURCES: Final = [replace(source, only="") if source.only == "ask_nodes" else source for source in SOURCES]
 
 log = structlog.get_logger(__name__)
 
 
 class Observer(FactReader):
     async def look(self) -> Observation:
+        """Reads the facts, finds the problems, and returns them as an observation."""
         return await asyncio.create_task(self._look())  # the caller's identity ends with the task
 
     async def _look(self) -> Observation:

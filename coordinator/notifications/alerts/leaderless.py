@@ -42,15 +42,18 @@ class Leaderless:
         self._retry_at_ms = 0  # monotonic
 
     async def step(self, channels: Sequence[NotificationChannel]) -> None:
+        """Tracks whether this coordinator has a leader, and sends the alert or its all-clear when due."""
         alert, now_ms, monotonic_ms = self._alert, self._clock.now_ms(), self._clock.monotonic_ms()
         seen = Observation({} if self._store.leader_id else {alert.id: Candidate(alert)})
         alerts = self._tracker.step(self._alerts, seen, now_ms=now_ms, monotonic_ms=monotonic_ms)
         # A coordinator that was itself offline, such as a laptop, has nothing to tell afterwards.
-        alerts = {key: each for key, each in alerts.items() if each.sent or not each.ended_at_ms}
+        alerts = {key: tracked for key, tracked in alerts.items() if tracked.sent or not tracked.ended_at_ms}
         silences = silences_of(self._store.snapshot.state, now_ms)
         self._alerts = routing.without_finished(alerts, channels, silences, now_ms=now_ms)
         if self._alerts and monotonic_ms >= self._retry_at_ms:
-            await asyncio.gather(*(self._tell(each, routing.due(each, self._alerts, silences)) for each in channels))
+            await asyncio.gather(
+                *(self._tell(channel, routing.due(channel, self._alerts, silences)) for channel in channels)
+            )
 
     async def _tell(self, channel: NotificationChannel, notices: Sequence[routing.Notice]) -> None:
         for notice in notices:

@@ -25,16 +25,16 @@ from cloudless.errors import NotFound, ResourceExhausted
 
 SILENCES_MAX: Final = 100
 
-ALERTS: Final = Table(kind="alert", record=Alert, field="alerts", since=11, metadata=lambda each: Metadata(each.id))
+ALERTS: Final = Table(kind="alert", record=Alert, field="alerts", since=11, metadata=lambda alert: Metadata(alert.id))
 DELIVERIES: Final = Table(
     kind="channeldelivery",
     record=ChannelDelivery,
     field="channel_deliveries",
     since=11,
-    metadata=lambda each: Metadata(each.channel),
+    metadata=lambda delivery: Metadata(delivery.channel),
 )
 SILENCES: Final = Table(
-    kind="silence", record=Silence, field="silences", since=11, metadata=lambda each: Metadata(each.id)
+    kind="silence", record=Silence, field="silences", since=11, metadata=lambda silence: Metadata(silence.id)
 )
 TABLES: Final = (ALERTS, DELIVERIES, SILENCES)
 
@@ -63,7 +63,7 @@ def record_delivery(t: Transition, command: RecordDelivery) -> ApplyResult:
 
 
 def put_silence(t: Transition, command: PutSilence) -> ApplyResult:
-    for key in sorted(key for key, each in t.state.table(Silence).items() if each.ends_at_ms <= t.now_ms):
+    for key in sorted(key for key, silence in t.state.table(Silence).items() if silence.ends_at_ms <= t.now_ms):
         t.remove(SILENCES, key)
     if len(t.state.table(Silence)) >= SILENCES_MAX:
         remedy = "end one with `cloudlessctl notify unsilence ID`"

@@ -1,4 +1,4 @@
-"""Notification channels. Only admins write them, so the coordinators may call their addresses.
+"""Manages notification channels. Only admins write them, so the coordinators may call their addresses.
 
 state, api        the records; each URL is encrypted under the master key
 target            a channel's URL and signing secret: validation, sealing and opening

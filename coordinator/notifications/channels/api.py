@@ -1,4 +1,4 @@
-"""NotificationChannelService. Its requests carry URLs; its responses never do."""
+"""Implements NotificationChannelService. Its requests carry URLs; its responses never do."""
 
 from __future__ import annotations
 
@@ -67,6 +67,7 @@ class Channels:
     def _put(
         self, state: State, wanted: NotificationChannel, url: str, expected: int | None
     ) -> commands.PutNotificationChannel:
+        """Builds the command that creates or updates a channel, and seals its URL if that is new."""
         name, before = wanted.name, find_channel(state, wanted.name)
         if before is not None and expected == 0:
             remedy = "use another name, or `cloudlessctl notify set` to change it"
@@ -94,7 +95,9 @@ class Channels:
         self, request: pb.ListNotificationChannelsRequest, context: object
     ) -> pb.ListNotificationChannelsResponse:
         channels = channels_of(self._backend.state)
-        return pb.ListNotificationChannelsResponse(channels=[to_proto(c, pb.NotificationChannel) for c in channels])
+        return pb.ListNotificationChannelsResponse(
+            channels=[to_proto(channel, pb.NotificationChannel) for channel in channels]
+        )
 
     async def DeleteNotificationChannel(
         self, request: pb.DeleteNotificationChannelRequest, context: object
@@ -126,6 +129,7 @@ class Channels:
 
 
 def _checked(name: str) -> str:
+    """Returns the name. Raises InvalidArgument if it is not a valid channel name."""
     refuse_violations(validate_channel(name, NotificationChannelSpec()))
     return name
 

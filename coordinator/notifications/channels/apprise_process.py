@@ -39,7 +39,7 @@ class _Refused(Exception):
 
 
 class _Failures(logging.Handler):
-    """Apprise returns only True or False. It logs the cause, from within its exception handlers."""
+    """Captures the cause of a failure from Apprise's log, because Apprise returns only True or False."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -56,11 +56,12 @@ class _Failures(logging.Handler):
 
 
 def _with_encoded_login(url: str) -> str:
-    """A user name is often a mail address. Apprise would take its domain for the host, and drop the password."""
+    """Percent-encodes each @ in the URL's login. Apprise would take a mail address's domain for the host."""
     return re.sub(r"^\w+://[^/?#]+(?=@)", lambda login: login[0].replace("@", "%40"), url)
 
 
 def _plugin(service: Service, url: str, failures: _Failures) -> Any:
+    """Builds the Apprise plugin for a URL. Raises _Refused if the URL is invalid or unsafe."""
     module, _, name = service.plugin.partition(":")
     plugin_type = getattr(importlib.import_module(f"apprise.plugins.{module}"), name)
     malformed = _Refused(f"the URL is not a valid {service.name} URL")
@@ -92,12 +93,14 @@ def _plugin(service: Service, url: str, failures: _Failures) -> Any:
 
 
 def _address(service: Service, plugin: Any) -> str:
+    """Returns the part of a target that may be shown: the mail recipients or the host, else ""."""
     if service.name == "mail":
         return ", ".join(address for _, address in plugin.targets)[:200]
     return str(plugin.host or "ntfy.sh") if service.name in ("ntfy", "gotify") else ""
 
 
 def answer(request: dict[str, str]) -> dict[str, str]:
+    """Checks the request's URL, sends its message, if any, and returns the `address` or the `cause` of a failure."""
     service, failures = service_of(request["url"]), _Failures()
     assert service is not None
     log = logging.getLogger("apprise")

@@ -1,4 +1,4 @@
-"""Why a message was not delivered. The texts of libraries and servers quote URLs and credentials, so none is used."""
+"""Explains why a message was not delivered. Texts of libraries and servers quote credentials, so none is used."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ _MEANINGS: Final = {
 
 
 def not_delivered(cause: str) -> FailedPrecondition:
-    """Not retryable, because a client's retry could send the message twice."""
+    """Returns the NotDelivered error. It is not retryable, because a client's retry could send the message twice."""
     return FailedPrecondition(cause, reason=NOT_DELIVERED)
 
 
@@ -33,7 +33,7 @@ def cause_of_error(error: BaseException | None) -> str:
     while error is not None:
         if cause := _cause(error):
             return cause
-        wrapped = (each for each in error.args if isinstance(each, BaseException))  # as urllib3 does
+        wrapped = (argument for argument in error.args if isinstance(argument, BaseException))  # as urllib3 does
         error = error.__cause__ or next(wrapped, error.__context__)
     return "the connection ended without a valid response"
 
@@ -43,7 +43,8 @@ def _cause(error: BaseException) -> str:
         case smtplib.SMTPAuthenticationError():
             return f"the mail server refused the login with status {error.smtp_code}"
         case smtplib.SMTPRecipientsRefused():
-            return f"the mail server refused a recipient with status {min(c for c, _ in error.recipients.values())}"
+            status = min(code for code, _ in error.recipients.values())
+            return f"the mail server refused a recipient with status {status}"
         case smtplib.SMTPResponseException():
             return f"the mail server refused the mail with status {error.smtp_code}"
         case smtplib.SMTPNotSupportedError():

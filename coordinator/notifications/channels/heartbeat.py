@@ -33,13 +33,16 @@ class Heartbeats(LeaderLoop):
 
     async def lead(self, term: int) -> None:
         channels = channels_of(self._store.snapshot.state)
-        wanted = {(each.name, each.updated_at_ms): each for each in channels if each.spec.heartbeat_interval_ms}
+        wanted = {
+            (channel.name, channel.updated_at_ms): channel for channel in channels if channel.spec.heartbeat_interval_ms
+        }
         for key in self._running.keys() - wanted.keys():
             self._running.pop(key).cancel()
         for key in wanted.keys() - self._running.keys():
             self._running[key] = self.spawn(self._repeat(wanted[key], term))
 
     async def _repeat(self, channel: NotificationChannel, term: int) -> None:
+        """Pings a channel at its interval, sooner after a failure, and reports lasting failures and recovery."""
         interval_s, failures = channel.spec.heartbeat_interval_ms / 1000, 0
         now_s = asyncio.get_running_loop().time
         while True:

@@ -1,4 +1,4 @@
-"""The requests to webhooks and heartbeat monitors. Signatures follow https://www.standardwebhooks.com."""
+"""Sends the requests to webhooks and heartbeat monitors. Signatures follow https://www.standardwebhooks.com."""
 
 from __future__ import annotations
 
@@ -45,7 +45,8 @@ async def ping(target: Target) -> None:
 
 
 async def _request(method: str, url: str, headers: Mapping[str, str], body: bytes | None) -> None:
-    """A redirect is a failure: it usually leads to a login page, whose status 200 would look like a delivery."""
+    """Sends a request, and raises NotDelivered unless its status is 2xx. A redirect is a failure: it usually leads to a
+    login page, whose status 200 would look like a delivery."""
     # Few coordinators need it otherwise, and its import would stall the event loop.
     aiohttp = await asyncio.to_thread(importlib.import_module, "aiohttp")
     agent = {"user-agent": f"cloudless/{__version__}"}

@@ -1,4 +1,4 @@
-"""One attempt to deliver a message to a channel. Callers retry, from replicated state."""
+"""Makes one attempt to deliver a message to a channel. Callers retry, from replicated state."""
 
 from __future__ import annotations
 
@@ -40,10 +40,11 @@ class Sender:
         self._processes = asyncio.Semaphore(_PROCESSES_MAX)
 
     async def send(self, channel: NotificationChannel, message: Message) -> None:
-        """Returns once the service has accepted the message. An attempt takes at most `TIMEOUT_S`.
+        """Sends a message, and returns once the service has accepted it. An attempt takes at most `TIMEOUT_S`.
 
         Raises FailedPrecondition (NotDelivered), after which the message may still have arrived, and as `target_of`.
-        No error contains a secret."""
+        No error contains a secret.
+        """
         if channel.service == WEBHOOK:
             async with _attempt(channel):
                 target = target_of(self._backend.state, self._envelope, channel.name)
@@ -74,6 +75,7 @@ class Sender:
 
 @contextlib.asynccontextmanager
 async def _attempt(channel: NotificationChannel) -> AsyncIterator[None]:
+    """Limits the block to TIMEOUT_S, and counts its result in the metrics."""
     try:
         try:
             async with asyncio.timeout(TIMEOUT_S):
@@ -87,7 +89,8 @@ async def _attempt(channel: NotificationChannel) -> AsyncIterator[None]:
 
 
 async def _apprise(**request: str) -> dict[str, str]:
-    """The URL goes through a pipe, not the command line. A traceback could quote it, so stderr is discarded."""
+    """Runs the Apprise process with a request, and returns its answer. The URL goes through a pipe, not the command
+    line. A traceback could quote it, so stderr is discarded."""
     pipe, discard = asyncio.subprocess.PIPE, asyncio.subprocess.DEVNULL
     try:
         process = await asyncio.create_subprocess_exec(

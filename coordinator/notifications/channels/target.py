@@ -1,4 +1,4 @@
-"""The secret part of a channel. No error of this module quotes it."""
+"""Validates, seals and opens the secret part of a channel. No error of this module quotes it."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ def seal(state: State, envelope: Envelope, name: str, target: Target) -> SealedK
 
 
 def target_of(state: State, envelope: Envelope, name: str) -> Target:
-    """Raises NotFound, Unavailable (MasterKeyUnavailable) and Corrupt."""
+    """Decrypts a channel's URL and signing secret. Raises NotFound, Unavailable (MasterKeyUnavailable) and Corrupt."""
     if (sealed := sealed_keys.find(state, key_name(name))) is None:
         raise no_channel(name)
     fields = json.loads(envelope.open_key(sealed))
@@ -47,7 +47,7 @@ def target_of(state: State, envelope: Envelope, name: str) -> Target:
 
 
 def service_name(url: str, *, heartbeat: bool) -> str:
-    """Raises InvalidArgument (BadChannelUrl)."""
+    """Validates a channel's URL, and returns the name of its service. Raises InvalidArgument (BadChannelUrl)."""
     if len(url) > URL_CHARS_MAX:
         raise bad_url(f"the URL has {len(url)} characters", f"use at most {URL_CHARS_MAX}")
     if not url.isprintable() or " " in url:
@@ -56,13 +56,13 @@ def service_name(url: str, *, heartbeat: bool) -> str:
     if heartbeat and (service or not is_http):
         raise bad_url("a heartbeat needs the HTTP URL of a monitor", "use one from Healthchecks or Uptime Kuma")
     if service is None and not is_http:
-        schemes = ", ".join(f"{each.name} ({each.example})" for each in SERVICES)
+        schemes = ", ".join(f"{known.name} ({known.example})" for known in SERVICES)
         raise bad_url("the URL is not of a supported service", f"use {schemes}, or an HTTP URL for a webhook")
     return HEARTBEAT if heartbeat else service.name if service else WEBHOOK
 
 
 def host_of(url: str) -> str:
-    """Of an HTTP URL. Raises InvalidArgument (BadChannelUrl)."""
+    """Returns the host name of an HTTP URL. Raises InvalidArgument (BadChannelUrl)."""
     try:
         parts = urlsplit(url)
         if parts.hostname and parts.port != 0:

@@ -1,4 +1,4 @@
-"""The leader's loop that sends the notifications of workflows to channels.
+"""Runs the leader's loop that sends the notifications of workflows to channels.
 
 It leases each task as a worker would, so the run's retries and history apply. The built-in worker cannot do this work,
 because a namespace's operators control it and must not see an admin's URL.
@@ -67,6 +67,7 @@ class WorkflowMessages(LeaderLoop):
         self.wake()
 
     async def _attempt(self, namespace: str, leased: Leased) -> events.Event:
+        """Sends a leased task's message, and returns the event that completes or fails the task."""
         token, graph = leased.token, graph_of(leased.version)
         given = await task_links.notification_input(self._backend, graph, leased.run, token)
         name = given["channel"]

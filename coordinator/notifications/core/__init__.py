@@ -1,1 +1,1 @@
-"""The pure part of notifications."""
+"""Contains the pure part of notifications."""

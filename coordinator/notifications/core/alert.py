@@ -1,4 +1,4 @@
-"""Alerts, deliveries and silences. The stored classes have the fields of alert.proto."""
+"""Defines alerts, deliveries and silences. The stored classes have the fields of alert.proto."""
 
 from __future__ import annotations
 
@@ -91,13 +91,15 @@ class RemoveSilence(Command):
 
 
 def outage_id(node_id: str) -> str:
-    """The id of the alert about an absent node."""
+    """Returns the id of the alert about an absent node."""
     return f"node//{node_id}/NotReady"
 
 
 def alerts_of(state: State) -> dict[str, Alert]:
-    """By id, oldest first."""
-    return {each.id: each for each in sorted(state.table(Alert).values(), key=lambda each: (each.since_ms, each.id))}
+    """Returns the stored alerts by id, oldest first."""
+    return {
+        alert.id: alert for alert in sorted(state.table(Alert).values(), key=lambda alert: (alert.since_ms, alert.id))
+    }
 
 
 def delivery_of(state: State, channel: str) -> ChannelDelivery:
@@ -105,6 +107,6 @@ def delivery_of(state: State, channel: str) -> ChannelDelivery:
 
 
 def silences_of(state: State, now_ms: int) -> list[Silence]:
-    """Those in force, by their end."""
-    found = (each for each in state.table(Silence).values() if now_ms < each.ends_at_ms)
-    return sorted(found, key=lambda each: (each.ends_at_ms, each.id))
+    """Returns the silences in force, ordered by their end."""
+    found = (silence for silence in state.table(Silence).values() if now_ms < silence.ends_at_ms)
+    return sorted(found, key=lambda silence: (silence.ends_at_ms, silence.id))

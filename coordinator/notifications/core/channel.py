@@ -1,4 +1,4 @@
-"""Notification channels and their messages. The stored classes have the fields of notification.proto."""
+"""Defines notification channels and their messages. The stored classes have the fields of notification.proto."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ class NotificationChannelSpec:
 
 @quick_frozen
 class NotificationChannel:
-    """Fabric-wide, and written only by admins. Its URL is a sealed key."""
+    """Describes a channel, which is fabric-wide and written only by admins. Its URL is a sealed key."""
 
     metadata: Metadata = Metadata()
     spec: NotificationChannelSpec = NotificationChannelSpec()
@@ -55,7 +55,7 @@ class NotificationChannel:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Message:
-    """All text is plain. The sender escapes it for each service, and cuts `body` to the service's limit."""
+    """Holds a message as plain text. The sender escapes it for each service, and cuts `body` to the service's limit."""
 
     id: str  # the same for each attempt, so that a webhook's receiver can drop a duplicate
     type: str  # for webhooks: problem, resolved, workflow or test
@@ -75,7 +75,7 @@ def find_channel(state: State, name: str) -> NotificationChannel | None:
 
 
 def refusal_of_workflows(name: str, namespace: str) -> str:
-    """It does not tell a namespace's operator whether the channel exists."""
+    """Returns the message that no such channel takes a namespace's workflows. It hides whether the channel exists."""
     return (
         f"no channel {name} takes the workflows of namespace {namespace}; "
         f"an admin allows it with `cloudlessctl notify set {name} --workflows {namespace}`"
@@ -93,7 +93,7 @@ def validate_channel(name: str, spec: NotificationChannelSpec) -> Iterator[Viola
     for path, names in named.items():
         if len(names) > NAMESPACES_MAX:
             yield Violation(f"spec.{path}", f"there are {len(names)} namespaces", f"list at most {NAMESPACES_MAX}")
-        elif bad := [each for each in names if not is_dns_label(each)]:
+        elif bad := [namespace for namespace in names if not is_dns_label(namespace)]:
             yield Violation(f"spec.{path}", f"{bad[0][:63]!r} is not the name of a namespace", "")
     if interval_ms := spec.heartbeat_interval_ms:
         if not HEARTBEAT_INTERVAL_MS_MIN <= interval_ms <= HEARTBEAT_INTERVAL_MS_MAX:

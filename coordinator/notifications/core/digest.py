@@ -33,8 +33,8 @@ _ALL_PROBLEMS: Final = "/problems"
 def message_of(
     channel: NotificationChannel, notices: Sequence[Notice], *, console_url: str | None, now_ms: int
 ) -> Message:
-    """`notices` is not empty, and in the order of `routing.due`. With an empty `console_url`, a command takes the
-    link's place. None: no console would work."""
+    """Builds one message from `notices`, which is not empty and in the order of `routing.due`. With an empty
+    `console_url`, a command takes the link's place; with None, no console would work, so there is neither."""
     first, lead = notices[0], notices[0].alerts[0]
     others = sum(notice.resolved == first.resolved for notice in notices) - 1
     title = f"{'Resolved' if first.resolved else first.severity.title()}: {_heading(lead)}"
@@ -45,7 +45,7 @@ def message_of(
             paragraphs.append(f"And {len(notices) - len(paragraphs):,} more: `cloudlessctl get problems -A`")
             break
         paragraphs.append(paragraph)
-    page = _ALL_PROBLEMS if notices[1:] else _page(lead)
+    page = _ALL_PROBLEMS if notices[1:] else _console_path(lead)
     if console_url == "" and not all(notice.resolved for notice in notices):
         paragraphs.append(f"Details: `cloudlessctl console {page}`")
     # Effects that join between two attempts leave the id the same.
@@ -58,7 +58,7 @@ def message_of(
         body="\n\n".join(paragraphs),
         severity="" if first.resolved else first.severity,
         link=console_url + page if console_url else "",
-        data={"problems": [_data(*each) for each in alerts[:_DATA_MAX]], "omitted": len(alerts[_DATA_MAX:])},
+        data={"problems": [_data(*pair) for pair in alerts[:_DATA_MAX]], "omitted": len(alerts[_DATA_MAX:])},
     )
 
 
@@ -83,12 +83,12 @@ def _paragraph(notice: Notice, now_ms: int) -> str:
     else:
         lines = [f"{_subject(lead)}: {cause}", f"Since: {span(now_ms - lead.since_ms)} ago"]
         lines += ["Cause: a node is offline"] if lead.outage else []
-    if subjects := list(dict.fromkeys(_subject(each) for each in effects if each.resource != lead.resource)):
+    if subjects := list(dict.fromkeys(_subject(effect) for effect in effects if effect.resource != lead.resource)):
         lines.append(f"Also {'resolved' if notice.resolved else 'affected'}: {listed(subjects, _EFFECTS_NAMED)}")
     return "\n".join(lines if notice.resolved else [*lines, f"Next: {step}"])
 
 
-def _page(alert: Alert) -> str:
+def _console_path(alert: Alert) -> str:
     kind, name = ("app", alert.app) if alert.app else (alert.kind, alert.name)
     return _PAGES.get(kind, _ALL_PROBLEMS).format(namespace=quote(alert.namespace), name=quote(name, safe=""))
 

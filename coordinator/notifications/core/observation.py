@@ -47,6 +47,7 @@ class Observation:
 
 
 def observe(state: State, facts: Facts, problems: Sequence[Problem], *, complete: bool = True) -> Observation:
+    """Returns the problems as candidates for alerts, each with the absent nodes that explain it."""
     absences = _Absences(state, facts)
     candidates: dict[str, Candidate] = {}
     for problem in problems:
@@ -55,7 +56,7 @@ def observe(state: State, facts: Facts, problems: Sequence[Problem], *, complete
             alert = alert_of(state, problem)
             candidates[alert.id] = Candidate(alert, tuple(sorted(explain(absences, problem))) if explain else ())
     answering = {status.coordinator_id for status in facts.coordinators}
-    silent = [each.id for each in state.coordinators.values() if not each.removed and each.id not in answering]
+    silent = [record.id for record in state.coordinators.values() if not record.removed and record.id not in answering]
     unheard = {(kind, name) for name in silent for kind in ("coordinator", "backup")}
     unheard |= {("node", name) for name in absences.absent}
     return Observation(candidates, absences.sleeping, frozenset(unheard), complete)
@@ -111,15 +112,19 @@ class _Absences:
         self._suspected = self.sleeping | (self.absent & recent)
 
     def suspected(self, _: Problem) -> Iterable[str]:
+        """Returns the sleeping and recently absent nodes, which may explain any problem."""
         return self._suspected
 
     def named(self, problem: Problem) -> Iterable[str]:
+        """Returns the absent or sleeping nodes that the problem's cause names."""
         return self.all.intersection(re.findall(r"[\w-]+(?:\.[\w-]+)*", problem.cause))
 
     def of_workload(self, problem: Problem) -> Iterable[str]:
+        """Returns the absent or sleeping nodes that explain a workload's problem."""
         return self._of_workload((problem.namespace, problem.name))
 
     def _of_workload(self, key: tuple[str, str]) -> set[str]:
+        """Returns the absent or sleeping nodes that hold the workload's replicas, or would fit a pending one."""
         record = self._state.workloads.get(key)
         replicas = [replica for replica in self._state.replicas_of(*key) if not replica.finished]
         placed = {replica.node_id for replica in replicas if not replica.stopping}
@@ -130,6 +135,7 @@ class _Absences:
         return found
 
     def of_backends(self, problem: Problem) -> Iterable[str]:
+        """Returns the absent or sleeping nodes of the workloads behind an ingress."""
         ingress = self._state.table(Ingress).get((problem.namespace, problem.name))
         names = {route.service for route in routes_of(ingress.spec)} if ingress else set()
         services = filter(None, (self._state.table(Service).get((problem.namespace, name)) for name in names))
@@ -137,20 +143,24 @@ class _Absences:
         return {node for key in keys for node in self._of_workload(key)}
 
     def of_volume(self, problem: Problem) -> Iterable[str]:
+        """Returns the volume's node, if it is absent or sleeping."""
         volume = self._state.table(PersistentVolume).get((problem.namespace, problem.name))
         return self.all & {volume.status.node_id} if volume else ()
 
     def of_standby(self, problem: Problem) -> Iterable[str]:
+        """Returns the absent or sleeping nodes of a volume and its standbys; without a standby, all suspected ones
+        too."""
         volume = self._state.table(PersistentVolume).get((problem.namespace, problem.name))
         standbys = standbys_of(self._state, volume) if volume else []
-        there = self.all & {each.status.node_id for each in standbys} if standbys else self._suspected
+        there = self.all & {standby.status.node_id for standby in standbys} if standbys else self._suspected
         return {*self.of_volume(problem), *there}
 
     def of_holder(self, problem: Problem) -> Iterable[str]:
+        """Returns the holder that the problem names, if it is absent or sleeping."""
         return self.all & {problem.name}
 
     def of_coordinator(self, problem: Problem) -> Iterable[str]:
-        """The node on the coordinator's machine."""
+        """Returns the absent or sleeping node on the coordinator's machine, if any."""
         record = self._state.coordinators.get(problem.name)
         host = record.member_address.rpartition(":")[0].strip("[]") if record else ""
         nodes = filter(None, map(self._state.nodes.get, self.all))

@@ -27,7 +27,7 @@ _PUTS_MAX: Final = 200  # in one entry, which stays below 1 MB
 
 @dataclass(frozen=True, slots=True)
 class Notice:
-    """One problem or one outage, as one channel is told of it."""
+    """Describes one problem or one outage, as one channel is told of it."""
 
     alerts: tuple[Alert, ...]  # the absent node first, if the channel gets it; otherwise the worst first
     resolved: bool = False
@@ -39,7 +39,7 @@ class Notice:
 
     @property
     def marks(self) -> dict[str, str]:
-        """What `Alert.sent` records once it is delivered."""
+        """Returns the marks that `Alert.sent` records once the notice is delivered."""
         return {alert.id: RESOLVED if self.resolved else alert.severity for alert in self.alerts}
 
 
@@ -63,7 +63,8 @@ def is_silenced(alert: Alert, alerts: Mapping[str, Alert], silences: Sequence[Si
 
 
 def due(channel: NotificationChannel, alerts: Mapping[str, Alert], silences: Sequence[Silence]) -> list[Notice]:
-    """Those that begin first, and the worst first. A silence never holds back an all-clear."""
+    """Returns the notices that a channel is due: problems before all-clears, worst first. No silence holds back an
+    all-clear."""
     groups: dict[str, list[Alert]] = {}
     for alert in alerts.values():
         mark = alert.sent.get(channel.name)
@@ -82,7 +83,7 @@ def due(channel: NotificationChannel, alerts: Mapping[str, Alert], silences: Seq
 
 
 def _has_worsened(alert: Alert, channel: NotificationChannel) -> bool:
-    """The effects of an outage never cause a second message."""
+    """Returns whether an alert is worse than the channel was told. The effects of an outage never count."""
     sent = alert.sent.get(channel.name, alert.severity)
     return not alert.outage and SEVERITIES.index(alert.severity) < SEVERITIES.index(sent)
 
@@ -105,7 +106,7 @@ def without_finished(
 def updates(
     state: State, alerts: Mapping[str, Alert], channels: Sequence[NotificationChannel]
 ) -> Iterator[UpdateAlerts]:
-    """The commands that make `alerts` the stored ones."""
+    """Yields the commands that make `alerts` the stored ones."""
     stored, names = alerts_of(state), {channel.name for channel in channels}
     put = [alert for key, alert in alerts.items() if stored.get(key) != alert]
     remove = tuple(key for key in stored if key not in alerts)

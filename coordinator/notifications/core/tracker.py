@@ -35,9 +35,10 @@ class Tracker:
     def step(
         self, stored: Mapping[str, Alert], seen: Observation, *, now_ms: int, monotonic_ms: int
     ) -> dict[str, Alert]:
-        """The alerts as they should be. The caller may fail to store them, and then passes the earlier ones again."""
+        """Returns the alerts as they should be. The caller may fail to store them, and then passes the earlier ones
+        again."""
         self._start_timers(stored, seen, monotonic_ms)
-        seen = replace(seen, candidates={key: self._explained(stored, each) for key, each in seen.candidates.items()})
+        seen = replace(seen, candidates={key: self._explained(stored, found) for key, found in seen.candidates.items()})
         alerts = dict(stored)
         for alert in self._ending(stored, seen):
             ended_at_ms = now_ms - (monotonic_ms - self._gone_ms[alert.id])
@@ -52,7 +53,7 @@ class Tracker:
         for candidate in self._beginning(alerts, seen):
             self._open(alerts, candidate.alert, now_ms)
         for candidate in seen.candidates.values():
-            outage = next((each for each in map(outage_id, candidate.nodes) if _is_open(alerts, each)), "")
+            outage = next((alert_id for alert_id in map(outage_id, candidate.nodes) if _is_open(alerts, alert_id)), "")
             if outage and not _is_open(alerts, candidate.alert.id):
                 self._open(alerts, replace(candidate.alert, outage=outage), now_ms)
         return alerts
@@ -62,8 +63,8 @@ class Tracker:
         self._present_ms = {key: self._present_ms.get(key, monotonic_ms) for key in seen.candidates}
         self._seen_ms = {
             key: self._seen_ms.get(key, monotonic_ms)
-            for key, each in seen.candidates.items()
-            if seen.sleeping.isdisjoint(each.nodes) or monotonic_ms - self._present_ms[key] > EXCUSED_MS_MAX
+            for key, candidate in seen.candidates.items()
+            if seen.sleeping.isdisjoint(candidate.nodes) or monotonic_ms - self._present_ms[key] > EXCUSED_MS_MAX
         }
         self._gone_ms = {
             key: self._gone_ms.get(key, monotonic_ms)
@@ -75,7 +76,7 @@ class Tracker:
         self._relapsed.intersection_update(stored)
 
     def _explained(self, stored: Mapping[str, Alert], candidate: Candidate) -> Candidate:
-        """An absence does not explain a problem that began well before it."""
+        """Returns the candidate without the nodes whose absence began well after its problem."""
         began_ms = self._seen_ms.get(candidate.alert.id)
         if began_ms is None or not candidate.nodes or _is_open(stored, candidate.alert.id):
             return candidate
@@ -83,13 +84,15 @@ class Tracker:
         return replace(candidate, nodes=tuple(n for n, at in absent_ms.items() if at - began_ms <= self._delay_ms))
 
     def _delays(self, since_ms: int) -> float:
+        """Returns the time since `since_ms`, in units of the notification delay."""
         return (self._monotonic_ms - since_ms) / self._delay_ms
 
     def _ending(self, stored: Mapping[str, Alert], seen: Observation) -> Iterator[Alert]:
+        """Yields the open alerts whose problems have stayed away long enough to end them."""
         # One problem of a resource can replace or hide another, which is no reason for an all-clear.
         unsettled = {
-            each.alert.resource
-            for key, each in seen.candidates.items()
+            candidate.alert.resource
+            for key, candidate in seen.candidates.items()
             if not _is_open(stored, key) or stored[key].outage
         }
         progress = {
@@ -106,12 +109,13 @@ class Tracker:
         yield from (stored[key] for key, share in progress.items() if share >= (0.5 if together else 1))
 
     def _beginning(self, alerts: Mapping[str, Alert], seen: Observation) -> list[Candidate]:
-        """Once one problem is due, those that have waited half their time go with it, as one message."""
+        """Returns the candidates that become alerts. Once one is due, those that have waited half their time join
+        it."""
         progress = {
-            key: self._delays(self._seen_ms[key]) / (WARNING_DELAYS if each.alert.severity == "warning" else 1)
-            for key, each in seen.candidates.items()
+            key: self._delays(self._seen_ms[key]) / (WARNING_DELAYS if found.alert.severity == "warning" else 1)
+            for key, found in seen.candidates.items()
             if key in self._seen_ms and not _is_open(alerts, key)
-            if not any(outage in seen.candidates or _is_open(alerts, outage) for outage in map(outage_id, each.nodes))
+            if not any(outage in seen.candidates or _is_open(alerts, outage) for outage in map(outage_id, found.nodes))
         }
         together = any(share >= 1 for share in progress.values())
         return [seen.candidates[key] for key, share in progress.items() if together and share >= 0.5]

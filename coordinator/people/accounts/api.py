@@ -1,4 +1,4 @@
-"""PeopleService."""
+"""Serves PeopleService."""
 
 from __future__ import annotations
 
@@ -112,6 +112,7 @@ class People(second_factors.SecondFactors):
 
 
 async def remove(backend: Backend, name: str, *, dry_run: bool = False) -> pb.RemovePersonResponse:
+    """Removes a user with all credentials, and returns what has ended and what remains."""
     await backend.store.read_barrier()  # the person may just have been invited through another coordinator
     state, directory, now_ms = backend.state, _directory(backend), backend.clock.now_ms()
     actor = removal.actor_named(directory, name)

@@ -30,6 +30,8 @@ _OF_PURPOSE: Final = {SESSION: SESSION, SITE: SITE_SESSION, INVITATION: INVITATI
 
 @quick_frozen
 class RevokeCredentials(Command):
+    """Revokes credentials, and those that were made with them."""
+
     ids: tuple[str, ...] = ()
     all_of: str = ""  # an actor: also revokes all of its credentials, with certificates that the fabric has not seen
     keep: tuple[str, ...] = ()  # these stay, with what they made
@@ -53,28 +55,49 @@ class Credential:
 
 
 def inventory(state: State, now_ms: int) -> list[Credential]:
-    """The credentials that work, with expired certificates, whose keys may be readmitted."""
-    return sorted(_all(state, now_ms), key=lambda each: (each.owner, each.created_at_ms, each.kind, each.id))
+    """Lists the credentials that work, and expired certificates, whose keys may be readmitted."""
+    return sorted(
+        _all(state, now_ms),
+        key=lambda credential: (credential.owner, credential.created_at_ms, credential.kind, credential.id),
+    )
 
 
 def _all(state: State, now_ms: int) -> Iterator[Credential]:
-    for c in state.table(MemberCertificate).values():
-        if c.member.startswith(OWN) and is_member(state, c):
-            id_, created_ms = certificate_id(c.public_key_sha256), c.created_at_ms or c.expires_at_ms - c.ttl_ms
-            times = created_ms, c.expires_at_ms
-            yield Credential(id_, CERTIFICATE, c.member, c.description, *times, c.made_with, c, c.used_at_ms)
-    for a in state.table(Account).values():
-        if a.password_hash:
-            granted_ms = a.made_with[-1].at_ms if a.made_with else 0
-            yield Credential(password_id(a), PASSWORD, a.actor, "", granted_ms, 0, a.made_with, a)
-    for t in state.table(ApiToken).values():
-        if is_usable(state, t, now_ms):
-            kind = _OF_PURPOSE.get(t.purpose, TOKEN if t.owner.startswith(OWN) else SESSION)
-            yield Credential(t.id, kind, t.owner, t.description, t.created_at_ms, t.expires_at_ms, t.made_with, t)
-    for d in state.table(AccessDevice).values():
-        if reaches(state, d) is not None and not d.is_expired(now_ms):
-            id_, times = lineage.derived_id(d.public_key), (d.created_at_ms, d.expires_at_ms)
-            yield Credential(id_, DEVICE, d.owner, d.name, *times, d.made_with, d, d.last_handshake_ms)
+    for cert in state.table(MemberCertificate).values():
+        if cert.member.startswith(OWN) and is_member(state, cert):
+            id_, created_ms = (
+                certificate_id(cert.public_key_sha256),
+                cert.created_at_ms or cert.expires_at_ms - cert.ttl_ms,
+            )
+            times = created_ms, cert.expires_at_ms
+            yield Credential(
+                id_, CERTIFICATE, cert.member, cert.description, *times, cert.made_with, cert, cert.used_at_ms
+            )
+    for account in state.table(Account).values():
+        if account.password_hash:
+            granted_ms = account.made_with[-1].at_ms if account.made_with else 0
+            yield Credential(
+                password_id(account), PASSWORD, account.actor, "", granted_ms, 0, account.made_with, account
+            )
+    for token in state.table(ApiToken).values():
+        if is_usable(state, token, now_ms):
+            kind = _OF_PURPOSE.get(token.purpose, TOKEN if token.owner.startswith(OWN) else SESSION)
+            yield Credential(
+                token.id,
+                kind,
+                token.owner,
+                token.description,
+                token.created_at_ms,
+                token.expires_at_ms,
+                token.made_with,
+                token,
+            )
+    for device in state.table(AccessDevice).values():
+        if reaches(state, device) is not None and not device.is_expired(now_ms):
+            id_, times = lineage.derived_id(device.public_key), (device.created_at_ms, device.expires_at_ms)
+            yield Credential(
+                id_, DEVICE, device.owner, device.name, *times, device.made_with, device, device.last_handshake_ms
+            )
     for k in state.table(BucketKey).values():
         if keys.works(state, k, now_ms):
             scope = f"{k.namespace}/{k.bucket or '*'} {k.name}".strip()
@@ -91,42 +114,61 @@ def password_id(account: Account) -> str:
 
 
 def selected(every: Sequence[Credential], command: RevokeCredentials) -> list[Credential]:
-    """The credentials that the command ends."""
-    allowed = (each for each in every if not command.within or folded(each.owner) == folded(command.within))
-    candidates = [each for each in allowed if each.id not in command.keep]
-    named = {each.id for each in candidates if each.id in command.ids or _is_of(each.owner, command.all_of)}
+    """Returns the credentials that the command ends: those named, those made with them, and those they expose."""
+    allowed = (
+        credential for credential in every if not command.within or folded(credential.owner) == folded(command.within)
+    )
+    candidates = [credential for credential in allowed if credential.id not in command.keep]
+    named = {
+        credential.id
+        for credential in candidates
+        if credential.id in command.ids or _is_same_actor(credential.owner, command.all_of)
+    }
     made: set[str] = set()
     while more := {
-        each.id for each in candidates if each.id not in made and descends(each.made_with, command, made - named)
+        credential.id
+        for credential in candidates
+        if credential.id not in made and descends(credential.made_with, command, made - named)
     }:
         made |= more
-    ended = [each for each in candidates if each.id in named or each.id in made]
-    personal = {each.owner for each in ended if each.kind in PERSONAL}
-    certified = {each.owner for each in ended if each.kind == CERTIFICATE}
-    tokens = {each.id for each in ended}
+    ended = [credential for credential in candidates if credential.id in named or credential.id in made]
+    personal = {credential.owner for credential in ended if credential.kind in PERSONAL}
+    certified = {credential.owner for credential in ended if credential.kind == CERTIFICATE}
+    tokens = {credential.id for credential in ended}
 
-    def is_exposed(each: Credential) -> bool:
-        if each.kind == S3_KEY:  # each certificate of its owner can read its secret, and a token's key ends with it
-            return each.record.token_id in tokens if each.record.token_id else each.owner in certified
-        if each.kind == JOIN_TOKEN:  # an earlier release did not record what made it
-            return not each.made_with and each.owner in certified and each.created_at_ms >= command.since_ms
-        if each.kind == DEVICE:
-            return each.record.token_id in tokens
-        return each.kind == SITE_SESSION and each.owner in personal
+    def is_exposed(credential: Credential) -> bool:
+        """Returns whether a credential must end too, because one that ends could read it or stands behind it."""
+        if (
+            credential.kind == S3_KEY
+        ):  # each certificate of its owner can read its secret, and a token's key ends with it
+            return credential.record.token_id in tokens if credential.record.token_id else credential.owner in certified
+        if credential.kind == JOIN_TOKEN:  # an earlier release did not record what made it
+            return (
+                not credential.made_with
+                and credential.owner in certified
+                and credential.created_at_ms >= command.since_ms
+            )
+        if credential.kind == DEVICE:
+            return credential.record.token_id in tokens
+        return credential.kind == SITE_SESSION and credential.owner in personal
 
-    return [each for each in candidates if each.id in named or each.id in made or is_exposed(each)]
+    return [
+        credential
+        for credential in candidates
+        if credential.id in named or credential.id in made or is_exposed(credential)
+    ]
 
 
 def descends(made_with: Sequence[CredentialUse], command: RevokeCredentials, also: set[str]) -> bool:
-    """Whether the lineage leads to a credential that the command names, or to one of `also`, before a kept one."""
+    """Returns whether the lineage leads to a credential that the command names, or to `also`, before a kept one."""
     for use in reversed(made_with):
         if use.id in command.keep:
             return False
-        is_named = use.id in command.ids or _is_of(use.actor, command.all_of)
+        is_named = use.id in command.ids or _is_same_actor(use.actor, command.all_of)
         if use.id in also or (is_named and use.at_ms >= command.since_ms):
             return True
     return False
 
 
-def _is_of(owner: str, actor: str) -> bool:
+def _is_same_actor(owner: str, actor: str) -> bool:
     return bool(actor) and folded(owner) == folded(actor)

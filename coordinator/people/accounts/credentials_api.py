@@ -1,4 +1,4 @@
-"""The calls of PeopleService that list and revoke single credentials."""
+"""Serves the calls of PeopleService that list and revoke single credentials."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ class Credentials(BaseHandlers):
         actor = "" if request.all_users else self._actor(request.name)
         _check_may_manage(current().caller, actor)
         every = credentials.inventory(self._with_sightings(), self._backend.clock.now_ms())
-        own = (each for each in every if not actor or folded(each.owner) == folded(actor))
+        own = (credential for credential in every if not actor or folded(credential.owner) == folded(actor))
         return pb.ListCredentialsResponse(credentials=map(self._to_proto, own))
 
     async def RevokeCredential(
@@ -47,7 +47,7 @@ class Credentials(BaseHandlers):
         _check_may_manage(caller, all_of or caller.actor)
         within = "" if caller.may(Role.ADMIN, EVERYWHERE) else caller.actor
         every = credentials.inventory(state, now_ms)
-        known = {each.id for each in every if not within or folded(each.owner) == folded(within)}
+        known = {credential.id for credential in every if not within or folded(credential.owner) == folded(within)}
         if not known.issuperset((*request.ids, *request.keep)) and not backend.remembers():
             raise NotFound(  # without the id: a secret may have been given in its place
                 "one of these ids is not that of a credential that works",
@@ -56,13 +56,13 @@ class Credentials(BaseHandlers):
             )
         keep = tuple(sorted({*request.keep, origin.credential_id(caller)} - set(request.ids)))
         unrecorded = tuple(
-            each
-            for each in last_use.seen(backend)
-            if recorded(backend.state, each.member, each.public_key_sha256) is None
+            certificate
+            for certificate in last_use.seen(backend)
+            if recorded(backend.state, certificate.member, certificate.public_key_sha256) is None
         )
         command = RevokeCredentials(tuple(request.ids), all_of, keep, request.since_ms, within, unrecorded, now_ms)
         ended = credentials.selected(every, command)
-        detail = ("dry_run=true " if request.dry_run else "") + " ".join(each.id for each in ended[:10])
+        detail = ("dry_run=true " if request.dry_run else "") + " ".join(credential.id for credential in ended[:10])
         note_for_audit(resource=all_of or (ended[0].owner if ended else caller.actor), detail=detail)
         response = pb.RevokeCredentialResponse(
             ended=map(self._to_proto, ended), remaining=revocation.remaining(state, command, ended, now_ms=now_ms)
@@ -71,6 +71,7 @@ class Credentials(BaseHandlers):
         return response
 
     def _actor(self, name: str) -> str:
+        """Resolves a user's name to an actor, by default the caller. Only an administrator may name another user."""
         backend, caller = self._backend, current().caller
         if not name or caller.actor in (name, f"user/{name}"):
             return caller.actor
@@ -78,25 +79,25 @@ class Credentials(BaseHandlers):
         return removal.actor_named(Directory(backend.state, backend.config.oidc, now_ms=backend.clock.now_ms()), name)
 
     def _with_sightings(self) -> State:
-        """The state with the certificates that this coordinator has seen and not yet recorded."""
+        """Returns the state with the certificates that this coordinator has seen and not yet recorded."""
         return self._backend.dry_run(RecordCertificates(last_use.seen(self._backend)))[1]
 
-    def _to_proto(self, each: Credential) -> pb.Credential:
+    def _to_proto(self, credential: Credential) -> pb.Credential:
         return pb.Credential(
-            id=each.id,
-            kind=each.kind,
-            owner=each.owner,
-            description=each.description,
-            created_at_ms=each.created_at_ms,
-            expires_at_ms=each.expires_at_ms,
-            used_at_ms=each.used_at_ms or self._backend.sightings.tokens.get(each.id, 0),
-            made_with=each.made_with[-1].id if each.made_with else "",
-            current=each.id == origin.credential_id(current().caller),
+            id=credential.id,
+            kind=credential.kind,
+            owner=credential.owner,
+            description=credential.description,
+            created_at_ms=credential.created_at_ms,
+            expires_at_ms=credential.expires_at_ms,
+            used_at_ms=credential.used_at_ms or self._backend.sightings.tokens.get(credential.id, 0),
+            made_with=credential.made_with[-1].id if credential.made_with else "",
+            current=credential.id == origin.credential_id(current().caller),
         )
 
 
 def _check_may_manage(caller: Principal, actor: str) -> None:
-    """`actor` is empty for other users."""
+    """Raises PermissionDenied unless the caller may manage the actor's credentials; "" stands for other users."""
     is_person = caller.in_person or caller.actor.startswith("oidc/")
     if not (caller.may(Role.ADMIN, EVERYWHERE) or (is_person and actor == caller.actor)):
         raise PermissionDenied(

@@ -26,7 +26,8 @@ from cloudless.resources.ingress.model import Ingress
 
 
 class Directory:
-    """`presented`: the caller's certificate. That of the first administrator is not recorded until it is renewed."""
+    """Indexes tokens, devices, certificates and sites by user. `presented`: the caller's certificate. That of the first
+    administrator is not recorded until it is renewed."""
 
     def __init__(
         self, state: State, config: OidcConfig, *, now_ms: int, presented: Sequence[MemberCertificate] = ()
@@ -35,23 +36,27 @@ class Directory:
         self._tokens: defaultdict[str, list[ApiToken]] = defaultdict(list)
         self._devices: defaultdict[str, list[AccessDevice]] = defaultdict(list)
         self._certificates: defaultdict[str, list[MemberCertificate]] = defaultdict(list)
-        self._sites = [each for _, each in sorted(state.table(Ingress).items()) if each.spec.login is not None]
-        for token in sorted(state.table(ApiToken).values(), key=lambda each: (each.created_at_ms, each.id)):
+        self._sites = [ingress for _, ingress in sorted(state.table(Ingress).items()) if ingress.spec.login is not None]
+        for token in sorted(state.table(ApiToken).values(), key=lambda token: (token.created_at_ms, token.id)):
             if is_usable(state, token, now_ms):
                 self._tokens[folded(token.owner)].append(token)
-        for device in sorted(state.table(AccessDevice).values(), key=lambda each: each.name):
+        for device in sorted(state.table(AccessDevice).values(), key=lambda device: device.name):
             if reaches(state, device) is not None and not device.is_expired(now_ms):
                 self._devices[folded(device.owner)].append(device)
-        unrecorded = (each for each in presented if recorded(state, each.member, each.public_key_sha256) is None)
-        for certificate in (*(each for _, each in sorted(state.table(MemberCertificate).items())), *unrecorded):
+        unrecorded = (
+            certificate
+            for certificate in presented
+            if recorded(state, certificate.member, certificate.public_key_sha256) is None
+        )
+        for certificate in (*(known for _, known in sorted(state.table(MemberCertificate).items())), *unrecorded):
             self._certificates[certificate.member].append(certificate)
 
     def actors(self) -> list[str]:
-        """The fabric's own users come first."""
+        """Lists the actors of all known users: the fabric's own first, then those of the identity provider."""
         state = self._state
-        named = (name for each in self._sites for name in audiences.names(each, self._config) if "*" not in name)
-        known = (*self._tokens, *self._devices, *named, *(each.actor for each in state.table(Account).values()))
-        provided = {folded(each) for each in known if each.startswith(PROVIDED)}
+        named = (name for site in self._sites for name in audiences.names(site, self._config) if "*" not in name)
+        known = (*self._tokens, *self._devices, *named, *(account.actor for account in state.table(Account).values()))
+        provided = {folded(actor) for actor in known if actor.startswith(PROVIDED)}
         return [*(OWN + name for name in sorted(state.users)), *sorted(provided)]
 
     def person(self, actor: str) -> pb.Person:
@@ -63,12 +68,14 @@ class Directory:
             else:
                 listed = person.sessions if token.purpose or not actor.startswith(OWN) else person.tokens
                 listed.append(to_proto(replace(token, secret_sha256=""), auth_pb2.ApiToken))
-        person.devices.extend(to_proto(each, access_pb2.AccessDevice) for each in self._devices.get(folded(actor), ()))
+        person.devices.extend(
+            to_proto(device, access_pb2.AccessDevice) for device in self._devices.get(folded(actor), ())
+        )
         if actor.startswith(OWN):
             self._describe_user(person)
         else:
-            bindings = next((each.bindings for each in reversed(tokens) if each.bindings), ())
-            person.bindings.extend(to_proto(each, types_pb2.RoleBinding) for each in bindings)
+            bindings = next((token.bindings for token in reversed(tokens) if token.bindings), ())
+            person.bindings.extend(to_proto(binding, types_pb2.RoleBinding) for binding in bindings)
             person.revoked = accounts.is_removed(self._state, actor)
         person.status = _status(person)
         if not person.revoked:
@@ -76,6 +83,7 @@ class Directory:
         return person
 
     def sites(self, actor: str) -> Iterator[pb.PersonSite]:
+        """Yields the hosts with a login that admits this user."""
         tokens = self._tokens.get(folded(actor))
         for ingress in self._sites:
             if audiences.admits(ingress, actor, tokens[-1].groups if tokens else (), self._config):
@@ -87,15 +95,18 @@ class Directory:
                     yield pb.PersonSite(namespace=namespace, ingress=name, host=host, url=url)
 
     def _describe_user(self, person: pb.Person) -> None:
+        """Fills in the roles, password, second factor and certificates of one of the fabric's own users."""
         user = self._state.users[person.name]
-        person.bindings.extend(to_proto(each, types_pb2.RoleBinding) for each in user.bindings)
+        person.bindings.extend(to_proto(binding, types_pb2.RoleBinding) for binding in user.bindings)
         person.created_at_ms, person.revision, person.revoked = user.created_at_ms, user.revision, user.revoked
         person.invited_by = user.invited_by
         person.has_password = bool(accounts.password_hash(self._state, person.actor))
         if (factor := factors.find(self._state, person.actor)) is not None:
             person.has_second_factor, person.recovery_codes_left = True, len(factor.recovery_sha256)
-        for each in () if user.revoked else self._certificates.get(person.actor, ()):
-            person.certificates.add(public_key_sha256=each.public_key_sha256, expires_at_ms=each.expires_at_ms)
+        for certificate in () if user.revoked else self._certificates.get(person.actor, ()):
+            person.certificates.add(
+                public_key_sha256=certificate.public_key_sha256, expires_at_ms=certificate.expires_at_ms
+            )
 
 
 def _status(person: pb.Person) -> str:

@@ -22,16 +22,16 @@ log = structlog.get_logger(__name__)
 
 
 def seen(backend: Backend) -> tuple[MemberCertificate, ...]:
-    """The certificates that this coordinator has accepted since its start, and that are not revoked."""
+    """Returns the certificates that this coordinator has accepted since its start, and that are not revoked."""
     records = (
-        replace(described(each.certificate, each.root_sha256), used_at_ms=each.used_at_ms)
-        for each in backend.sightings.certificates.values()
+        replace(described(sighting.certificate, sighting.root_sha256), used_at_ms=sighting.used_at_ms)
+        for sighting in backend.sightings.certificates.values()
     )
-    return tuple(each for each in records if is_member(backend.state, each))
+    return tuple(record for record in records if is_member(backend.state, record))
 
 
 class UseRecorder:
-    """Runs on every coordinator."""
+    """Writes the last use of certificates to the log periodically. It runs on every coordinator."""
 
     def __init__(self, backend: Backend) -> None:
         self._backend = backend
@@ -45,12 +45,13 @@ class UseRecorder:
                 log.info("credentials.use_not_recorded", cause=str(error))
 
     async def record(self) -> None:
-        """Raises the errors of `Store.propose`."""
+        """Proposes the certificates that are new or were used again. Raises the errors of `Store.propose`."""
         state = self._backend.state
 
-        def is_news(each: MemberCertificate) -> bool:
-            known = recorded(state, each.member, each.public_key_sha256)
-            return known is None or each.used_at_ms >= known.used_at_ms + PRECISION_MS
+        def is_news(certificate: MemberCertificate) -> bool:
+            """Returns whether the certificate is not recorded yet, or was used PRECISION_MS after its recorded use."""
+            known = recorded(state, certificate.member, certificate.public_key_sha256)
+            return known is None or certificate.used_at_ms >= known.used_at_ms + PRECISION_MS
 
         news = tuple(filter(is_news, seen(self._backend)))[:BATCH_MAX]
         if news and versions.schema_of_all(state) >= lineage.SCHEMA:

@@ -1,4 +1,4 @@
-"""What an invited person needs in order to log in."""
+"""Builds the link and the command with which an invited user logs in."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from cloudless.resources.access.invitations import PAGE, SCHEME
 
 
 def invitation_link(backend: Backend, invitation: str) -> str:
-    """A browser sends no fragment, so neither a preview nor an access log gets the secret."""
+    """Returns an invitation's URL, with the secret in the fragment, which neither a preview nor an access log gets."""
     address = backend.api_addresses[0]
     values = {"invitation": invitation, "api": address, "ca": backend.authority.pinned_root_sha256}
     return f"{console_url(backend) or f'{SCHEME}://{address}'}{PAGE}#{urlencode(values, safe=':')}"

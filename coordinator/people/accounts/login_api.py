@@ -1,4 +1,4 @@
-"""The logins of the fabric's own people: by invitation once, and by password afterwards."""
+"""Serves the logins of the fabric's own users: by invitation once, and by password afterwards."""
 
 from __future__ import annotations
 
@@ -33,19 +33,19 @@ from cloudless.errors import Unauthenticated
 
 
 def new_invitation(*, issuer: str) -> tuple[ApiToken, str]:
-    """Its record, and its text. That has the form of an API token, so that logs redact it."""
+    """Creates an invitation's record and its text, which has the form of an API token, so that logs redact it."""
     token_id, secret = secrets.token_hex(6), secrets.token_hex(32)
     token = ApiToken(token_id, description=f"invitation by {issuer}", secret_sha256=_sha256(secret), issuer=issuer)
     return token, f"{issuing.PREFIX}{token_id}_{secret}"
 
 
 def _sha256(secret: str) -> str:
-    """The API cuts a secret off at a dot, so no bearer token has this hash."""
+    """Hashes an invitation's secret with a prefix. The API cuts a secret off at a dot, so no bearer token matches."""
     return hashlib.sha256(f"invitation.{secret}".encode()).hexdigest()
 
 
 class _Proof(NamedTuple):
-    """What a login has shown of its second factor."""
+    """Holds what a login has shown of its second factor."""
 
     factor_id: str  # empty: the user has none, and needs none
     setup: tuple[Command, ...] = ()  # the entry that stores a new factor
@@ -113,6 +113,7 @@ class OwnLogins:
         await self._backend.write(command, suffix=f"/{secrets.token_hex(8)}")
 
     def _invitation(self, text: str) -> ApiToken:
+        """Returns the usable invitation that the text names. Raises Unauthenticated (InvitationRefused)."""
         token_id, _, secret = text.removeprefix(issuing.PREFIX).partition("_")
         state = self._backend.state
         token = find(state, token_id)
@@ -123,6 +124,7 @@ class OwnLogins:
         return token
 
     async def _session(self, actor: str, description: str, proof: _Proof) -> pb.LoginResult:
+        """Issues a session token for a user who has logged in, unless the account or its second factor has changed."""
         backend = self._backend
         bindings = backend.state.users[actor.removeprefix(OWN)].bindings
         if (account := accounts.find(backend.state, actor)) is None:  # revoked meanwhile

@@ -1,4 +1,4 @@
-"""Whom a name means, the command that removes that person, and what it does and does not end. Pure."""
+"""Resolves a user's name, builds the command that removes the user, and says what that ends and leaves. Pure."""
 
 from __future__ import annotations
 
@@ -24,8 +24,9 @@ from cloudless.resources.bucket.model import BucketKey
 
 
 def actor_named(directory: Directory, name: str) -> str:
-    """A bare name is one of the fabric's own users, or else a known person of the provider. With `oidc/` it need not be
-    known, because the fabric forgets such a person between logins. Raises InvalidArgument, NotFound."""
+    """Resolves a name to an actor. A bare name is one of the fabric's own users, or else a known one of the provider.
+    With `oidc/` it need not be known, because the fabric forgets such a user between logins. Raises InvalidArgument,
+    NotFound."""
     if not 0 < len(name.removeprefix(PROVIDED)) <= NAME_LENGTH_MAX or not name.isprintable() or "*" in name:
         raise InvalidArgument("this is not a person's name", reason="InvalidSpec", remedy="write NAME or oidc/NAME")
     if name.startswith(PROVIDED):
@@ -34,7 +35,7 @@ def actor_named(directory: Directory, name: str) -> str:
     for actor in (OWN + name.removeprefix(OWN), folded(PROVIDED + name)):
         if actor in known:
             return actor
-    similar = difflib.get_close_matches(name, [each.removeprefix(OWN) for each in known], n=1)
+    similar = difflib.get_close_matches(name, [actor.removeprefix(OWN) for actor in known], n=1)
     hint = f"did you mean {similar[0]}?" if similar else "see `cloudlessctl user list`"
     remedy = f"for a person of the identity provider, write {PROVIDED}{name}" if "@" in name and not similar else hint
     raise NotFound(f"user {name.removeprefix(OWN)} does not exist", reason="UserUnknown", remedy=remedy)
@@ -49,20 +50,23 @@ def command(state: State, actor: str) -> Command:
 
 
 def ended(state: State, directory: Directory, actor: str, *, now_ms: int) -> Iterator[str]:
+    """Yields a phrase for each kind of access that removing the user ends, such as "2 sessions"."""
     person, own = directory.person(actor), folded(actor)
-    s3_keys = (each for each in state.table(BucketKey).values() if folded(each.owner) == own)
+    s3_keys = (key for key in state.table(BucketKey).values() if folded(key.owner) == own)
     counts = {
         "session": len(person.sessions),
         "API token": len(person.tokens),
         "certificate": len(person.certificates),
         "device": len(person.devices),
-        "invitation": sum(e.purpose == INVITATION and is_usable(state, e, now_ms) for e in tokens_of(state, actor)),
-        "S3 key": sum(keys.works(state, each, now_ms) for each in s3_keys),
+        "invitation": sum(
+            token.purpose == INVITATION and is_usable(state, token, now_ms) for token in tokens_of(state, actor)
+        ),
+        "S3 key": sum(keys.works(state, key, now_ms) for key in s3_keys),
         "join token": len(join_tokens_of(state, actor, now_ms)) if versions.schema_of_all(state) >= SCHEMA else 0,
     }
     yield from ["the password"] if person.has_password else ()
     yield from ["the second factor"] if person.has_second_factor else ()
-    yield from (f"{count} {noun}{'s' * (count > 1)}" for noun, count in counts.items() if count)
+    yield from (f"{count} {noun}{'s' if count > 1 else ''}" for noun, count in counts.items() if count)
     for device in devices_of(state, actor):
         if folded(device.owner) != own:
             yield f"device {device.name}, which they added for {device.owner}"
@@ -72,20 +76,21 @@ def ended(state: State, directory: Directory, actor: str, *, now_ms: int) -> Ite
 
 
 def remaining(state: State, directory: Directory, actor: str, *, now_ms: int) -> Iterator[str]:
+    """Yields a sentence for each kind of access or resource that stays after the user is removed."""
     known = directory.actors()
     if folded(actor) not in known:
         yield f"{actor} had no session, device or site here. Check the spelling: only this name is shut out."
     if actor.startswith(OWN) and (namesake := PROVIDED + actor.removeprefix(OWN)) in known:
         yield f"{namesake} is another person, and stays."
-    if invited := sorted(name for name, each in state.users.items() if each.invited_by == actor and not each.revoked):
+    if invited := sorted(name for name, user in state.users.items() if user.invited_by == actor and not user.revoked):
         yield f"The people whom they invited stay: {', '.join(invited)}."
     for (namespace, name), record in sorted(state.table(SecretTokens).items()):
-        own = (each for each in record.tokens if folded(each.created_by) == folded(actor))
-        for token in (each for each in own if not each.revoked and now_ms < each.expires_at_ms):
+        own = (token for token in record.tokens if folded(token.created_by) == folded(actor))
+        for token in (candidate for candidate in own if not candidate.revoked and now_ms < candidate.expires_at_ms):
             revoke = f"cloudlessctl secret revoke {name} {token.id} -n {namespace}"
             yield f"A token that they made for a secret stays, until you run `{revoke}`."
     if versions.schema_of_all(state) < SCHEMA and (joins := join_tokens_of(state, actor, now_ms)):
-        yield f"Their join tokens stay: cloudlessctl node token revoke {' '.join(each.id for each in joins)}"
+        yield f"Their join tokens stay: cloudlessctl node token revoke {' '.join(join.id for join in joins)}"
     person = directory.person(actor)
     if person.sites and person.sessions:
         yield (

@@ -28,18 +28,19 @@ def revoke_credentials(t: Transition, command: RevokeCredentials) -> ApplyResult
     before = t.state
     certificates.record(t, RecordCertificates(command.certificates))
     ended = c.selected(c.inventory(t.state, t.now_ms), command)
-    for each in ended:
-        _end(t, each)
-    for actor in sorted({each.owner for each in ended} | {command.all_of} - {""}):
-        own = [each for each in ended if each.owner == actor]
-        _remember(t, actor, [each.id for each in own if each.kind in c.PERSONAL], command)
+    for credential in ended:
+        _end(t, credential)
+    for actor in sorted({ending.owner for ending in ended} | {command.all_of} - {""}):
+        own = [ending for ending in ended if ending.owner == actor]
+        _remember(t, actor, [ending.id for ending in own if ending.kind in c.PERSONAL], command)
         if own:
-            listed = ", ".join(f"{each.kind} {each.id}" for each in own[:10]) + (", ..." if own[10:] else "")
+            listed = ", ".join(f"{ending.kind} {ending.id}" for ending in own[:10]) + (", ..." if own[10:] else "")
             t.emit("security.credentials_revoked", actor, listed, severity=Severity.WARNING)
     return t.outcome(before, revision=t.index)
 
 
 def _end(t: Transition, credential: Credential) -> None:
+    """Revokes or deletes one credential's record, according to its kind."""
     record = credential.record
     if credential.kind == c.JOIN_TOKEN:
         t.put_token(replace(record, revoked=True))
@@ -52,8 +53,8 @@ def _end(t: Transition, credential: Credential) -> None:
 
 
 def _remember(t: Transition, actor: str, ids: Sequence[str], command: RevokeCredentials) -> None:
-    """A certificate stays valid for TLS, so the user's record must refuse it. That change also makes each coordinator
-    check its open streams."""
+    """Records the revoked ids in the user's record, because a certificate stays valid for TLS. That change also makes
+    each coordinator check its open streams."""
     user = t.state.users.get(actor.removeprefix(OWN)) if actor.startswith(OWN) else None
     unseen = actor == command.all_of
     if user is None or not (ids or unseen):
@@ -65,17 +66,30 @@ def _remember(t: Transition, actor: str, ids: Sequence[str], command: RevokeCred
 
 
 def remaining(state: State, command: RevokeCredentials, ended: Sequence[Credential], *, now_ms: int) -> Iterator[str]:
-    """What the holder of the credentials may still have, with the next step. `state` is from before the revocation."""
-    owners = {folded(each.owner) for each in ended if each.kind in (*c.PERSONAL, c.TOKEN)} | {command.all_of} - {""}
-    certified, gone = {each.owner for each in ended if each.kind == c.CERTIFICATE}, {each.id for each in ended}
-    left = [each for each in c.inventory(state, now_ms) if each.id not in gone and each.id not in command.keep]
-    unknown = (each for each in left if each.owner in certified and not each.made_with)
-    if listed := [f"{each.kind} {each.id}" for each in unknown if each.kind in (c.TOKEN, c.DEVICE, c.CERTIFICATE)]:
+    """Yields what the holder of the credentials may still have, with the next step. `state` is from before."""
+    owners = {folded(credential.owner) for credential in ended if credential.kind in (*c.PERSONAL, c.TOKEN)} | {
+        command.all_of
+    } - {""}
+    certified, gone = (
+        {credential.owner for credential in ended if credential.kind == c.CERTIFICATE},
+        {credential.id for credential in ended},
+    )
+    left = [
+        credential
+        for credential in c.inventory(state, now_ms)
+        if credential.id not in gone and credential.id not in command.keep
+    ]
+    unknown = (credential for credential in left if credential.owner in certified and not credential.made_with)
+    if listed := [
+        f"{credential.kind} {credential.id}"
+        for credential in unknown
+        if credential.kind in (c.TOKEN, c.DEVICE, c.CERTIFICATE)
+    ]:
         yield f"The fabric does not know what made these, and they stay: {', '.join(listed)}."
-    if foreign := [each.id for each in left if c.descends(each.made_with, command, set())]:
+    if foreign := [credential.id for credential in left if c.descends(credential.made_with, command, set())]:
         yield f"It also made credentials of other users. An administrator must revoke them: {' '.join(foreign)}."
-    joins = (each for each in state.tokens.values() if c.descends(each.made_with, command, set()))
-    joined = {name for each in joins for name in each.used_by}
+    joins = (token for token in state.tokens.values() if c.descends(token.made_with, command, set()))
+    joined = {name for join in joins for name in join.used_by}
     if machines := sorted(name for name in joined if name in state.nodes or name in state.coordinators):
         yield f"These machines joined with its tokens, and stay. Remove any that is not yours: {', '.join(machines)}."
     for (namespace, name), record in sorted(state.table(SecretTokens).items()):
@@ -87,7 +101,7 @@ def remaining(state: State, command: RevokeCredentials, ended: Sequence[Credenti
         if factors.find(state, owner) is not None:
             reset = f"cloudlessctl user 2fa reset {owner.removeprefix(OWN)}"
             yield f"The second factor of {owner} stays. If somebody else may have replaced it, run `{reset}`."
-    users = [user for each in owners if each.startswith(OWN) and (user := state.users.get(each.removeprefix(OWN)))]
+    users = [user for owner in owners if owner.startswith(OWN) and (user := state.users.get(owner.removeprefix(OWN)))]
     if any(rbac.grants_somewhere(user.bindings, Role.OPERATOR) for user in users):
         yield (
             "Workloads and roles that it changed stay: `cloudlessctl audit` shows its calls. "

@@ -35,7 +35,7 @@ TABLE: Final = accounts.TABLE
 
 @quick_frozen
 class InviteUser(Command):
-    """`user` is created if it does not exist. The roles of an existing one stay."""
+    """Stores an invitation, and creates `user` if it does not exist. The roles of an existing one stay."""
 
     user: User = User()
     invitation: ApiToken = ApiToken()
@@ -56,7 +56,7 @@ class PutPassword(Command):
 
 @quick_frozen
 class CloseAccount(Command):
-    """For one of the fabric's own users, it shares an entry with RevokeUser."""
+    """Ends a user's account. For one of the fabric's own users, it shares an entry with RevokeUser."""
 
     actor: str = ""
 
@@ -69,7 +69,9 @@ class ReopenAccount(Command):
 def invite_user(t: Transition, command: InviteUser) -> ApplyResult:
     name = command.user.name
     actor, before = OWN + name, t.state.users.get(name)
-    if not is_dns_label(name) or any(each.role is None or not each.namespace for each in command.user.bindings):
+    if not is_dns_label(name) or any(
+        binding.role is None or not binding.namespace for binding in command.user.bindings
+    ):
         raise InvalidArgument(f"{name[:80]!r} is no user name, or a binding is incomplete", reason="BadUserName")
     if command.reset and (before is None or (before.revoked and command.reused_at_ms)):
         raise NotFound(f"user {name} does not exist", reason="UserUnknown", remedy="leave out --reset")
@@ -88,7 +90,9 @@ def invite_user(t: Transition, command: InviteUser) -> ApplyResult:
             reason="UserExists",
             remedy=f"choose another name, or for a link that replaces the password: user invite {name} --reset",
         )
-    _end_tokens(t, [each for each in tokens_of(t.state, actor) if each.owner == actor and each.purpose == INVITATION])
+    _end_tokens(
+        t, [token for token in tokens_of(t.state, actor) if token.owner == actor and token.purpose == INVITATION]
+    )
     invitation = replace(command.invitation, owner=actor, purpose=INVITATION, bindings=())
     tokens.create_api_token(t, CreateApiToken(invitation, command.ttl_ms))
     t.emit("security.user_invited", actor, f"by {invitation.issuer}")
@@ -116,7 +120,9 @@ def _replace_removed_user(t: Transition, removed: User, new: User, *, at_ms: int
 
 def _has_logged_in(state: State, actor: str) -> bool:
     certificates = state.table(MemberCertificate).values()
-    return bool(accounts.password_hash(state, actor)) or any(each.member == actor for each in certificates)
+    return bool(accounts.password_hash(state, actor)) or any(
+        certificate.member == actor for certificate in certificates
+    )
 
 
 def put_password(t: Transition, command: PutPassword) -> ApplyResult:
@@ -130,8 +136,8 @@ def put_password(t: Transition, command: PutPassword) -> ApplyResult:
         raise accounts.removed(actor)
     if not command.invitation_id:
         lineage.check_maker(t.state, command.made_with)
-    own = (each for each in tokens_of(t.state, actor) if each.owner == actor)
-    _end_tokens(t, [each for each in own if each.purpose and each.id != command.session_id])
+    own = (token for token in tokens_of(t.state, actor) if token.owner == actor)
+    _end_tokens(t, [token for token in own if token.purpose and token.id != command.session_id])
     before = accounts.find(t.state, actor)
     made_with = command.made_with or (before.made_with if before else ())
     t.put(TABLE, Account(actor, command.password_hash, made_with=made_with))
@@ -166,23 +172,23 @@ def reopen_account(t: Transition, command: ReopenAccount) -> ApplyResult:
 
 
 def tokens_of(state: State, actor: str) -> list[ApiToken]:
-    """The person's own, and the invitations that the person made."""
-    found = (each for each in state.table(ApiToken).values() if folded(actor) in (folded(each.owner), each.issuer))
-    return sorted(found, key=lambda each: each.id)
+    """Returns the user's own tokens, and the invitations that the user made."""
+    found = (token for token in state.table(ApiToken).values() if folded(actor) in (folded(token.owner), token.issuer))
+    return sorted(found, key=lambda token: token.id)
 
 
 def devices_of(state: State, actor: str) -> list[AccessDevice]:
-    """The person's own, and those that the person added for others, whose private keys the person has seen."""
+    """Returns the user's own devices, and those that the user added for others, and so has seen the keys of."""
     every = state.table(AccessDevice).values()
-    found = (each for each in every if folded(actor) in (folded(each.owner), folded(each.added_by)))
-    return sorted(found, key=lambda each: (each.owner, each.name))
+    found = (device for device in every if folded(actor) in (folded(device.owner), folded(device.added_by)))
+    return sorted(found, key=lambda device: (device.owner, device.name))
 
 
 def join_tokens_of(state: State, actor: str, now_ms: int) -> list[JoinToken]:
-    """Those that the person created, and that would still admit a node."""
-    usable = (each for each in state.tokens.values() if not each.revoked and each.uses < each.max_uses)
-    found = (each for each in usable if now_ms < each.expires_at_ms and folded(each.created_by) == folded(actor))
-    return sorted(found, key=lambda each: each.id)
+    """Returns the join tokens that the user created, and that would still admit a node."""
+    usable = (token for token in state.tokens.values() if not token.revoked and token.uses < token.max_uses)
+    found = (token for token in usable if now_ms < token.expires_at_ms and folded(token.created_by) == folded(actor))
+    return sorted(found, key=lambda token: token.id)
 
 
 def invitation_refused() -> Unauthenticated:

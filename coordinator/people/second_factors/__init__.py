@@ -1,1 +1,1 @@
-"""A second factor for logins by password: the codes of an authenticator app, or a recovery code."""
+"""Adds a second factor to logins by password: the codes of an authenticator app, or a recovery code."""

@@ -33,7 +33,7 @@ WRONG: Final = "wrong"  # `ApplyResult.changed` of a wrong code: a refused entry
 
 @quick_frozen
 class SecondFactor:
-    """The app's key is not in this record, but among the sealed keys."""
+    """Describes a user's second factor. The app's key is not in this record, but among the sealed keys."""
 
     actor: str = ""
     id: str = ""  # changes with the key
@@ -200,11 +200,13 @@ def forget(t: Transition, actor: str) -> None:
 
 
 def has_none(actor: str) -> FailedPrecondition:
+    """Returns the error for a user who has no second factor."""
     remedy = "the user sets one up with `cloudlessctl user 2fa enable`, or in the console"
     return FailedPrecondition(f"{actor} has no second factor", reason="NoSecondFactor", remedy=remedy)
 
 
 def cannot_disable() -> FailedPrecondition:
+    """Returns the error for an attempt to disable a second factor that the fabric requires."""
     remedy = "to move it to another phone, set it up again: `cloudlessctl user 2fa enable`"
     return FailedPrecondition("this fabric requires a second factor", reason="SecondFactorRequired", remedy=remedy)
 

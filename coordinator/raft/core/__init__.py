@@ -1,4 +1,4 @@
-"""Pure Raft: `step(state, event, now_ms=, jitter=) -> (state, effects)`.
+"""Implements pure Raft: `step(state, event, now_ms=, jitter=) -> (state, effects)`.
 
 It follows D. Ongaro, "Consensus: Bridging Theory and Practice" (Stanford, 2014), which "§" refers to in this package.
 The core holds only the shape of the log (the term of each index); the shell stores the entries.

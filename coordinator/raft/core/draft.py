@@ -1,4 +1,4 @@
-"""A state that is mutable during one step and frozen at its end, so that each step builds the state only once."""
+"""Defines a state that is mutable during one step and frozen at its end, so that each step builds it only once."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ from cloudless.coordinator.wal.record import HardState, LogEntry
 
 @dataclass
 class MutableState:
-    """A mutable copy of the fields of `State`, which documents them."""
+    """Holds a mutable copy of the fields of `State`, which documents them."""
 
     id: str
     term: int
@@ -67,7 +67,7 @@ class MutableState:
 
 
 class Step(MutableState):
-    """One step: the draft, the time, and the effects for the shell.
+    """Holds one step's draft state, its time, and the effects for the shell.
 
     Every message causes a step, so fields are not copied one by one: the draft copies the state's `__dict__` and passes
     the copy to the next state. Attributes that belong only to the step are in slots.
@@ -107,6 +107,7 @@ class Step(MutableState):
         self.effects.append(Send(to, message, after, fill_to))
 
     def put(self, peer: str, progress: Progress) -> None:
+        """Stores a peer's progress."""
         if not self._copied:
             self.progress = dict(self.progress)
             self._copied = True
@@ -130,7 +131,7 @@ class Step(MutableState):
         self.cut_by = self._persist()
         self.durable_index = min(self.durable_index, from_index - 1)
         if self.configuration.index >= from_index:
-            self.configure(tuple(c for c in self.configurations if c.index < from_index))
+            self.configure(tuple(known for known in self.configurations if known.index < from_index))
 
     def reset_log(self, log: LogShape) -> None:
         """Replaces the log after the shell has durably installed a snapshot."""
@@ -158,12 +159,13 @@ class Step(MutableState):
 
     @property
     def hard_durable(self) -> bool:
-        """Whether the term and vote are on disk."""
+        """Returns whether the term and vote are on disk."""
         return self.hard_by <= self.durable
 
     @property
     def abdicating(self) -> bool:
-        """Whether this leader has appended its replacement by the successor, but a crash would still undo that."""
+        """Returns whether this leader has appended its replacement by the successor, but a crash would still undo
+        that."""
         configuration = self.configuration
         return configuration.index > self.durable_index and self.voters == (configuration.successor,) != (self.id,)
 
@@ -171,7 +173,7 @@ class Step(MutableState):
         return count > len(self.voters) // 2
 
     def majority_of(self, test: Callable[[Progress], bool]) -> bool:
-        """Whether a majority of the voters passes `test`. The leader always passes, if it is a voter."""
+        """Returns whether a majority of the voters passes `test`. The leader always passes, if it is a voter."""
         count = 0
         for voter in self.voters:
             progress = self.progress.get(voter)
@@ -180,6 +182,7 @@ class Step(MutableState):
         return self.majority(count)
 
     def _persist(self) -> int:
+        """Requests this step's Persist effect, and returns its number."""
         if not self._persisting:
             self._persisting = True
             self.written += 1

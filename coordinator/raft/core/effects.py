@@ -1,4 +1,4 @@
-"""Effects: the actions that the shell must perform, in order."""
+"""Defines the effects: the actions that the shell must perform, in order."""
 
 from __future__ import annotations
 
@@ -65,7 +65,7 @@ class ConfigurationChanged:
 
 @dataclass(frozen=True, slots=True)
 class ReadAnswered:
-    """`index` is 0 if no leader could confirm the read; the caller may retry."""
+    """Answers a read. `index` is 0 if no leader could confirm the read; the caller may retry."""
 
     id: int
     index: int
@@ -73,9 +73,9 @@ class ReadAnswered:
 
 @dataclass(frozen=True, slots=True)
 class ChangeAnswered:
-    """The result of a membership change or leadership transfer. `reason` is "" on success, else a reason from
-    `engine.interface.Membership`: NotLeader, ChangeUnderWay, UnknownMember, NotCaughtUp, LastVoter, MajoritySilent,
-    TransferFailed. Unconfirmed (see `Remove`) means that the event must be repeated."""
+    """Answers a change. The result of a membership change or leadership transfer. `reason` is "" on success, else a
+    reason from `engine.interface.Membership`: NotLeader, ChangeUnderWay, UnknownMember, NotCaughtUp, LastVoter,
+    MajoritySilent, TransferFailed. Unconfirmed (see `Remove`) means that the event must be repeated."""
 
     id: int
     reason: str = ""

@@ -1,4 +1,4 @@
-"""Leader election (§3.4) with pre-vote (§9.6), leader stickiness and quorum checks (§4.2.3, §6.2)."""
+"""Implements leader election (§3.4) with pre-vote (§9.6), leader stickiness and quorum checks (§4.2.3, §6.2)."""
 
 from __future__ import annotations
 
@@ -114,8 +114,8 @@ def _leader_lost(step: Step) -> None:
 
 
 def _may_stand(step: Step) -> bool:
-    """Whether this member may be a candidate. Besides voters, a member whose removal is uncommitted may campaign,
-    as it may have the only up-to-date log (§4.2.2, figure 4.6). It does not count its own vote then."""
+    """Returns whether this member may be a candidate. Besides voters, a member whose removal is uncommitted may
+    campaign, as it may have the only up-to-date log (§4.2.2, figure 4.6). It does not count its own vote then."""
     if snapshots.replacing_log(step):
         return False
     if step.id in step.voters:

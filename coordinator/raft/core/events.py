@@ -1,4 +1,4 @@
-"""Events: the inputs to a member. The time is passed separately (`step(..., now_ms=, jitter=)`)."""
+"""Defines the events: the inputs to a member. The time is passed separately (`step(..., now_ms=, jitter=)`)."""
 
 from __future__ import annotations
 
@@ -12,12 +12,12 @@ from cloudless.core.quick import quick_frozen
 
 @dataclass(frozen=True, slots=True)
 class Tick:
-    """Fed when `model.State.due_ms` is reached. An early Tick is harmless."""
+    """Signals that `model.State.due_ms` is reached. An early Tick is harmless."""
 
 
 @quick_frozen
 class Received:
-    """A message from an authenticated member, which may not be in the local configuration yet."""
+    """Delivers a message from an authenticated member, which may not be in the local configuration yet."""
 
     sender: str
     message: Message
@@ -85,7 +85,7 @@ class Remove:
 
 @dataclass(frozen=True, slots=True)
 class Transfer:
-    """§3.10. An empty `member` selects the voter with the longest log."""
+    """Transfers leadership (§3.10). An empty `member` selects the voter with the longest log."""
 
     id: int
     member: str = ""
@@ -93,7 +93,7 @@ class Transfer:
 
 @dataclass(frozen=True, slots=True)
 class Read:
-    """§6.4: a read on a member in any role. It is answered by a ReadAnswered with the same id."""
+    """Asks for a read on a member in any role (§6.4). It is answered by a ReadAnswered with the same id."""
 
     id: int
 
@@ -138,8 +138,8 @@ class SnapshotInstalled:
 
 @dataclass(frozen=True, slots=True)
 class Measured:
-    """Recent latencies in milliseconds, as high percentiles: the round trip to the slowest member, and a sync of the
-    local disk. The election timeout adapts to them in both directions (§9.3)."""
+    """Reports recent latencies in milliseconds, as high percentiles: the round trip to the slowest member, and a sync
+    of the local disk. The election timeout adapts to them in both directions (§9.3)."""
 
     round_trip_ms: float
     sync_ms: float

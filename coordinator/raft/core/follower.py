@@ -1,4 +1,4 @@
-"""Log replication on a follower (§3.5)."""
+"""Implements log replication on a follower (§3.5)."""
 
 from __future__ import annotations
 
@@ -56,7 +56,7 @@ def append_entries(step: Step, sender: str, message: AppendEntries) -> None:
 
 
 def _append(step: Step, message: AppendEntries) -> bool:
-    """Returns False, without changing anything, for entries that no correct leader would send."""
+    """Appends the message's new entries. Returns False, changing nothing, for any that no correct leader would send."""
     entries = message.entries
     previous = message.previous_index
     term = message.previous_term
@@ -96,13 +96,13 @@ def _append(step: Step, message: AppendEntries) -> bool:
     if log.last_index < index:
         log = log.appended(log.last_index + 1, log.last_term, index - log.last_index)
     step.append(new, log)
-    if changes and (added := tuple(c for c in changes if c.index >= first)):
+    if changes and (added := tuple(change for change in changes if change.index >= first)):
         step.configure((*step.configurations, *added))
     return True
 
 
 def _present(step: Step, entries: tuple[LogEntry, ...]) -> int:
-    """How many of `entries` are already in the log."""
+    """Returns how many of `entries` are already in the log."""
     log = step.log
     count = 0
     for entry in entries:
@@ -113,6 +113,7 @@ def _present(step: Step, entries: tuple[LogEntry, ...]) -> int:
 
 
 def _refuse(step: Step, sender: str, message: AppendEntries) -> None:
+    """Rejects an AppendEntries, with a hint at where the logs may match."""
     log = step.log
     hint = max(log.newest_at_most(message.previous_index - 1, message.previous_term), step.commit_index)
     hint = min(hint, log.last_index)

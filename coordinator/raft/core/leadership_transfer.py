@@ -1,4 +1,4 @@
-"""Leadership transfer to another member (§3.10)."""
+"""Transfers leadership to another member (§3.10)."""
 
 from __future__ import annotations
 
@@ -27,6 +27,7 @@ def transfer(step: Step, event: Transfer) -> None:
 
 
 def caught_up(step: Step) -> None:
+    """Sends TimeoutNow to the transfer's target, if it has the whole log."""
     hand_over = step.hand_over
     if hand_over is None or step.role is not Role.LEADER:
         return
@@ -36,6 +37,7 @@ def caught_up(step: Step) -> None:
 
 
 def expire(step: Step) -> None:
+    """Fails the transfer once its deadline has passed."""
     hand_over = step.hand_over
     if hand_over is not None and hand_over.deadline_ms <= step.now_ms:
         step.hand_over = None
@@ -43,6 +45,7 @@ def expire(step: Step) -> None:
 
 
 def _refusal(step: Step, event: Transfer) -> str | None:
+    """Returns why the transfer is refused, "" if this member is the target, or None if it can begin."""
     if step.role is not Role.LEADER:
         return "NotLeader"
     if step.hand_over is not None:
@@ -58,7 +61,7 @@ def _refusal(step: Step, event: Transfer) -> str | None:
 
 
 def _best(step: Step) -> str:
-    """The voter with the longest log among those that responded recently."""
+    """Returns the voter with the longest log among those that responded recently, or ""."""
     best, best_match = "", -1
     for voter in step.voters:
         progress = step.progress.get(voter)

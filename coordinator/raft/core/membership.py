@@ -1,4 +1,4 @@
-"""Membership changes (§4): one addition, removal or promotion at a time, effective as soon as it is in the log.
+"""Implements membership changes (§4): one addition, removal or promotion at a time, effective once in the log.
 
 `succeed` is the exception: it exchanges the only voter for another. Their quorums do not overlap, so the entry must
 reach both in order. The old voter neither sends nor commits anything until the entry is on its own disk
@@ -49,7 +49,7 @@ def add_learner(step: Step, event: AddLearner) -> None:
         if there is not None:
             successor = configuration.successor
         member = Member(event.member.id, event.member.address, there is not None and there.voter)
-        others = tuple(m for m in configuration.members if m.id != member.id)
+        others = tuple(other for other in configuration.members if other.id != member.id)
         _change(step, event.id, (*others, member), configuration.removed, successor)
 
 
@@ -69,11 +69,14 @@ def promote(step: Step, event: Promote) -> None:
     elif not _heard(step, event.member, event.after_round):
         _refuse(step, event.id, UNCONFIRMED)
     elif _free(step, event.id):
-        members = tuple(replace(m, voter=True) if m.id == event.member else m for m in configuration.members)
+        members = tuple(
+            replace(member, voter=True) if member.id == event.member else member for member in configuration.members
+        )
         _change(step, event.id, members, configuration.removed)
 
 
 def succeed(step: Step, event: Succeed) -> None:
+    """Replaces the only voter by its successor, once that has caught up."""
     if _not_leading(step, event.id):
         return
     configuration = step.configuration
@@ -110,15 +113,17 @@ def remove(step: Step, event: Remove) -> None:
     elif event.check:
         _done(step, event.id)
     else:
-        members = tuple(m for m in configuration.members if m.id != event.member)
+        members = tuple(member for member in configuration.members if member.id != event.member)
         _change(step, event.id, members, (*configuration.removed, event.member))
 
 
 def _is_moving(configuration: Configuration) -> bool:
+    """Returns whether a successor is waiting to replace the only voter."""
     return bool(configuration.successor) and configuration.successor not in configuration.voters
 
 
 def _not_leading(step: Step, change: int) -> bool:
+    """Refuses the change and returns True, unless this member is the leader."""
     if step.role is Role.LEADER:
         return False
     _refuse(step, change, "NotLeader")
@@ -126,9 +131,9 @@ def _not_leading(step: Step, change: int) -> bool:
 
 
 def _free(step: Step, change: int) -> bool:
-    """Whether a change may start; refuses it if not. The previous change and an entry of this term must be committed.
-    Otherwise two leaders could change the same configuration in different ways, with disjoint majorities (D. Ongaro,
-    "bug in single-server membership changes", raft-dev, 10 July 2015)."""
+    """Returns whether a change may start, and refuses it if not. The previous change and an entry of this term must be
+    committed. Otherwise two leaders could change the same configuration in different ways, with disjoint majorities (D.
+    Ongaro, "bug in single-server membership changes", raft-dev, 10 July 2015)."""
     busy = step.configuration.index > step.commit_index or step.commit_index < step.term_start
     if busy or step.hand_over is not None:
         _refuse(step, change, "ChangeUnderWay")
@@ -137,16 +142,16 @@ def _free(step: Step, change: int) -> bool:
 
 
 def _majority_without(step: Step, member: str, after_round: int = 0) -> bool:
-    """Whether the responsive voters would form a quorum without `member`, which they need to commit the removal itself.
-    An unresponsive member can always be removed: a majority of the larger set already responds."""
+    """Returns whether the responsive voters would form a quorum without `member`, which they need to commit the removal
+    itself. An unresponsive member can always be removed: a majority of the larger set already responds."""
     voters = [voter for voter in step.voters if voter != member]
     heard = sum(voter == step.id or _heard(step, voter, after_round) for voter in voters)
     return heard > len(voters) // 2
 
 
 def _heard(step: Step, member: str, after_round: int = 0) -> bool:
-    """Whether `member` responded recently and in this term. `contact_ms` alone is not enough: a new leader initialises
-    it to its election time, even for dead peers."""
+    """Returns whether `member` responded recently and in this term. `contact_ms` alone is not enough: a new leader
+    initialises it to its election time, even for dead peers."""
     progress = step.progress.get(member)
     return (
         progress is not None and progress.round > after_round and step.now_ms - progress.contact_ms < step.election_ms
@@ -180,6 +185,7 @@ def _done(step: Step, change: int) -> None:
 def _change(
     step: Step, change: int, members: tuple[Member, ...], removed: tuple[str, ...], successor: str = ""
 ) -> None:
+    """Appends a new configuration to the log, puts it into effect, and replicates it."""
     index = step.log.last_index + 1
     ordered = tuple(sorted(members, key=lambda member: member.id))
     configuration = Configuration(step.configuration.cluster_id, ordered, removed, index, successor)

@@ -1,4 +1,4 @@
-"""Messages between members. Each carries the sender's term; the transport identifies the sender (§3).
+"""Defines the messages between members. Each carries the sender's term; the transport identifies the sender (§3).
 
 Log indexes start at 1; 0 means "before the first entry". All messages are immutable and contain only plain values.
 """
@@ -14,8 +14,8 @@ from cloudless.core.quick import quick_frozen
 
 @dataclass(frozen=True, slots=True)
 class RequestVote:
-    """§3.4, §9.6. `pre`: a pre-vote, for the `term` in which the sender would campaign. `transfer`: the leader asked
-    the sender to campaign (§3.10), so contact with a leader is no reason to refuse (§4.2.3)."""
+    """Asks for a vote (§3.4, §9.6). `pre`: a pre-vote, for the `term` in which the sender would campaign. `transfer`:
+    the leader asked the sender to campaign (§3.10), so contact with a leader is no reason to refuse (§4.2.3)."""
 
     term: int
     last_index: int
@@ -26,7 +26,7 @@ class RequestVote:
 
 @dataclass(frozen=True, slots=True)
 class VoteResponse:
-    """`term` is the requested term for a granted pre-vote, and otherwise the sender's term."""
+    """Answers a RequestVote. `term` is the requested term for a granted pre-vote, and otherwise the sender's term."""
 
     term: int
     granted: bool
@@ -35,9 +35,9 @@ class VoteResponse:
 
 @quick_frozen
 class AppendEntries:
-    """§3.5. Without entries, it is a heartbeat or a probe. `round` numbers the leader's broadcasts within a term. The
-    response echoes it. For ReadIndex (§6.4) and CheckQuorum (§6.2), the echo proves that the sender was still leader
-    after the round began."""
+    """Replicates entries (§3.5). Without entries, it is a heartbeat or a probe. `round` numbers the leader's broadcasts
+    within a term. The response echoes it. For ReadIndex (§6.4) and CheckQuorum (§6.2), the echo proves that the sender
+    was still leader after the round began."""
 
     term: int
     previous_index: int
@@ -71,8 +71,9 @@ class TimeoutNow:
 
 @dataclass(frozen=True, slots=True)
 class SnapshotChunk:
-    """§5. The chunk at `offset` of the snapshot at (`index`, `last_term`), which has `total` bytes. `configuration` is
-    the encoded configuration (`model.encode_configuration`) as of `index`. The last chunk ends at `total`."""
+    """Carries the chunk at `offset` of the snapshot at (`index`, `last_term`), which has `total` bytes (§5).
+    `configuration` is the encoded configuration (`model.encode_configuration`) as of `index`. The last chunk ends at
+    `total`."""
 
     term: int
     index: int
@@ -86,8 +87,9 @@ class SnapshotChunk:
 
 @dataclass(frozen=True, slots=True)
 class SnapshotResponse:
-    """`offset`: how many bytes of the snapshot at `index` are stored; the leader continues from there, or restarts if
-    it is 0. `installed`: the sender has installed the snapshot, and also sends an AppendResponse."""
+    """Answers a SnapshotChunk. `offset`: how many bytes of the snapshot at `index` are stored; the leader continues
+    from there, or restarts if it is 0. `installed`: the sender has installed the snapshot, and also sends an
+    AppendResponse."""
 
     term: int
     index: int
@@ -106,7 +108,7 @@ class ReadRequest:
 
 @dataclass(frozen=True, slots=True)
 class ReadResponse:
-    """`index` 0: refused, because the sender is not the leader."""
+    """Answers a ReadRequest. An `index` of 0 refuses it, because the sender is not the leader."""
 
     term: int
     id: int

@@ -1,4 +1,4 @@
-"""The Raft data model: members, the shape of the log, each peer's progress, and one member's state."""
+"""Defines the Raft data model: members, the shape of the log, each peer's progress, and one member's state."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ class Role(enum.StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Member:
-    """`address`: host:port of its member listener."""
+    """Describes a member. `address` is the host:port of its member listener."""
 
     id: str
     address: str
@@ -56,7 +56,7 @@ def encode_configuration(configuration: Configuration) -> bytes:
     """Encodes the configuration as an entry's data. `index` is the entry's position, and is not encoded."""
     document = {
         "cluster": configuration.cluster_id,
-        "members": [[m.id, m.address, m.voter] for m in configuration.members],
+        "members": [[member.id, member.address, member.voter] for member in configuration.members],
         "removed": list(configuration.removed),
     }
     if configuration.successor:
@@ -65,7 +65,7 @@ def encode_configuration(configuration: Configuration) -> bytes:
 
 
 def decode_configuration(data: bytes, *, index: int) -> Configuration:
-    """Raises ValueError if `data` did not come from `encode_configuration`."""
+    """Decodes a configuration entry's data. Raises ValueError if it did not come from `encode_configuration`."""
     if not data.startswith(CONFIGURATION):
         raise ValueError("no member configuration")
     try:
@@ -80,9 +80,8 @@ def decode_configuration(data: bytes, *, index: int) -> Configuration:
 
 @quick_frozen
 class LogShape:
-    """The log's indexes and their terms, stored as runs of equal terms: one per election since the last compaction.
-    `base_*`: the entry that precedes the log.
-    """
+    """Holds the log's indexes and their terms, as runs of equal terms: one per election since the last compaction.
+    `base_*` describe the entry that precedes the log."""
 
     base_index: int = 0
     base_term: int = 0
@@ -94,7 +93,7 @@ class LogShape:
         return self.runs[-1][1] if self.runs else self.base_term
 
     def term_at(self, index: int) -> int | None:
-        """None if the entry is compacted or does not exist."""
+        """Returns the entry's term, or None if the entry is compacted or does not exist."""
         runs = self.runs
         if runs and index >= runs[-1][0]:
             return runs[-1][1] if index <= self.last_index else None
@@ -105,20 +104,20 @@ class LogShape:
         return runs[bisect_right(runs, index, key=lambda run: run[0]) - 1][1]
 
     def appended(self, first_index: int, term: int, count: int = 1) -> LogShape:
-        """A copy with `count` more entries of `term` at the end."""
+        """Returns a copy with `count` more entries of `term` at the end."""
         assert first_index == self.last_index + 1, (self, first_index, term)
         assert term >= self.last_term, (self, first_index, term)
         runs = self.runs if self.runs and self.runs[-1][1] == term else (*self.runs, (first_index, term))
         return LogShape(self.base_index, self.base_term, self.last_index + count, runs)
 
     def truncated(self, from_index: int) -> LogShape:
-        """A copy without the entry at this index and all later entries."""
+        """Returns a copy without the entry at this index and all later entries."""
         assert self.base_index < from_index <= self.last_index + 1, (self, from_index)
         runs = tuple(run for run in self.runs if run[0] < from_index)
         return LogShape(self.base_index, self.base_term, from_index - 1, runs)
 
     def compacted(self, to_index: int) -> LogShape:
-        """A copy without the entries up to and including `to_index`, which must exist."""
+        """Returns a copy without the entries up to and including `to_index`, which must exist."""
         if to_index <= self.base_index:
             return self
         term = self.term_at(to_index)
@@ -131,7 +130,8 @@ class LogShape:
         return LogShape(to_index, term, self.last_index, tuple(later))
 
     def newest_at_most(self, index: int, term: int) -> int:
-        """The newest index up to `index` whose entry has a term of at most `term`; never below the base (§3.5)."""
+        """Returns the newest index up to `index` whose entry has a term of at most `term`; never below the base
+        (§3.5)."""
         at = min(index, self.last_index)
         for first, run_term in reversed(self.runs):
             if at >= first and run_term <= term:
@@ -172,7 +172,7 @@ class Mode(enum.Enum):
 
 @quick_frozen
 class Progress:
-    """A leader's view of one peer.
+    """Holds a leader's view of one peer.
 
     - `match_index`: the peer's log matches and is durable up to here; never decreases.
     - `next_index`: the next entry to send, which runs ahead of the responses.
@@ -197,11 +197,11 @@ class Progress:
     snapshot_ms: float = 0.0
 
     def answered(self, round_: int, now_ms: float) -> Progress:
-        """A copy that records a response to `round_`."""
+        """Returns a copy that records a response to `round_`."""
         return replace(self, round=max(round_, self.round), contact_ms=now_ms)
 
     def told(self, commit_index: int) -> Progress:
-        """A copy that records `commit_index` as sent."""
+        """Returns a copy that records `commit_index` as sent."""
         return Progress(  # written out: `replace` costs three times as much, and this runs for each commit
             self.match_index,
             self.next_index,
@@ -217,7 +217,7 @@ class Progress:
         )
 
     def transferring(self, index: int, offset: int, now_ms: float) -> Progress:
-        """A copy that records the request for the snapshot chunk at `offset`."""
+        """Returns a copy that records the request for the snapshot chunk at `offset`."""
         return replace(
             self,
             mode=Mode.SNAPSHOT,
@@ -304,8 +304,8 @@ NO_READS: Final = ReadQueue()
 
 @dataclass(unsafe_hash=True)
 class State:
-    """One member's state. Immutable by convention, like a `quick_frozen` class, but without slots, which `draft`
-    requires.
+    """Holds one member's state. It is immutable by convention, like a `quick_frozen` class, but without slots, which
+    `draft` requires.
 
     `leader`: the leader of this term, possibly this member, or "". `due_ms`: when the next Tick is due. `written`
     numbers the newest issued Persist, and `durable` the newest completed Persist. The writes between the two are not on
@@ -360,6 +360,5 @@ class State:
     hand_over: LeadershipTransfer | None = None  # kept after stepping down, until a new leader is known
 
     def configuration_at(self, index: int) -> Configuration:
-        """The newest configuration at or below `index`, for a snapshot of that index. `index` must not be below the
-        base."""
-        return next((c for c in reversed(self.configurations) if c.index <= index), self.configurations[0])
+        """Returns the newest configuration at or below `index`, for a snapshot. `index` must not be below the base."""
+        return next((known for known in reversed(self.configurations) if known.index <= index), self.configurations[0])

@@ -1,4 +1,4 @@
-"""Linearizable reads without log entries: ReadIndex (§6.4)."""
+"""Implements linearizable reads without log entries: ReadIndex (§6.4)."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ def read_request(step: Step, sender: str, message: ReadRequest) -> None:
 
 
 def read_response(step: Step, sender: str, message: ReadResponse) -> None:
-    """The response is valid even if the term has changed: its sender was leader after the read was requested."""
+    """Answers a forwarded read. The response holds even in a new term: its sender led after the read was requested."""
     for position, forwarded in enumerate(step.forwarded):
         if forwarded.serial == message.id:
             step.forwarded = step.forwarded[:position] + step.forwarded[position + 1 :]
@@ -80,6 +80,7 @@ def confirm(step: Step) -> None:
 
 
 def expire(step: Step) -> None:
+    """Refuses the reads whose deadline has passed."""
     now_ms = step.now_ms
     while step.forwarded and step.forwarded[0].deadline_ms <= now_ms:
         step.effects.append(ReadAnswered(step.forwarded[0].id, 0))
@@ -95,6 +96,7 @@ def expire(step: Step) -> None:
 
 
 def _ask(step: Step, origin: str, read_id: int) -> None:
+    """Queues a read on the leader, and starts a round for it if none is running."""
     reads = step.reads
     pending = PendingRead(origin, read_id, step.now_ms + read_timeout_ms(step))
     step.reads = ReadQueue(reads.round, reads.asked, (*reads.waiting, pending))

@@ -1,4 +1,4 @@
-"""Log replication on the leader (§3.5)."""
+"""Implements log replication on the leader (§3.5)."""
 
 from __future__ import annotations
 

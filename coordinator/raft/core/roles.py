@@ -1,4 +1,4 @@
-"""Term changes and stepping down (§3.3)."""
+"""Handles term changes and stepping down (§3.3)."""
 
 from __future__ import annotations
 
@@ -63,6 +63,7 @@ def refuse_forwarded_reads(step: Step) -> None:
 
 
 def _abandon(step: Step) -> None:
+    """Refuses a leader's pending reads and changes, and clears its leader state."""
     for read in (*step.reads.asked, *step.reads.waiting):
         refuse_read(step, read)
     for change in step.changes:

@@ -158,7 +158,7 @@ def snapshot_installed(step: Step, event: SnapshotInstalled) -> None:
 
 
 def replacing_log(step: Step) -> bool:
-    """Whether a snapshot is about to replace the log, which must not change until the shell is done."""
+    """Returns whether a snapshot is about to replace the log, which must not change until the shell is done."""
     receiving = step.receiving
     return receiving is not None and receiving.installing and not receiving.keep_log
 
@@ -171,11 +171,14 @@ def _answer_installed(step: Step, leader: str, index: int, total: int, round_: i
 
 
 def _configure(step: Step, index: int, data: bytes, keep_log: bool) -> None:
+    """Adopts a snapshot's configuration, and keeps the later ones if the log is kept."""
     try:
         configuration = decode_configuration(data, index=index)
     except ValueError:
-        configuration = next((c for c in reversed(step.configurations) if c.index <= index), Configuration())
-    later = tuple(c for c in step.configurations if c.index > index) if keep_log else ()
+        configuration = next(
+            (known for known in reversed(step.configurations) if known.index <= index), Configuration()
+        )
+    later = tuple(known for known in step.configurations if known.index > index) if keep_log else ()
     step.configure((configuration, *later))
 
 

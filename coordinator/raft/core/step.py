@@ -1,4 +1,4 @@
-"""The transition function: dispatches each event to the module that handles it."""
+"""Implements the transition function, which dispatches each event to the module that handles it."""
 
 from __future__ import annotations
 
@@ -50,8 +50,8 @@ def _receive(draft: Step, event: Received) -> None:
 
 
 def _was_removed(draft: Step, sender: str) -> bool:
-    """Whether a committed configuration removed `sender`. An uncommitted removal may be undone, and then its vote is
-    needed."""
+    """Returns whether a committed configuration removed `sender`. An uncommitted removal may be undone, and then its
+    vote is needed."""
     for configuration in reversed(draft.configurations):
         if configuration.index <= draft.commit_index:
             return sender in configuration.removed

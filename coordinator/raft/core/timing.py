@@ -24,17 +24,17 @@ def measured(step: Step, event: Measured) -> None:
 
 
 def heartbeat_ms(timing: Timing) -> float:
-    """The heartbeat interval, capped so that a few lost heartbeats do not cause an election."""
+    """Returns the heartbeat interval, capped so that a few lost heartbeats do not cause an election."""
     return min(timing.heartbeat_ms, timing.election_ms / _HEARTBEATS_PER_ELECTION)
 
 
 def read_timeout_ms(step: Step) -> float:
-    """The read timeout, which is long enough to span an election."""
+    """Returns the read timeout, which is long enough to span an election."""
     return 2 * step.election_ms
 
 
 def restart_election_timer(step: Step) -> None:
-    """Draws uniformly between one and two election timeouts (§3.4)."""
+    """Sets the election timer to a random time between one and two election timeouts (§3.4)."""
     step.election_due_ms = step.now_ms + step.election_ms * (1.0 + step.jitter)
 
 

@@ -23,8 +23,9 @@ class FrameError(Exception):
 
 
 class FrameConnection(asyncio.Protocol):
-    """`frame_bytes_max` limits incoming frames, and may be raised later. `on_frame` receives every frame; while it is
-    None, frames are buffered for `first_frame`. An exception from `on_frame` closes the connection.
+    """Sends and receives frames on one connection. `frame_bytes_max` limits incoming frames, and may be raised later.
+    `on_frame` receives every frame; while it is None, frames are buffered for `first_frame`. An exception from
+    `on_frame` closes the connection.
 
     `on_closed` is called once, with the cause, or with None if either side closed the connection gracefully.
     """
@@ -48,30 +49,30 @@ class FrameConnection(asyncio.Protocol):
 
     @property
     def secured(self) -> bool:
-        """Whether the TLS handshake is over."""
+        """Returns whether the TLS handshake is over."""
         return self._transport is not None
 
     @property
     def peer_certificate_der(self) -> bytes:
-        """b"" until the TLS handshake completes."""
+        """Returns the peer's certificate, or b"" until the TLS handshake completes."""
         tls = self._transport.get_extra_info("ssl_object") if self._transport else None
         return (tls.getpeercert(binary_form=True) if isinstance(tls, ssl.SSLObject) else None) or b""
 
     @property
     def socket(self) -> Any:
-        """The socket, for setting options; None until the handshake completes."""
+        """Returns the socket, for setting options; None until the handshake completes."""
         return self._transport.get_extra_info("socket") if self._transport else None
 
     @property
     def backlog_bytes(self) -> int:
-        """Bytes buffered here and in TLS, excluding the kernel's buffer."""
+        """Returns the bytes buffered here and in TLS, excluding the kernel's buffer."""
         # a closing asyncio transport has no buffer to query
         if self._transport is None or self._transport.is_closing():
             return self._out_bytes
         return self._out_bytes + self._transport.get_write_buffer_size()
 
     def send(self, message: bytes) -> None:
-        """Never blocks. Does nothing if the connection is closed or closing."""
+        """Queues a message as a frame, without blocking. Does nothing if the connection is closed or closing."""
         if self.closed or self._finishing:
             return
         size = len(message)
@@ -127,7 +128,7 @@ class FrameConnection(asyncio.Protocol):
             await self._ended
 
     async def wait_closed(self) -> None:
-        """Returns at once if the connection was never established."""
+        """Waits until the connection has closed. Returns at once if it was never established."""
         if self._transport is not None:
             await self._ended
 

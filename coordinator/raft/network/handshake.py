@@ -76,7 +76,7 @@ class Handshaker:
         self._tls: tuple[object, MutualTls] | None = None
 
     def contexts(self) -> MutualTls:
-        """The TLS contexts for the current certificate. Raises ssl.SSLError, OSError."""
+        """Returns the TLS contexts for the current certificate. Raises ssl.SSLError, OSError."""
         current = self._identity.current
         if self._tls is None or self._tls[0] is not current:
             self._tls = current, MutualTls.of(current)
@@ -138,7 +138,8 @@ class Handshaker:
             raise Refused("WrongMember", f"{member} was dialled, but the certificate belongs to {info.spiffe_id}")
 
     def check_welcome(self, member: str, frame: bytes) -> None:
-        """Raises Refused, or ConnectionRefusedError if the peer rejected this member."""
+        """Checks the welcome on an outbound connection. Raises Refused, or ConnectionRefusedError if the peer
+        refused."""
         welcome = _parsed(pb.MemberWelcome, frame)
         if welcome.refused:
             raise ConnectionRefusedError(f"{welcome.refused[:_TEXT_MAX]}: {welcome.message[:_TEXT_MAX]}")
@@ -150,7 +151,7 @@ class Handshaker:
         self._check_membership(member, welcome.cluster_id)
 
     def refusal(self, refused: Refused) -> bytes:
-        """The message that a rejected peer gets before its connection is closed."""
+        """Returns the message that a rejected peer gets before its connection is closed."""
         welcome = pb.MemberWelcome(
             protocol=PROTOCOL, member_id=self.member_id, refused=refused.reason, message=refused.detail
         )
@@ -165,7 +166,7 @@ class Handshaker:
 
 
 def claimed_id(frame: bytes) -> str:
-    """The unverified member id in a hello, for reports."""
+    """Returns the unverified member id in a hello, for reports."""
     try:
         return str(pb.MemberHello.FromString(frame).member_id)[:_TEXT_MAX]
     except DecodeError:
@@ -173,7 +174,7 @@ def claimed_id(frame: bytes) -> str:
 
 
 def takes_answers(frame: bytes) -> bool:
-    """Whether the sender of this checked hello also receives on its connection."""
+    """Returns whether the sender of this checked hello also receives on its connection."""
     return bool(pb.MemberHello.FromString(frame).takes_answers)
 
 
@@ -218,7 +219,7 @@ def tune(sock: Any, timing: TransportTiming) -> None:
 
 
 def bind(listen: str) -> socket.socket:
-    """A socket bound to host:port, port 0 for any. Raises FailedPrecondition (PortInUse), InvalidArgument."""
+    """Returns a socket bound to host:port, port 0 for any. Raises FailedPrecondition (PortInUse), InvalidArgument."""
     host, separator, port = listen.rpartition(":")
     bare = host.removeprefix("[").removesuffix("]")
     if not separator or not host or not port.isascii() or not port.isdigit() or int(port) > 65535:

@@ -17,7 +17,7 @@ class Resolver:
         self._asked: asyncio.Future[list[str]] | None = None
 
     async def find(self, host: str, port: int) -> list[str]:
-        """The host's IP addresses, in the order in which to try them. Raises OSError."""
+        """Returns the host's IP addresses, in the order in which to try them. Raises OSError."""
         if self._asked is None or self._name != (host, port):
             self._name = host, port
             self._asked = asyncio.ensure_future(_ask(host, port))

@@ -68,12 +68,13 @@ log = structlog.get_logger(__name__)
 
 
 class TlsTransport:
-    """`link.Transport`. The constructor binds `listen` (host:port, port 0 for any; see `address`) and raises
-    FailedPrecondition (PortInUse), InvalidArgument (BadSetting); no peer is served before `start`.
+    """Implements `link.Transport` over TLS. The constructor binds `listen` (host:port, port 0 for any; see `address`)
+    and raises FailedPrecondition (PortInUse), InvalidArgument (BadSetting); no peer is served before `start`.
 
     `cluster_id` returns "" as long as this member does not know its cluster. `on_refused` is called on the event loop
     for every rejected connection. `random_float`: jitter, from [0, 1). `successor` returns the id of the member that is
-    to replace this one, if any."""
+    to replace this one, if any.
+    """
 
     def __init__(
         self,
@@ -114,7 +115,7 @@ class TlsTransport:
             peer.start()
 
     def connect(self, members: Mapping[str, str]) -> None:
-        for member in [m for m, peer in self._peers.items() if members.get(m) != peer.address]:
+        for member in [name for name, peer in self._peers.items() if members.get(name) != peer.address]:
             was_connected = self._peers[member].connection is not None
             self._peers.pop(member).stop()
             if was_connected and member in members:  # the member's address changed
@@ -167,7 +168,8 @@ class TlsTransport:
         return peer.connection if peer is not None else None
 
     async def close(self) -> None:
-        """Allows one second to flush pending messages. May be called twice; no callback is called afterwards."""
+        """Closes all connections, with one second to flush pending messages. May be called twice; no callback
+        follows."""
         if self.closing:
             return
         self.closing = True
@@ -193,7 +195,7 @@ class TlsTransport:
             self._on_lost(member)
 
     def received(self, member: str, frame: bytes) -> None:
-        """Raises ValueError if the frame is not a valid message."""
+        """Decodes a member's frame, and delivers its message. Raises ValueError if it is invalid."""
         message = wire.decode(frame)
         BYTES.add(len(frame), "in")
         if not self.closing and self._on_message is not None:
@@ -230,7 +232,8 @@ class TlsTransport:
         self._pending.pop(task, None)
 
     def admit(self, caller: _Inbound) -> None:
-        """Replaces the member's previous connection, because a member redials only after a connection breaks."""
+        """Registers an inbound connection, and aborts the member's previous one: a member redials only after a
+        break."""
         before = self._callers.get(caller.member)
         self._callers[caller.member] = caller
         if before is not None:
@@ -247,7 +250,7 @@ class TlsTransport:
 
 
 class _Inbound:
-    """An inbound connection. It carries the messages of `member` once that is authenticated."""
+    """Handles an inbound connection, which carries the messages of `member` once that is authenticated."""
 
     def __init__(self, transport: TlsTransport, address: str) -> None:
         self.connection = FrameConnection(self._closed)
@@ -335,7 +338,7 @@ class _Inbound:
 
 
 class _Outbound:
-    """The outbound connection to one member, which is redialled whenever it breaks."""
+    """Keeps the outbound connection to one member, and redials it whenever it breaks."""
 
     def __init__(self, transport: TlsTransport, member: str, address: str) -> None:
         self.address = address
@@ -371,6 +374,7 @@ class _Outbound:
         self._awake.set()
 
     async def _keep(self) -> None:
+        """Dials the member with backoff, and again whenever the connection breaks."""
         transport, timing = self._transport, self._transport.timing
         backoff = Backoff(first_s=timing.retry_s_min, max_s=timing.retry_s_max)
         while True:
@@ -382,7 +386,7 @@ class _Outbound:
             await wait_for_event(self._awake, backoff.fail() * (0.5 + transport.random_float()))
 
     async def _dial(self) -> bool:
-        """Returns whether it connected. `_broken` is set when that connection closes."""
+        """Dials the member once, and returns whether it connected. `_broken` is set when that connection closes."""
         transport, timing = self._transport, self._transport.timing
         connection = FrameConnection(self._closed)
         self._info = None

@@ -46,7 +46,7 @@ _recent: tuple[tuple[m.AppendEntries, bytes], ...] = ()
 
 
 def encode(message: AnyMessage) -> bytes:
-    """Raises ValueError for a message that `decode` would reject as too large or invalid."""
+    """Encodes a message. Raises ValueError for one that `decode` would reject as too large or invalid."""
     try:
         encoder = _ENCODERS[type(message)]
     except KeyError:
@@ -58,8 +58,8 @@ def encode(message: AnyMessage) -> bytes:
 
 
 def decode(data: bytes | memoryview) -> AnyMessage:
-    """The inverse of `encode`. Raises a descriptive ValueError for invalid input. The result is self-consistent:
-    entries are contiguous, their terms ascend to at most the sender's, and a chunk lies within its snapshot."""
+    """Decodes a message. Raises a descriptive ValueError for invalid input. The result is self-consistent: entries are
+    contiguous, their terms ascend to at most the sender's, and a chunk lies within its snapshot."""
     if len(data) > MESSAGE_BYTES_MAX:
         raise ValueError(f"{len(data)} bytes are more than {MESSAGE_BYTES_MAX}")
     message: AnyMessage | None = read_append(data, m.AppendEntries, LogEntry, m.AppendResponse)
@@ -67,7 +67,7 @@ def decode(data: bytes | memoryview) -> AnyMessage:
 
 
 def decode_any(data: bytes | memoryview) -> AnyMessage:
-    """Like `decode`, but always uses protobuf."""
+    """Decodes a message like `decode`, but always with protobuf."""
     try:
         outer = pb.RaftMessage.FromString(data)  # type: ignore[arg-type]  # it takes any buffer
     except DecodeError:
@@ -98,6 +98,7 @@ def _encode_append(message: m.AppendEntries) -> bytes:
 
 
 def _encode_any_append(message: m.AppendEntries) -> bytes:
+    """Encodes an AppendEntries with protobuf instead of the C codec."""
     entries = message.entries
     head = pb.RaftAppendEntries(
         term=message.term,
@@ -157,6 +158,7 @@ def _decode_append(inner: pb.RaftAppendEntries) -> m.AppendEntries:
 
 
 def _terms(inner: pb.RaftAppendEntries, count: int) -> list[int]:
+    """Expands a message's term runs into one term per entry. Raises ValueError if they are inconsistent."""
     if len(inner.runs) > count:
         raise ValueError("more runs of terms than entries")
     _check_terms((inner.previous_term, *[run.term for run in inner.runs], inner.term))
@@ -179,11 +181,13 @@ def _check_count(count: int) -> None:
 
 
 def _wrapped(**inner: Any) -> bytes:
+    """Serializes a RaftMessage with the given field."""
     data: bytes = pb.RaftMessage(**inner).SerializeToString()
     return data
 
 
 def _text(text: str) -> str:
+    """Returns the text. Raises ValueError if it is too long for a message."""
     if len(text) > TEXT_CHARACTERS_MAX:
         raise ValueError(f"a text of {len(text)} characters is longer than {TEXT_CHARACTERS_MAX}")
     return text
@@ -255,8 +259,15 @@ def _decode_forwarded(inner: pb.RaftForwarded) -> ForwardResponse:
     return ForwardResponse(
         inner.id,
         tuple(
-            ForwardResult(r.index, r.term, _text(r.code), _text(r.reason), _text(r.message), _text(r.remedy))
-            for r in inner.results
+            ForwardResult(
+                result.index,
+                result.term,
+                _text(result.code),
+                _text(result.reason),
+                _text(result.message),
+                _text(result.remedy),
+            )
+            for result in inner.results
         ),
     )
 

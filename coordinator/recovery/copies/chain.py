@@ -37,8 +37,8 @@ _RESERVE_SHARE: Final = 10  # on a nearly full disk, the outbox takes at most a 
 
 
 class Chain:
-    """Event loop only. Pass it every applied entry with `add`. One `write_base` and one `write_segment` may run at a
-    time; both raise CloudlessError or OSError, and can then be repeated."""
+    """Writes one chain's files. Event loop only. Pass it every applied entry with `add`. One `write_base` and one
+    `write_segment` may run at a time; both raise CloudlessError or OSError, and can then be repeated."""
 
     def __init__(
         self, outbox: Path, key: SealingKey, store: Store[State], read_identity: ReadIdentity, clock: Clock
@@ -107,12 +107,16 @@ class Chain:
             await self._write(part, contents.pieces(), size_bytes)
         self.base, self._base_bytes, self._base_at_ms = part, size_bytes, self._clock.monotonic_ms()
         self._log_bytes -= log_bytes
-        old = [p for p in self.files if (p != part if p.is_base else p.number <= number - _SEGMENTS_BEFORE_BASE)]
-        names = [self.files.pop(each).name for each in old]
+        old = [
+            stored
+            for stored in self.files
+            if (stored != part if stored.is_base else stored.number <= number - _SEGMENTS_BEFORE_BASE)
+        ]
+        names = [self.files.pop(obsolete).name for obsolete in old]
         await asyncio.to_thread(self._delete, names)
 
     async def _confirmed_ms(self) -> int:
-        """A time before which every acknowledged write is applied here. A deposed leader cannot confirm one."""
+        """Returns a time before which every acknowledged write is applied here. A deposed leader cannot confirm one."""
         at_ms = self._clock.now_ms()
         await self._store.read_barrier()
         return at_ms
@@ -125,6 +129,7 @@ class Chain:
         self.files[part] = await asyncio.to_thread(self._seal, part.name, pieces, size_bytes, used_bytes)
 
     def _seal(self, name: str, pieces: Iterable[bytes], size_bytes: int, used_bytes: int) -> pb.RecoveryFile:
+        """Encrypts the pieces into a file of the outbox, and returns its description. Raises DiskFull or OSError."""
         make_private_directory(self.directory)
         disk = shutil.disk_usage(self.directory)
         nearly_full = disk_room.nearly_full(free_bytes=disk.free - size_bytes, total_bytes=disk.total)
@@ -149,7 +154,7 @@ class Chain:
 
 
 def _segment(entries: Iterable[LogEntry], context: pb.RecoverySegment | None) -> Iterable[bytes]:
-    """Lazy, so that the writing thread encodes it. Concatenated messages parse as one."""
+    """Yields a segment's encoding lazily, so that the writing thread encodes it. Concatenated messages parse as one."""
     if context is not None:
         yield context.SerializeToString()
     for entry in entries:

@@ -45,7 +45,7 @@ def may_hold(node: Node) -> bool:
 
 
 class Holders:
-    """Event loop only. `start` returns a running mirror for a node."""
+    """Chooses the holders and runs their mirrors. Event loop only. `start` returns a running mirror for a node."""
 
     def __init__(
         self, hub: SessionHub, clock: Clock, *, count: int, start: Callable[[str], tuple[Mirror, asyncio.Task[None]]]
@@ -57,12 +57,13 @@ class Holders:
         self._told: dict[str, object] = {}  # what each node's last visit was for
 
     def leader_node(self) -> str:
-        """The holder that would be lost with this machine. Empty if there are several, as in a demo: a recovery must
-        not overlook the silence of all of them."""
+        """Returns the holder that would be lost with this machine, or "" if there are none or several, as in a demo: a
+        recovery must not overlook the silence of all of them."""
         here = [node_id for node_id, holder in self.chosen.items() if holder.machine == self._own_machine]
         return here[0] if len(here) == 1 else ""
 
     def follow_sessions(self) -> None:
+        """Updates each holder from its node's session, and lists its files again after its agent has restarted."""
         for node_id, holder in self.chosen.items():
             if (live := self._hub.live(node_id)) is None:
                 holder.instance_id = ""
@@ -113,6 +114,7 @@ class Holders:
         encoded, slots = card.SerializeToString(deterministic=True), asyncio.Semaphore(_VISITS_AT_ONCE)
 
         async def visit_one(node_id: str, released: bool, purpose: object) -> None:
+            """Gives one node the card, and deletes its surplus files unless it is a holder."""
             place = NodePlace(self._hub, node_id)
             try:
                 async with slots, asyncio.timeout(_VISIT_S):
@@ -130,7 +132,7 @@ class Holders:
 
         async with asyncio.TaskGroup() as group:
             for node in nodes.values():
-                feature = next((each for each in node.device.features if each.name == parts.FEATURE), None)
+                feature = next((offered for offered in node.device.features if offered.name == parts.FEATURE), None)
                 if feature is None or (live := self._hub.live(node.id)) is None:
                     continue
                 # A stale copy stays until it is replaced, unless the owner wants the space back.

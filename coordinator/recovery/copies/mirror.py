@@ -37,7 +37,7 @@ class Job:
 
     @property
     def failure(self) -> str:
-        """Empty unless the step has failed for `PATIENCE_MS`."""
+        """Returns the cause if the step has failed for `PATIENCE_MS`, else ""."""
         lasting = self.cause and self._clock.monotonic_ms() - self._failing_since_ms >= PATIENCE_MS
         return f"{self._what}: {self.cause}" if lasting else ""
 
@@ -63,7 +63,7 @@ class Job:
 
 
 class Mirror:
-    """Event loop only. `copy` is the place's newest copy of the chain, if it has one."""
+    """Keeps one place current. Event loop only. `copy` is the place's newest copy of the chain, if it has one."""
 
     def __init__(
         self, name: str, place: Place, chain: Chain, writer: Callable[[], plan.Writer], clock: Clock, *, shared: bool
@@ -99,7 +99,7 @@ class Mirror:
         self.wake()
 
     def confirm(self, index: int) -> None:
-        """Notes that the fabric has no entry beyond `index` yet."""
+        """Marks the copy as current now if it reaches `index`, the fabric's last entry."""
         if self.copy is not None and self.copy.index >= index and not self._log.cause:
             self.current_at_ms = self._clock.now_ms()
 
@@ -130,6 +130,7 @@ class Mirror:
         return bool(names)
 
     def _holds(self, held: dict[str, int]) -> None:
+        """Records the files that the place holds, and wakes the jobs."""
         self._held, self.copy = held, plan.copy_in(held, self._chain.id)
         self.current_at_ms = max(self.current_at_ms, self.copy.at_ms) if self.copy is not None else 0
         self.wake()

@@ -1,4 +1,4 @@
-"""The places that keep recovery files: a node, over a channel of its session, and the bucket of `backup.s3`."""
+"""Implements the places that keep recovery files: a node, over a channel of its session, and the `backup.s3` bucket."""
 
 from __future__ import annotations
 
@@ -27,7 +27,8 @@ _LISTED_MAX: Final = 100_000
 
 
 class Place(Protocol):
-    """Methods may run concurrently, and raise CloudlessError or OSError. Files are durable when `put` returns."""
+    """Stores recovery files. Methods may run concurrently, and raise CloudlessError or OSError. Files are durable when
+    `put` returns."""
 
     async def sizes(self) -> dict[str, int]: ...
     async def put(self, directory: Path, files: Sequence[pb.RecoveryFile]) -> None: ...
@@ -40,7 +41,7 @@ class NodePlace:
     node_id: str
 
     async def sizes(self, card: pb.RecoveryCard | None = None) -> dict[str, int]:
-        """Also stores the card, if one is given."""
+        """Returns the sizes of the node's files by name, and stores the card, if one is given."""
         return await self._ask(pb.RecoveryCopyOpen(card=card, list=True))
 
     async def put(self, directory: Path, files: Sequence[pb.RecoveryFile]) -> None:
@@ -50,6 +51,7 @@ class NodePlace:
         await self._ask(pb.RecoveryCopyOpen(delete=names))
 
     async def _ask(self, order: pb.RecoveryCopyOpen, directory: Path = Path()) -> dict[str, int]:
+        """Sends the node an order, serves the file ranges that it asks for, and returns its listing, if any."""
         offered, listed = {file.name for file in order.put}, dict[str, int]()
         left = _LISTED_MAX + sum(file.size_bytes for file in order.put)  # bytes and names; a node cannot stay forever
         async with await self.hub.open_channel(self.node_id, session_pb2.OpenChannel(recovery_copy=order)) as channel:
@@ -94,8 +96,8 @@ class BucketPlace:
             with (directory / name).open("rb") as file:
                 self._bucket().upload(name, iter(lambda: file.read(BLOCK_BYTES), b""))
 
-        for each in files:
-            await upload.in_daemon_thread(functools.partial(put_one, each.name))
+        for wanted in files:
+            await upload.in_daemon_thread(functools.partial(put_one, wanted.name))
 
     async def delete(self, names: Sequence[str]) -> None:
         for name in names:
@@ -106,7 +108,7 @@ class BucketPlace:
             self._opened[1].close()
 
     def _bucket(self) -> S3Directory:
-        """Blocks. A new client takes too long to make for every segment, but new credentials need no restart."""
+        """Returns the bucket's client, which is reused until the settings or credentials change. Blocks."""
         location, opened = upload.destination(self._settings).location, self._opened
         if opened is None or opened[0] != location:
             prefix = f"{location.prefix.strip('/')}/{parts.BUCKET_DIRECTORY}"

@@ -26,8 +26,8 @@ class Candidate:
 
 
 def choose(candidates: Iterable[Candidate], *, count: int, own_machine: str) -> list[Candidate]:
-    """A laptop is chosen before a node on the leader's machine, whose copy survives only the loss of a directory or a
-    disk. The last criteria are fixed, so that the next leader chooses the same nodes."""
+    """Picks up to `count` holders. A laptop is chosen before a node on the leader's machine, whose copy survives only
+    the loss of a directory or a disk. The last criteria are fixed, so that the next leader chooses the same nodes."""
     left, chosen = list(candidates), list[Candidate]()
     machines, zones = {own_machine}, set[str]()
 
@@ -47,7 +47,7 @@ def choose(candidates: Iterable[Candidate], *, count: int, own_machine: str) -> 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Writer:
-    """The leader's chain, which began at `began_at_ms`. `index` is that of the last entry that it has applied."""
+    """Describes the leader's chain, which began at `began_at_ms`. `index` is the last entry that it has applied."""
 
     key_id: str
     former_key_ids: Collection[str]
@@ -57,13 +57,13 @@ class Writer:
 
 
 def copy_in(held: Iterable[str], chain: str) -> RecoveryCopy | None:
-    """The newest copy of this chain among a place's files."""
+    """Returns the newest copy of this chain among a place's files."""
     return next((copy for copy in parts.copies(held) if copy.base.chain == chain), None)
 
 
 def missing_segments(outbox: Collection[Part], base: Part, held: Collection[str]) -> list[Part]:
-    """The segments to send, in order. They extend the place's present copy if they can, so that it stays current while
-    a new base is in transfer."""
+    """Returns the segments to send, in order. They extend the place's present copy if they can, so that it stays
+    current while a new base is in transfer."""
     segments = {part.number: part for part in outbox if not part.is_base}
     copy = copy_in(held, base.chain)
     reached = copy.parts[-1].number if copy is not None else base.number
@@ -72,15 +72,16 @@ def missing_segments(outbox: Collection[Part], base: Part, held: Collection[str]
 
 
 def ready_for_base(base: Part, held: Collection[str]) -> bool:
-    """A base is sent after its first segment, which names the other holders. A recovery refuses a copy without that
-    segment, and the base's arrival deletes the previous copy."""
+    """Returns whether the place lacks the base but has its first segment, which names the other holders. A recovery
+    refuses a copy without that segment, and the base's arrival deletes the previous copy."""
     segments = (part for part in map(parts.parse, held) if part is not None and not part.is_base)
-    return base.name not in held and any((p.chain, p.number) == (base.chain, base.number + 1) for p in segments)
+    first = (base.chain, base.number + 1)
+    return base.name not in held and any((part.chain, part.number) == first for part in segments)
 
 
 def surplus(held: Iterable[str], writer: Writer, *, now_ms: int, shared: bool, released: bool = False) -> list[str]:
-    """The files to delete, bases first. A copy goes only once the place has a newer one, or is `released` because other
-    places have. `shared`: other fabrics may write to the place."""
+    """Returns the files to delete, bases first. A copy goes only once the place has a newer one, or is `released`
+    because other places have. `shared`: other fabrics may write to the place."""
     chains: dict[tuple[str, str], list[Part]] = defaultdict(list)
     for part in filter(None, map(parts.parse, held)):
         chains[part.key_id, part.chain].append(part)

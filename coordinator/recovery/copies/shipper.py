@@ -1,4 +1,4 @@
-"""The leader's loop that keeps the recovery copies current. Its failures never stop the coordinator."""
+"""Runs the leader's loop that keeps the recovery copies current. Its failures never stop the coordinator."""
 
 from __future__ import annotations
 
@@ -90,7 +90,7 @@ class RecoveryShipper(LeaderLoop):
 
 
 class _Shipment:
-    """One chain, and its mirrors."""
+    """Runs one chain and its mirrors."""
 
     def __init__(self, backend: Backend, record: RecoveryKeyRecord, contacts: Contacts) -> None:
         config, clock = backend.config, backend.clock
@@ -108,14 +108,14 @@ class _Shipment:
         self._bases = Job(config.id, self._write_base, clock, retry_s_max=300.0)
 
     async def run(self) -> None:
-        """Returns when a new chain is needed."""
+        """Writes and mirrors the chain, and returns when a new one is needed."""
         s3, store = self._backend.config.backup.s3, self._backend.store
         with contextlib.closing(BucketPlace(s3)) as bucket, store.entries_to(self._chain.add):
             try:
                 async with self._group:
                     if s3.endpoint:
                         self._bucket, _ = self._start("the external bucket", bucket, shared=True)
-                    for work in (self._segments.run(), self._bases.run(), self._look_after_nodes()):
+                    for work in (self._segments.run(), self._bases.run(), self._visit_nodes()):
                         self._tasks.add(self._group.create_task(work))
                     await self._poll()
                     for task in self._tasks:
@@ -136,9 +136,11 @@ class _Shipment:
         return tuple(filter(None, found))
 
     async def _poll(self) -> None:
-        store, purges, polls = self._backend.store, _purges(self._backend.state), 0
+        """Updates the holders, the lag metric and the writers, until the key changes, a purge begins or the chain
+        ends."""
+        store, purges, polls = self._backend.store, _purge_indexes(self._backend.state), 0
         # Once the master key is migrated, a new base replaces the copies that have secrets under the former one.
-        while recovery_key_of(state := store.snapshot.state) == self._record and _purges(state) == purges:
+        while recovery_key_of(state := store.snapshot.state) == self._record and _purge_indexes(state) == purges:
             if self._chain.ended:
                 return
             self._holders.follow_sessions()
@@ -174,7 +176,7 @@ class _Shipment:
             self._wake_mirrors()
         return False
 
-    async def _look_after_nodes(self) -> None:
+    async def _visit_nodes(self) -> None:
         while True:
             nodes, contacts = self._backend.state.nodes, self._contacts()
             card = self._card({name: contacts[name] for name in self._holders.chosen if name in contacts})
@@ -217,5 +219,5 @@ class _Shipment:
             mirror.wake()
 
 
-def _purges(state: State) -> list[int]:
+def _purge_indexes(state: State) -> list[int]:
     return [keys.purge_index for keys in state.table(MasterKeys).values() if keys.purge_index]

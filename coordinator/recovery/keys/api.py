@@ -1,4 +1,4 @@
-"""RecoveryKeyService: registers the sealing part of a recovery key."""
+"""Implements RecoveryKeyService, which registers the sealing part of a recovery key."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The recovery key of a new fabric. It waits in a file for the user, because a daemon's output ends up in logs."""
+"""Creates a new fabric's recovery key. It waits in a file for the user, because a daemon's output ends up in logs."""
 
 from __future__ import annotations
 
@@ -19,7 +19,8 @@ log = structlog.get_logger(__name__)
 
 
 async def create(store: Store[State], data_dir: Path) -> RecoveryKey | None:
-    """None if the fabric has a key, or cannot get one now; `doctor` then asks for it."""
+    """Generates, saves and registers a recovery key. Returns None if the fabric has one, or cannot get one now;
+    `doctor` then asks for it."""
     if recovery_key_of(store.snapshot.state) is not None:
         return None
     key = RecoveryKey.generate()
@@ -33,7 +34,7 @@ async def create(store: Store[State], data_dir: Path) -> RecoveryKey | None:
 
 
 def file_of(data_dir: Path, key_id: str) -> str:
-    """The file's path if it holds this key, or empty. Blocks."""
+    """Returns the key file's path if it holds this key, else "". Blocks."""
     return str(data_dir / FILE) if _stored_id(data_dir) == key_id else ""
 
 

@@ -1,1 +1,1 @@
-"""Pure decisions about releases and upgrades."""
+"""Makes pure decisions about releases and upgrades."""

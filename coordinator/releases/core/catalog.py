@@ -1,4 +1,4 @@
-"""The releases that the fabric keeps. Each class has the fields of its message in release.proto."""
+"""Describes the releases that the fabric keeps. Each class has the fields of its message in release.proto."""
 
 from __future__ import annotations
 
@@ -42,15 +42,15 @@ class Release:
 
     @property
     def architectures(self) -> tuple[str, ...]:
-        names = {each.name for each in self.files}
-        return tuple(each for each in ARCHITECTURES if bundle_name(self.version, each) in names)
+        names = {file.name for file in self.files}
+        return tuple(arch for arch in ARCHITECTURES if bundle_name(self.version, arch) in names)
 
     def file(self, name: str) -> ReleaseFile:
-        """Raises NotFound (ReleaseFileUnknown)."""
-        for each in self.files:
-            if each.name == name:
-                return each
-        has = ", ".join(each.name for each in self.files)
+        """Returns the release's file of this name. Raises NotFound (ReleaseFileUnknown)."""
+        for entry in self.files:
+            if entry.name == name:
+                return entry
+        has = ", ".join(file.name for file in self.files)
         raise NotFound(f"release {self.id} has no file {name[:128]!r}; it has {has}", reason="ReleaseFileUnknown")
 
 
@@ -58,12 +58,12 @@ TABLE: Final = Table(kind="release", record=Release, field="releases", since=11)
 
 
 def listed(state: State) -> list[Release]:
-    """Oldest upload first."""
-    return sorted(state.table(Release).values(), key=lambda each: (each.uploaded_at_ms, each.id))
+    """Returns all releases, oldest upload first."""
+    return sorted(state.table(Release).values(), key=lambda release: (release.uploaded_at_ms, release.id))
 
 
 def find(state: State, release_id: str) -> Release:
-    """Raises NotFound (ReleaseUnknown)."""
+    """Returns the release with this id. Raises NotFound (ReleaseUnknown)."""
     if (release := state.table(Release).get(("", release_id))) is None:
         what = f"the fabric has no release {release_id[:128]!r}"
         raise NotFound(what, reason="ReleaseUnknown", remedy="upload it: cloudlessctl upgrade DIRECTORY")
@@ -71,14 +71,21 @@ def find(state: State, release_id: str) -> Release:
 
 
 def current(state: State, architecture: str = "", *, lost: Container[str] = ()) -> Release | None:
-    """The release that new devices install; with `architecture`, the latest such release that has a bundle for it."""
-    found = (each for each in listed(state) if each.current_index and architecture in ("", *each.architectures))
-    return max((each for each in found if each.id not in lost), key=lambda each: each.current_index, default=None)
+    """Returns the release that new devices install; with `architecture`, the latest such one with a bundle for it."""
+    found = (
+        release for release in listed(state) if release.current_index and architecture in ("", *release.architectures)
+    )
+    return max(
+        (release for release in found if release.id not in lost),
+        key=lambda release: release.current_index,
+        default=None,
+    )
 
 
 def surplus(state: State, *, adding: str, in_use: Iterable[str] = ()) -> tuple[str, ...]:
-    """The oldest releases, which must go to make room for another. A node may still need a part of the one it runs."""
-    others = [each.id for each in listed(state) if each.id != adding]
+    """Returns the ids of the oldest unused releases, which must be deleted to add another. Those that nodes run are
+    kept, as a node may still need a part of its release."""
+    others = [release.id for release in listed(state) if release.id != adding]
     spared = {*in_use, *(each.id for name in ARCHITECTURES if (each := current(state, name)))}
     spared |= {f"{run.version}-{run.serial}" for node in state.nodes.values() if (run := node.device.release)}
-    return tuple(each for each in others if each not in spared)[: max(0, len(others) + 1 - KEPT)]
+    return tuple(other for other in others if other not in spared)[: max(0, len(others) + 1 - KEPT)]

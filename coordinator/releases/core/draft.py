@@ -1,4 +1,4 @@
-"""The next state of the upgrade while it is being decided, with the events that explain it."""
+"""Holds the next state of the upgrade while it is being decided, with the events that explain it."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ class Draft:
     def __init__(self, facts: Facts, upgrade: Upgrade, release: Release | None = None) -> None:
         self.facts, self.upgrade = facts, upgrade
         self.release = release or catalog.find(facts.state, upgrade.release)
-        self.machines = {each.name: each for each in machines(facts)}
+        self.machines = {machine.name: machine for machine in machines(facts)}
         self.current = False  # whether the release becomes the one for new devices
         self.waiting_for = ""
         self.transfer_leadership = False
@@ -44,15 +44,15 @@ class Draft:
         )
 
     def set_turn(self, machine: str, turn: UpgradeTurn | None) -> None:
-        others = (each for each in self.upgrade.turns if each.machine != machine)
+        others = (other for other in self.upgrade.turns if other.machine != machine)
         self.change(turns=(*others, *filter(None, [turn])))
 
     def set_setback(self, machine: str, setback: UpgradeSetback | None) -> None:
-        others = (each for each in self.upgrade.setbacks if each.machine != machine)
+        others = (other for other in self.upgrade.setbacks if other.machine != machine)
         self.change(setbacks=(*others, *filter(None, [setback])))
 
     def stop(self, reason: str, message: str, *, machine: str = "") -> None:
-        """Does nothing to a cancelled upgrade."""
+        """Stops the upgrade with this cause and emits a warning, unless it was cancelled."""
         if self.upgrade.phase is not UpgradePhase.CANCELLED:
             self._end(UpgradePhase.STOPPED, UpgradeSetback(machine, reason, message[:_CAUSE_MAX]))
             what = f"the upgrade to {self.release.id} stopped: {message[:_CAUSE_MAX]}"
@@ -63,10 +63,11 @@ class Draft:
         self.emit("cancelled", message)
 
     def _end(self, phase: UpgradePhase, cause: UpgradeSetback) -> None:
-        self.change(phase=phase, stop=cause, turns=tuple(each for each in self.upgrade.turns if each.installing))
+        """Sets the upgrade's phase and stop cause, and drops the turns that are not installing yet."""
+        self.change(phase=phase, stop=cause, turns=tuple(turn for turn in self.upgrade.turns if turn.installing))
 
     def command(self) -> AdvanceUpgrade | None:
-        """None if nothing changed."""
+        """Returns the command that stores the draft, or None if nothing changed."""
         if self.upgrade == upgrade_of(self.facts.state):
             return None
         return AdvanceUpgrade(self.upgrade, tuple(self._events), self.current)

@@ -1,4 +1,4 @@
-"""The coordinators and nodes as an upgrade sees them, and where each stands.
+"""Describes the coordinators and nodes as an upgrade sees them, and the stage of each.
 
 A machine with both roles appears twice. It has one installation, so its node is done when its coordinator is.
 """
@@ -29,8 +29,8 @@ _NO_REPORT: Final = ReleaseStatus(
 
 @dataclass(frozen=True, slots=True)
 class Facts:
-    """`state` is that of log entry `index`. `healthy`: the coordinators that respond, know a leader and have caught up.
-    `usages`: the last heartbeat of each connected node."""
+    """Holds the planner's input. `state` is that of log entry `index`. `healthy`: the coordinators that respond, know a
+    leader and have caught up. `usages`: the last heartbeat of each connected node."""
 
     state: State
     index: int
@@ -86,31 +86,33 @@ def coordinators(facts: Facts) -> list[Machine]:
 
 
 def machines(facts: Facts) -> list[Machine]:
-    """Coordinators first. A node that has never connected has reported nothing, and is left out."""
+    """Returns the coordinators, then the nodes. A node that has never connected has reported nothing and is left
+    out."""
     nodes = (node for _, node in sorted(facts.state.nodes.items()) if node.state is not NodeState.ENROLLING)
     return [*coordinators(facts), *(_node(node, facts.usages.get(node.id)) for node in nodes)]
 
 
 def architectures(state: State) -> list[str]:
-    """Those that the machines have, and for which bundles exist."""
-    reports = (each.status for each in state.table(CoordinatorRelease).values())
-    used = {each.arch for each in (*reports, *(node.device.release for node in state.nodes.values())) if each}
-    return [each for each in ARCHITECTURES if each in used]
+    """Returns the architectures that the machines have, and for which bundles exist."""
+    reports = (report.status for report in state.table(CoordinatorRelease).values())
+    used = {status.arch for status in (*reports, *(node.device.release for node in state.nodes.values())) if status}
+    return [arch for arch in ARCHITECTURES if arch in used]
 
 
 def trusted_keys(state: State) -> dict[str, list[str]]:
-    """The machines that pin each release key, by its id."""
+    """Maps the id of each release key to the machines that pin it."""
     members = (name for name, record in state.coordinators.items() if not record.removed)
     reports = [(f"coordinator/{name}", each.status) for name in members if (each := report_of(state, name))]
     reports += [(f"node/{name}", node.device.release) for name, node in state.nodes.items() if node.device.release]
     found: dict[str, list[str]] = {}
-    for name, status in sorted(reports, key=lambda each: each[0]):
+    for name, status in sorted(reports, key=lambda report: report[0]):
         if status.root_id:
             found.setdefault(status.root_id, []).append(name)
     return found
 
 
 def _node(node: Node, usage: NodeUsage | None) -> Machine:
+    """Describes a node as a Machine, from its record and its last heartbeat."""
     device = node.device
     on_battery = (usage or device).power_source == "battery"
     return Machine(
@@ -128,6 +130,7 @@ def _node(node: Node, usage: NodeUsage | None) -> Machine:
 
 
 def standing(machine: Machine, release: Release, upgrade: Upgrade) -> Standing:
+    """Returns the machine's stage in the upgrade, with the reason if it waits, has failed or is excluded."""
     turn = upgrade.turn(machine.name)
     if turn is not None and (upgrade.stop is None or upgrade.stop.machine != turn.machine):
         return Standing(Stage.INSTALLING if turn.installing else Stage.TRANSFERRING)
@@ -152,7 +155,7 @@ def standing(machine: Machine, release: Release, upgrade: Upgrade) -> Standing:
 
 
 def _settled(machine: Machine, release: Release, upgrade: Upgrade) -> Standing | None:
-    """The standing of a machine that gets no turn; None if it needs one."""
+    """Returns the standing of a machine that gets no turn, or None if it needs one."""
     status = machine.status
     if (status.version, status.serial) == (release.version, release.serial):
         return Standing(Stage.DONE)
@@ -175,7 +178,8 @@ def _settled(machine: Machine, release: Release, upgrade: Upgrade) -> Standing |
 
 
 def _is_newer(machine: Machine, release: Release) -> bool:
-    """As `metadata.Release.may_replace`, by which the machine itself decides."""
+    """Returns whether the machine runs something newer than the release, which is then not to replace it. It follows
+    `metadata.Release.may_replace`, by which the machine itself decides."""
     status = machine.status
     if release.downgrade and release.serial > status.serial:
         return False
@@ -185,6 +189,7 @@ def _is_newer(machine: Machine, release: Release) -> bool:
 
 @lru_cache(maxsize=64)
 def _order(version: str) -> tuple[int, ...]:
+    """Returns the sort key of a version; empty if it is invalid."""
     try:
         return version_order(version)
     except ReleaseRefused:

@@ -25,7 +25,8 @@ _NEEDS_TURN: Final = (Stage.PENDING, Stage.WAITING, Stage.FAILED)
 def advance(
     draft: Draft, deliveries: Mapping[UpgradeTurn, Delivery], *, leading_ms: int, may_transfer: bool = True
 ) -> None:
-    """`leading_ms`: how long the leader has led. Without `may_transfer`, it takes its own turn as the leader."""
+    """Advances the draft by one step: follows the current turns, gives new ones, or completes the upgrade.
+    `leading_ms`: how long the leader has led. Without `may_transfer`, it takes its own turn as the leader."""
     upgrade = draft.upgrade
     finished = upgrade.phase in (UpgradePhase.COMPLETE, UpgradePhase.CANCELLED)
     if not finished and restored_since(upgrade.revision, draft.facts.index):
@@ -40,25 +41,26 @@ def advance(
             draft.set_setback(setback.machine, None)
     if not draft.upgrade.active:
         return
-    coordinators = [each for each in draft.machines.values() if not each.is_node]
-    if behind := [each for each in coordinators if draft.standing(each).stage is not Stage.DONE]:
+    coordinators = [member for member in draft.machines.values() if not member.is_node]
+    if behind := [member for member in coordinators if draft.standing(member).stage is not Stage.DONE]:
         _next_coordinator(draft, behind, coordinators, may_transfer=may_transfer)
         return
-    nodes = [each for each in draft.machines.values() if each.is_node]
-    waiting = [each for each in nodes if draft.standing(each).stage in _NEEDS_TURN]
+    nodes = [node for node in draft.machines.values() if node.is_node]
+    waiting = [node for node in nodes if draft.standing(node).stage in _NEEDS_TURN]
     _next_nodes(draft, waiting, nodes)
     if draft.upgrade.phase is UpgradePhase.RUNNING and not draft.upgrade.turns and not draft.waiting_for:
         _complete(draft, waiting)
 
 
 def _next_coordinator(draft: Draft, behind: list[Machine], everyone: list[Machine], *, may_transfer: bool) -> None:
-    """Every coordinator must be healthy, so that the others keep a quorum. One or two cannot, and pause briefly."""
+    """Gives the next coordinator its turn, asks for a leadership transfer, or notes what the upgrade waits for. Every
+    coordinator must be healthy, so that the others keep a quorum. One or two cannot, and pause briefly."""
     if draft.upgrade.turns:
         return
     facts = draft.facts
-    machine = min(behind, key=lambda each: (draft.upgrade.setback(each.name) is None, each.id == facts.leader))
+    machine = min(behind, key=lambda member: (draft.upgrade.setback(member.name) is None, member.id == facts.leader))
     standing, report = draft.standing(machine), report_of(facts.state, machine.id)
-    if absent := [each.name for each in everyone if not each.online or each.status.installing]:
+    if absent := [member.name for member in everyone if not member.online or member.status.installing]:
         draft.waiting_for = f"{absent[0]} to be healthy: start it, or remove it with `cloudlessctl cluster remove`"
     elif standing.stage is Stage.EXCLUDED or not turns.is_due(draft.upgrade.setback(machine.name), now_ms=facts.now_ms):
         draft.waiting_for = f"{machine.name}: {standing.message}"
@@ -73,26 +75,30 @@ def _next_coordinator(draft: Draft, behind: list[Machine], everyone: list[Machin
 
 
 def _next_nodes(draft: Draft, waiting: list[Machine], nodes: list[Machine]) -> None:
-    online = [each for each in nodes if each.online]
-    batch, holders = min(BATCH_MAX, max(1, len(online) // _BATCH_SHARE)), Counter(r for m in online for r in m.roles)
+    """Gives turns to available waiting nodes, within the limits per batch, role and unproven architecture."""
+    online = [node for node in nodes if node.online]
+    batch, holders = (
+        min(BATCH_MAX, max(1, len(online) // _BATCH_SHARE)),
+        Counter(role for node in online for role in node.roles),
+    )
     # A node that went back from an unproven release remains its only tester.
-    suspects = [each for each in waiting if (s := draft.upgrade.setback(each.name)) is not None and s.rollbacks]
+    suspects = [node for node in waiting if (s := draft.upgrade.setback(node.name)) is not None and s.rollbacks]
     # The first node is one that is unlikely to leave, and that few depend on.
-    for machine in sorted(waiting, key=lambda each: (each.mobile, len(each.roles))):
-        busy = [draft.machines[each.machine] for each in draft.upgrade.turns]
+    for machine in sorted(waiting, key=lambda node: (node.mobile, len(node.roles))):
+        busy = [draft.machines[turn.machine] for turn in draft.upgrade.turns]
         if len(busy) >= batch:
             return
         if not _is_available(draft, machine):
             continue
-        if any(sum(role in each.roles for each in busy) >= max(1, holders[role] // 2) for role in machine.roles):
+        if any(sum(role in node.roles for node in busy) >= max(1, holders[role] // 2) for role in machine.roles):
             continue
         if machine.status.arch not in draft.upgrade.proven:
             alike = [
-                each
-                for each in (*busy, *suspects)
-                if not draft.upgrade.proven or each.status.arch == machine.status.arch
+                node
+                for node in (*busy, *suspects)
+                if not draft.upgrade.proven or node.status.arch == machine.status.arch
             ]
-            if any(each in busy for each in alike):
+            if any(node in busy for node in alike):
                 continue
             if alike and machine not in alike:
                 first = alike[0]
@@ -107,13 +113,13 @@ def _is_available(draft: Draft, machine: Machine) -> bool:
 
 
 def _turn(draft: Draft, machine: Machine) -> UpgradeTurn:
-    """The id is unique: a machine gets at most one turn from the state of each index."""
+    """Builds a turn for the machine. Its id is unique: a machine gets at most one turn from the state of each index."""
     request_id = f"{machine.name[0]}{draft.facts.index}"
     return UpgradeTurn(machine.name, draft.release.id, request_id, since_ms=draft.facts.now_ms)
 
 
 def _complete(draft: Draft, waiting: list[Machine]) -> None:
-    """Completes unless a waiting node is about to become available."""
+    """Completes the upgrade unless a waiting node is about to become available."""
     for machine in waiting:
         setback, now_ms = draft.upgrade.setback(machine.name), draft.facts.now_ms
         if not machine.online:

@@ -16,8 +16,9 @@ SKIPPED_MAX: Final = 200
 
 
 def start(facts: Facts, release: Release, skip: Iterable[str] = ()) -> Draft:
-    """Raises NotFound (NodeUnknown), InvalidArgument, and FailedPrecondition: UpgradeInProgress, ReleaseOlder, or the
-    reason for which a coordinator cannot install the release."""
+    """Returns a draft that starts or resumes the upgrade to `release`, or adds `skip` to the one in progress. Raises
+    NotFound (NodeUnknown), InvalidArgument, and FailedPrecondition: UpgradeInProgress, ReleaseOlder, or the reason for
+    which a coordinator cannot install the release."""
     last, skipped = upgrade_of(facts.state) or Upgrade(), _checked(facts, skip)
     if last.in_progress and last.release != release.id:
         raise FailedPrecondition(
@@ -31,7 +32,7 @@ def start(facts: Facts, release: Release, skip: Iterable[str] = ()) -> Draft:
         return draft
     # Installations that are under way keep their turn, except a silent one: the user chooses to go on without it.
     silent = last.stop.machine if last.stop is not None and last.stop.reason == SILENT else ""
-    turns = tuple(each for each in last.turns if each.installing and each.machine != silent)
+    turns = tuple(turn for turn in last.turns if turn.installing and turn.machine != silent)
     upgrade = Upgrade(revision=last.revision, release=release.id, started_at_ms=facts.now_ms, skipped=skipped)
     draft = Draft(facts, upgrade, release)
     needs_backup = _check_coordinators(draft)
@@ -45,6 +46,7 @@ def start(facts: Facts, release: Release, skip: Iterable[str] = ()) -> Draft:
 
 
 def _checked(facts: Facts, skip: Iterable[str]) -> tuple[str, ...]:
+    """Returns the sorted ids of the nodes to skip. Raises if one is unknown or there are too many."""
     skipped = tuple(sorted(set(skip)))
     if len(skipped) > SKIPPED_MAX:
         raise InvalidArgument(f"at most {SKIPPED_MAX} nodes can be skipped", reason="TooManySkipped")
@@ -55,10 +57,13 @@ def _checked(facts: Facts, skip: Iterable[str]) -> tuple[str, ...]:
 
 
 def _check_coordinators(draft: Draft) -> bool:
-    """Returns whether any coordinator needs the release. No node may get ahead of them."""
-    found = [(each, draft.standing(each)) for each in draft.machines.values() if not each.is_node]
+    """Returns whether any coordinator needs the release. Raises FailedPrecondition if one cannot install it, because no
+    node may get ahead of them."""
+    found = [(machine, draft.standing(machine)) for machine in draft.machines.values() if not machine.is_node]
     later_downgrades = {
-        each.id for each in listed(draft.facts.state) if each.downgrade and each.serial > draft.release.serial
+        release.id
+        for release in listed(draft.facts.state)
+        if release.downgrade and release.serial > draft.release.serial
     }
     for machine, standing in found:
         own = f"{machine.status.version}-{machine.status.serial}" if machine.status.version else machine.build
@@ -82,7 +87,7 @@ def _check_coordinators(draft: Draft) -> bool:
 
 
 def cancel(facts: Facts, *, actor: str) -> Draft:
-    """Raises NotFound (NoUpgrade)."""
+    """Returns a draft that cancels the upgrade. Raises NotFound (NoUpgrade)."""
     if (upgrade := upgrade_of(facts.state)) is None:
         raise NotFound("this fabric has no upgrade to cancel", reason="NoUpgrade")
     draft = Draft(facts, upgrade)

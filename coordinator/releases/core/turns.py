@@ -32,14 +32,15 @@ _MESSAGE_MAX: Final = 300
 
 @dataclass(frozen=True, slots=True)
 class Delivery:
-    """How the leader's channel to a node ended; no `reason`: the node has the bundle."""
+    """Describes how the leader's channel to a node ended. Without a `reason`, the node has the bundle."""
 
     reason: str = ""
     message: str = ""
 
 
 def follow(draft: Draft, turn: UpgradeTurn, delivery: Delivery | None, *, leading_ms: int) -> None:
-    """`leading_ms`: how long the deciding coordinator has been the leader."""
+    """Advances or ends one turn in the draft, from the machine's report and the delivery's outcome. `leading_ms`: how
+    long the deciding coordinator has been the leader."""
     machine = draft.machines.get(turn.machine)
     if machine is None:  # it was removed
         _end(draft, turn)
@@ -57,11 +58,13 @@ def follow(draft: Draft, turn: UpgradeTurn, delivery: Delivery | None, *, leadin
 
 
 def _result(machine: Machine, turn: UpgradeTurn) -> UpgradeResult | None:
+    """Returns the result that the machine reports for this turn, or None."""
     result = machine.status.result
     return result if result is not None and result.request_id == turn.request_id else None
 
 
 def _follow_transfer(draft: Draft, turn: UpgradeTurn, machine: Machine, delivery: Delivery | None) -> None:
+    """Moves a transferring turn on to installation once delivered, or ends it if it failed or is no longer wanted."""
     before = draft.upgrade
     draft.set_turn(turn.machine, None)
     draft.set_setback(turn.machine, None)
@@ -77,11 +80,13 @@ def _follow_transfer(draft: Draft, turn: UpgradeTurn, machine: Machine, delivery
 
 
 def install(draft: Draft, turn: UpgradeTurn) -> None:
+    """Marks the turn as installing in the draft, and emits an event."""
     draft.set_turn(turn.machine, replace(turn, installing=True, since_ms=draft.facts.now_ms))
     draft.emit("installing", f"installs {turn.release}", machine=turn.machine)
 
 
 def _conclude(draft: Draft, turn: UpgradeTurn, machine: Machine, result: UpgradeResult) -> None:
+    """Ends a turn by its result: records the success, schedules a retry, or stops the upgrade."""
     _end(draft, turn)
     if turn.release != draft.release.id:
         return
@@ -96,7 +101,10 @@ def _conclude(draft: Draft, turn: UpgradeTurn, machine: Machine, result: Upgrade
     what = f"{machine.name} {'rolled back' if rolled_back else 'refused the release'}: {result.message}"
     before = draft.upgrade.setback(machine.name) or UpgradeSetback()
     # A release that breaks the network looks like a dead link, so such retries have a limit.
-    tries = before.failures + 1 if not machine.is_node else (before.rollbacks + 1) * rolled_back
+    if machine.is_node:
+        tries = before.rollbacks + 1 if rolled_back else 0
+    else:
+        tries = before.failures + 1
     if not result.retryable or (tries >= ATTEMPTS and not _is_excused(draft, machine)):
         draft.stop(result.reason, what, machine=machine.name)
     else:
@@ -104,6 +112,7 @@ def _conclude(draft: Draft, turn: UpgradeTurn, machine: Machine, result: Upgrade
 
 
 def _overdue(draft: Draft, turn: UpgradeTurn, machine: Machine) -> None:
+    """Handles a turn without a result in time: waits, ends it, schedules a retry, or stops the upgrade."""
     now_ms = draft.facts.now_ms
     if machine.online and abs(now_ms - machine.since_ms) < REPORT_MS:
         return
@@ -119,11 +128,13 @@ def _overdue(draft: Draft, turn: UpgradeTurn, machine: Machine) -> None:
 
 
 def _is_excused(draft: Draft, machine: Machine) -> bool:
-    """Whether its absence says nothing about the release: a laptop sleeps, and its like has kept the release."""
+    """Returns whether the machine's absence says nothing about the release: it is mobile, so it may sleep, and a node
+    of its architecture has kept the release."""
     return machine.mobile and machine.status.arch in draft.upgrade.proven
 
 
 def _end(draft: Draft, turn: UpgradeTurn) -> None:
+    """Removes the turn, and resumes the upgrade if it had stopped because this machine was silent."""
     draft.set_turn(turn.machine, None)
     stop = draft.upgrade.stop
     if stop is not None and (stop.machine, stop.reason) == (turn.machine, SILENT):
@@ -132,6 +143,7 @@ def _end(draft: Draft, turn: UpgradeTurn) -> None:
 
 
 def _set_back(draft: Draft, machine: Machine, reason: str, message: str, *, rolled_back: bool = False) -> None:
+    """Records a setback with a retry after exponential backoff, or stops the upgrade if there are too many."""
     before = draft.upgrade.setback(machine.name)
     if before is None and len(draft.upgrade.setbacks) >= SETBACKS_MAX:
         draft.stop("TooManySetbacks", f"over {SETBACKS_MAX} machines failed, the last {machine.name}: {message}")
@@ -145,5 +157,5 @@ def _set_back(draft: Draft, machine: Machine, reason: str, message: str, *, roll
 
 
 def is_due(setback: UpgradeSetback | None, *, now_ms: int) -> bool:
-    """A retry beyond the longest delay was planned with a wrong clock."""
+    """Returns whether the machine may be tried now. A retry beyond the longest delay was planned with a wrong clock."""
     return setback is None or not now_ms < setback.retry_at_ms <= now_ms + _RETRY_MS_MAX

@@ -1,4 +1,4 @@
-"""The replicated state of the fabric's upgrade. Each class has the fields of its message in upgrade.proto."""
+"""Defines the replicated state of the fabric's upgrade. Each class has the fields of its message in upgrade.proto."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ class UpgradeSetback:
 
 @quick_frozen
 class Upgrade:
-    """It does not list the upgraded machines: their own reports show that."""
+    """Holds the state of the upgrade. It does not list the upgraded machines: their own reports show that."""
 
     metadata: Metadata = _FABRIC
     revision: int = 0
@@ -63,7 +63,7 @@ class Upgrade:
 
     @property
     def active(self) -> bool:
-        """Whether machines may be told to install the release."""
+        """Returns whether machines may be told to install the release."""
         return self.phase in (UpgradePhase.RUNNING, UpgradePhase.COMPLETE)
 
     @property
@@ -71,10 +71,10 @@ class Upgrade:
         return self.phase in (UpgradePhase.BACKING_UP, UpgradePhase.RUNNING)
 
     def turn(self, machine: str) -> UpgradeTurn | None:
-        return next((each for each in self.turns if each.machine == machine), None)
+        return next((turn for turn in self.turns if turn.machine == machine), None)
 
     def setback(self, machine: str) -> UpgradeSetback | None:
-        return next((each for each in self.setbacks if each.machine == machine), None)
+        return next((setback for setback in self.setbacks if setback.machine == machine), None)
 
 
 @quick_frozen

@@ -14,8 +14,8 @@ from cloudless.release.metadata import INSTALLER, ROOT, TARGETS, ReleaseRefused
 
 
 def admit(*, root: bytes, targets: bytes) -> Release:
-    """A machine that pins no key accepts any intact signature; devices check their own. Blocks. Raises
-    ReleaseRefused."""
+    """Verifies a release's signed metadata and returns its record. A machine that pins no key accepts any intact
+    signature; devices check their own. Blocks. Raises ReleaseRefused."""
     signed = metadata.parse(root=root, targets=targets)
     installation = Installation.of_service(os.environ)
     try:
@@ -27,17 +27,17 @@ def admit(*, root: bytes, targets: bytes) -> Release:
         raise ReleaseRefused(what, reason="ReleaseIncomplete", remedy="build it with `make release`")
     wanted = [signed.files[name] for name in (INSTALLER, metadata.LIGHT) if name in signed.files]
     wanted += map(signed.bundle, signed.architectures)
-    earlier = [each.encode() for each in json.loads(targets)["signed"][metadata.FIELD]["roots"]]
+    earlier = [text.encode() for text in json.loads(targets)["signed"][metadata.FIELD]["roots"]]
     return Release(
         Metadata(signed.id, ""),
         version=signed.version,
         build=signed.build,
         serial=signed.serial,
         downgrade=signed.downgrade,
-        keys=tuple(dict.fromkeys(metadata.key_id(each) for each in (root, *earlier))),
+        keys=tuple(dict.fromkeys(metadata.key_id(document) for document in (root, *earlier))),
         files=(
             ReleaseFile(ROOT, len(root), hashlib.sha256(root).hexdigest()),
             ReleaseFile(TARGETS, len(targets), hashlib.sha256(targets).hexdigest()),
-            *(ReleaseFile(each.name, each.size_bytes, each.sha256) for each in wanted),
+            *(ReleaseFile(file.name, file.size_bytes, file.sha256) for file in wanted),
         ),
     )

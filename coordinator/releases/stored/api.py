@@ -1,4 +1,4 @@
-"""ReleaseService."""
+"""Serves ReleaseService."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ class Releases:
 
     async def ListReleases(self, request: pb.ListReleasesRequest, context: object) -> pb.ListReleasesResponse:
         state = self._backend.state
-        releases, current = (to_proto(each, pb.Release) for each in catalog.listed(state)), catalog.current(state)
+        releases, current = (to_proto(release, pb.Release) for release in catalog.listed(state)), catalog.current(state)
         lost = await asyncio.to_thread(lost_releases, state, self._backend.config.id, self._backend.releases.missing)
         return pb.ListReleasesResponse(releases=releases, current=current.id if current else "", lost=lost)
 
@@ -54,6 +54,7 @@ class Releases:
         await stream.send(pb.UploadReleaseResponse(release=to_proto(stored, pb.Release)))
 
     async def _receive(self, release: Release, stream: UploadStream) -> None:
+        """Tells the client which files are missing, and stores them from the stream."""
         files = self._backend.releases
         await asyncio.to_thread(files.prune, [release, *catalog.listed(self._backend.state)])
         await asyncio.to_thread(files.discard_damaged, release)
@@ -83,6 +84,7 @@ class Releases:
 
 
 async def _pieces(stream: UploadStream) -> AsyncIterator[bytes]:
+    """Yields the data of an upload's messages. Raises DeadlineExceeded if it stalls."""
     while True:
         try:
             async with asyncio.timeout(_SILENCE_S):

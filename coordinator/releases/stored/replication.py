@@ -29,8 +29,8 @@ log = structlog.get_logger(__name__)
 
 
 class Replication:
-    """Runs on every coordinator. `stored`: the complete releases, or None before the first check. `problem`: why
-    others are missing."""
+    """Keeps the release files of a coordinator complete; each one runs it. `stored`: the complete releases, or None
+    before the first check. `problem`: why others are missing."""
 
     def __init__(self, store: Store[State], files: ReleaseFiles, peers: GrpcPeers) -> None:
         self._store, self._files, self._peers = store, files, peers
@@ -42,7 +42,7 @@ class Replication:
         return self._files.directory(release)
 
     async def repair(self, release: Release) -> None:
-        """Copies the files again that were damaged or deleted."""
+        """Deletes the release's damaged files, and makes the loop copy the missing ones again at once."""
         await asyncio.to_thread(self._files.discard_damaged, release)
         self._due_s = 0.0
 
@@ -75,6 +75,7 @@ class Replication:
             raise error
 
     async def _complete(self, release: Release) -> CloudlessError | None:
+        """Copies the release's missing files from peers. Returns the error, or None once all are stored."""
         files, peers = self._files, list(self._peers.ids())
         while missing := await asyncio.to_thread(files.missing, release):
             if not peers:
@@ -97,6 +98,7 @@ class Replication:
 
 
 async def _pieces(answers: AsyncGenerator[pb.CopyReleaseResponse, None]) -> AsyncIterator[bytes]:
+    """Yields the data of a peer's answers, until they end or stall."""
     while True:
         try:
             async with asyncio.timeout(_SILENCE_S):

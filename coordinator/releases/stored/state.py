@@ -1,4 +1,4 @@
-"""Lists a release whose files one coordinator has stored."""
+"""Defines the command that lists a release whose files one coordinator has stored."""
 
 from __future__ import annotations
 
@@ -26,6 +26,7 @@ class PutRelease(Command):
 
 
 def refuse_other(known: Release | None, release: Release) -> None:
+    """Raises AlreadyExists if the known release of this name has other files."""
     if known is not None and known.files != release.files:
         raise AlreadyExists(
             f"the fabric has another release with the name {release.id}",

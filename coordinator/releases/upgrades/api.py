@@ -1,4 +1,4 @@
-"""UpgradeService."""
+"""Serves UpgradeService."""
 
 from __future__ import annotations
 
@@ -70,12 +70,14 @@ class Upgrades:
         )
 
     async def _write(self, decide: Callable[[Facts], Draft]) -> pb.UpgradeStatus | None:
+        """Stores the draft that `decide` makes from the current facts, and returns the upgrade's status."""
         healthy = await self._observer.healthy()
         await self._backend.store.read_barrier()
         await self._backend.write_prepared(lambda _: decide(self._observer.facts(healthy)).command() or NoOp())
         return self._present(healthy)
 
     def _present(self, healthy: frozenset[str]) -> pb.UpgradeStatus | None:
+        """Returns the upgrade's current status with what it waits for, or None if there is no upgrade."""
         facts = self._observer.facts(healthy)
         if (upgrade := upgrade_of(facts.state)) is None:
             return None

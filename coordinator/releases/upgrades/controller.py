@@ -1,4 +1,4 @@
-"""The leader's loop: plans the next step of the upgrade, stores it, and delivers the release to the nodes in turn."""
+"""Runs the leader's loop: plans the upgrade's next step, stores it, and delivers the release to nodes in turn."""
 
 from __future__ import annotations
 
@@ -33,7 +33,8 @@ log = structlog.get_logger(__name__)
 
 
 class UpgradeLoop(LeaderLoop):
-    """Deliveries are kept in memory. A new leader repeats them, which a node takes as the same request."""
+    """Drives the upgrade on the leader. Deliveries are kept in memory. A new leader repeats them, which a node takes as
+    the same request."""
 
     def __init__(self, observer: Observer, *, deliver: Deliver, take_backup: Callable[[], Awaitable[Path]]) -> None:
         super().__init__(observer.store, "upgrade", period_s=_PERIOD_S)
@@ -82,12 +83,14 @@ class UpgradeLoop(LeaderLoop):
         return None
 
     def _is_quiet(self, upgrade: Upgrade, now_s: float) -> bool:
+        """Returns whether planning can be skipped, because the idle upgrade is unchanged since the last plan."""
         planned, at_s = self._planned
         if planned is not upgrade or upgrade.turns or upgrade.in_progress:
             return False
         return upgrade.phase is UpgradePhase.CANCELLED or now_s < at_s + _QUIET_S
 
     async def _back_up(self) -> Path | Exception:
+        """Takes a backup, and returns its path or the error."""
         try:
             return await self._take_backup()
         except (CloudlessError, OSError) as error:
@@ -95,9 +98,9 @@ class UpgradeLoop(LeaderLoop):
 
     def _follow_turns(self, upgrade: Upgrade, release: Release) -> None:
         """Runs one task for each node's turn. A coordinator takes its own turn."""
-        turns = (each for each in upgrade.turns if upgrade.active and each.release == release.id)
-        wanted = [each for each in turns if each.machine.startswith("node/")]
-        for turn in [each for each in self._tasks if each not in wanted]:
+        turns = (turn for turn in upgrade.turns if upgrade.active and turn.release == release.id)
+        wanted = [turn for turn in turns if turn.machine.startswith("node/")]
+        for turn in [old for old in self._tasks if old not in wanted]:
             self._tasks.pop(turn).cancel()
             self._deliveries.pop(turn, None)
         for turn in wanted:
@@ -105,6 +108,7 @@ class UpgradeLoop(LeaderLoop):
                 self._tasks[turn] = self.spawn(self._run_turn(turn, release))
 
     async def _run_turn(self, turn: UpgradeTurn, release: Release) -> None:
+        """Delivers the release to the turn's node and records the outcome. Resends an unanswered request to install."""
         node_id = turn.machine.partition("/")[2]
         while True:
             try:

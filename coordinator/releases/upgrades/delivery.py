@@ -26,8 +26,10 @@ class NodeDelivery:
     files: ReleaseFiles
 
     async def __call__(self, release: Release, node_id: str, request_id: str) -> CloudlessError | None:
-        """See `controller.Deliver`."""
-        root, targets = [b"".join([each async for each in self.files.read(release, name)]) for name in (ROOT, TARGETS)]
+        """Serves the release to the node. Returns its refusal, or None on success; see `controller.Deliver`."""
+        root, targets = [
+            b"".join([piece async for piece in self.files.read(release, name)]) for name in (ROOT, TARGETS)
+        ]
         opening = pb.ReleaseOpen(root=root, targets=targets, request_id=request_id, trial_ms=TRIAL_MS)
         async with await self.hub.open_channel(node_id, pb.OpenChannel(release=opening)) as channel:
             try:
@@ -45,7 +47,8 @@ class NodeDelivery:
         return None
 
     async def _serve(self, release: Release, channel: Channel) -> pb.ChannelEnd:
-        left_bytes = 2 * sum(each.size_bytes for each in release.files)  # a node must not hold its turn forever
+        """Sends the ranges that the node asks for, and returns its final frame."""
+        left_bytes = 2 * sum(file.size_bytes for file in release.files)  # a node must not hold its turn forever
         while True:
             async with asyncio.timeout(_SILENCE_S):
                 frame = await received(channel)

@@ -18,7 +18,8 @@ _BEHIND_MAX: Final = 1000  # entries; a member under load is always a little beh
 
 @dataclass(frozen=True, slots=True)
 class Observer:
-    """`peer_statuses` returns the GetStatusResponse of each other coordinator that responds."""
+    """Reads the facts for an upgrade. `peer_statuses` returns the GetStatusResponse of each other coordinator that
+    responds."""
 
     coordinator_id: str
     store: Store[State]
@@ -26,16 +27,18 @@ class Observer:
     usages: Callable[[], Mapping[str, NodeUsage]]
 
     async def healthy(self, upgrade: Upgrade | None = None) -> frozenset[str]:
-        """The coordinators that respond, know a leader and have caught up. None is asked if all have finished
-        `upgrade`, whose decisions then do not depend on it."""
+        """Returns the coordinators that respond, know a leader and have caught up. Returns none, without asking, if all
+        have finished `upgrade`, whose decisions then do not depend on it."""
         if upgrade is not None:
             facts = self.facts(frozenset())
             release = catalog.find(facts.state, upgrade.release)
-            if all(standing(each, release, upgrade).stage is Stage.DONE for each in coordinators(facts)):
+            if all(standing(member, release, upgrade).stage is Stage.DONE for member in coordinators(facts)):
                 return frozenset()
         index, statuses = self.store.snapshot.index, await self.peer_statuses()
         peers = (
-            each.coordinator_id for each in statuses if each.leader_id and each.applied_index >= index - _BEHIND_MAX
+            status.coordinator_id
+            for status in statuses
+            if status.leader_id and status.applied_index >= index - _BEHIND_MAX
         )
         return frozenset((*peers, *([self.coordinator_id] if self.store.leader_id else [])))
 

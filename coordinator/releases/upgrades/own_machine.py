@@ -1,4 +1,4 @@
-"""A coordinator's part in the upgrade of its own machine: it reports, takes its turn, and confirms a new release."""
+"""Runs a coordinator's part in its own machine's upgrade: it reports, takes its turn, and confirms a new release."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ log = structlog.get_logger(__name__)
 
 
 class Updater(Protocol):
-    """The part of `cloudless.release.staging.Staging` that a coordinator uses. Every method blocks."""
+    """Describes the part of `cloudless.release.staging.Staging` that a coordinator uses. Every method blocks."""
 
     @property
     def managed(self) -> bool: ...
@@ -46,7 +46,7 @@ class Updater(Protocol):
 
 
 class Copies(Protocol):
-    """The releases on this coordinator's disk. `stored` is None until they were first checked."""
+    """Describes the releases on this coordinator's disk. `stored` is None until they were first checked."""
 
     stored: tuple[str, ...] | None
     problem: str
@@ -56,7 +56,7 @@ class Copies(Protocol):
 
 
 class OwnMachine:
-    """`ready`: whether this coordinator serves, has caught up and knows a leader."""
+    """Upgrades this coordinator's machine. `ready`: whether it serves, has caught up and knows a leader."""
 
     def __init__(
         self,
@@ -83,6 +83,7 @@ class OwnMachine:
             await asyncio.sleep(_PERIOD_S)
 
     async def _step(self) -> None:
+        """Confirms a release on trial, reports this coordinator's status, and installs if it has the turn."""
         updater, ready = self._updater, self._ready()
         if not updater.managed and report_of(self._store.snapshot.state, self._id) is None:
             return
@@ -100,6 +101,7 @@ class OwnMachine:
             await self._install(turn)
 
     def _turn(self) -> UpgradeTurn | None:
+        """Returns this coordinator's turn in the active upgrade, or None."""
         upgrade = upgrade_of(self._store.snapshot.state)
         turn = upgrade.turn(f"coordinator/{self._id}") if upgrade is not None else None
         return turn if turn and upgrade and upgrade.active and turn.release == upgrade.release else None
@@ -128,7 +130,8 @@ class OwnMachine:
             log.info("upgrade.requested", release=release.id, request=turn.request_id)
 
     async def _may_restart(self, turn: UpgradeTurn) -> bool:
-        """The leader checked the others when it gave the turn, but that may be long ago."""
+        """Returns whether the turn still stands and all coordinators are healthy; the leader's check may be long
+        ago."""
         healthy = await self._observer.healthy()
         await self._store.read_barrier()
-        return self._turn() == turn and all(each.online for each in coordinators(self._observer.facts(healthy)))
+        return self._turn() == turn and all(member.online for member in coordinators(self._observer.facts(healthy)))

@@ -12,7 +12,8 @@ NO_ROUTE: Final = "127.0.0.1"
 
 
 def split(address: str, setting: str) -> tuple[str, int]:
-    """`HOST:PORT` or `[V6]:PORT`, port 0 for any. Raises InvalidArgument (BadSetting) that names the setting."""
+    """Splits `HOST:PORT` or `[V6]:PORT`; port 0 means any. Raises InvalidArgument (BadSetting) that names the
+    setting."""
     host, separator, port = address.rpartition(":")
     if not separator or not host or not port.isascii() or not port.isdigit() or int(port) > 65535:
         raise InvalidArgument(
@@ -27,6 +28,7 @@ def joined(host: str, port: int) -> str:
 
 
 def in_use(address: str, setting: str) -> FailedPrecondition:
+    """Returns the PortInUse error for a listen address."""
     return FailedPrecondition(
         f"cannot listen on {address} ({setting}): the port is in use, or the address is not this host's",
         reason="PortInUse",
@@ -49,8 +51,8 @@ def check_free(address: str, setting: str) -> None:
 
 
 def advertised(configured: tuple[str, ...], listening: str, *, own: str = "") -> list[str]:
-    """The addresses to advertise: the configured ones, or else the listener's own. A missing or zero port becomes the
-    listener's port. A wildcard listener advertises `own`, by default this host's outbound address."""
+    """Returns the addresses to advertise: the configured ones, or else the listener's own. A missing or zero port
+    becomes the listener's port. A wildcard listener advertises `own`, by default this host's outbound address."""
     host, port = split(listening, "listen")
     if configured:
         result = []
@@ -70,12 +72,12 @@ def is_wildcard(listening: str) -> bool:
 
 
 def own_host() -> str:
-    """This host's outbound address; `NO_ROUTE` if it has none."""
+    """Returns this host's outbound address; `NO_ROUTE` if it has none."""
     return source_towards("192.0.2.1") or source_towards("2001:db8::1") or NO_ROUTE
 
 
 def source_towards(host: str) -> str:
-    """The source address of a packet to this IP address; "" without a route. Nothing is sent."""
+    """Returns the source address of a packet to this IP address; "" without a route. Nothing is sent."""
     try:
         with socket.socket(socket.AF_INET6 if ":" in host else socket.AF_INET, socket.SOCK_DGRAM) as probe:
             probe.connect((host, 9))

@@ -20,8 +20,8 @@ _READ_BYTES: Final = 256 * 1024
 
 
 class Probation:
-    """The unauthenticated connections of one server. At a limit the oldest connection is closed, not the newest, so
-    idle connections cannot keep a valid client out. A protocol with limits of its own has an `admitted` method."""
+    """Tracks the unauthenticated connections of one server. At a limit the oldest connection is closed, not the newest,
+    so idle connections cannot keep a valid client out. A protocol with limits of its own has an `admitted` method."""
 
     def __init__(self) -> None:
         self._waiting: dict[str, _Guard] = {}  # by peer, oldest first
@@ -40,6 +40,7 @@ class Probation:
             guard.admit()
 
     def enter(self, guard: _Guard) -> None:
+        """Registers a new unauthenticated connection, and closes an older one if a limit is reached."""
         same_source = [other for other in self._waiting.values() if other.source == guard.source]
         if guard.peer in self._waiting:  # the same client port, connected to another listener
             self._waiting[guard.peer].close()

@@ -15,7 +15,7 @@ TOTAL_S: Final = 120.0  # total limit; equals the longest deadline of a call
 
 
 def timed_out(limit_s: float) -> DeadlineExceeded:
-    """The refusal of a request that exceeded this limit."""
+    """Returns the refusal of a request that exceeded this limit."""
     return DeadlineExceeded(
         f"the request was not received completely within the limit of {limit_s:g} s",
         reason="RequestTimeout",
@@ -24,12 +24,13 @@ def timed_out(limit_s: float) -> DeadlineExceeded:
 
 
 def limit_s(context: Any) -> float:
-    """The total time for a call's only request. A client on a slow link gets more by stating a longer deadline."""
+    """Returns the time limit for a call's only request. A client on a slow link gets more by stating a longer
+    deadline."""
     return min(max(context.time_remaining() or 0, STALL_S), TOTAL_S)
 
 
 async def read_request(context: Any) -> object:
-    """The only request of a call that began at its headers. Raises DeadlineExceeded, InvalidArgument."""
+    """Reads the only request of a call that began at its headers. Raises DeadlineExceeded, InvalidArgument."""
     within_s = limit_s(context)
     try:
         async with asyncio.timeout(within_s):

@@ -1,4 +1,4 @@
-"""Client addresses: gRPC's name for a peer, and the source that limits apply to."""
+"""Converts client addresses to gRPC's name for a peer, and to the source that limits apply to."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ _IPV6_SUBSCRIBER_BITS: Final = 64  # a subscriber gets at least a whole prefix o
 
 
 def peer_name(address: Any) -> str:
-    """As gRPC writes it: `ipv4:192.0.2.7:40000`, `ipv6:%5B2001:db8::7%5D:40000`."""
+    """Formats a socket address as gRPC does: `ipv4:192.0.2.7:40000`, `ipv6:%5B2001:db8::7%5D:40000`."""
     if not address:
         return ""
     host, port = address[0], address[1]
@@ -23,7 +23,7 @@ def peer_name(address: Any) -> str:
 
 
 def source_of(peer: str) -> str:
-    """The address in a gRPC peer name, without the port. For IPv6, the subscriber's network."""
+    """Returns the address in a gRPC peer name without the port, or for IPv6 the subscriber's network."""
     host = unquote(peer.partition(":")[2].rpartition(":")[0]).strip("[]").partition("%")[0]
     try:
         address = ipaddress.ip_address(host)

@@ -1,4 +1,4 @@
-"""The HTTP and JSON gateway: serves the gRPC API's calls through the same pipeline.
+"""Implements the HTTP and JSON gateway, which serves the gRPC API's calls through the same pipeline.
 
 routes         matches requests to RPCs
 bodies         reads request bodies within size limits

@@ -42,6 +42,7 @@ async def filled(
 
 
 async def received(request: web.BaseRequest, bytes_max: int) -> bytes:
+    """Reads a request's body, up to `bytes_max`. Raises ResourceExhausted, DeadlineExceeded, InvalidArgument."""
     body = bytearray()
     try:
         _check_length(request.content_length or 0, bytes_max)

@@ -1,5 +1,5 @@
-"""The coordinator as the console's host. A session's credential is a bearer token, and its calls pass through the
-normal pipeline, with the browser's address. A browser's client certificate is never passed on."""
+"""Hosts the console in the coordinator. A session's credential is a bearer token, and its calls pass through the normal
+pipeline, with the browser's address. A browser's client certificate is never passed on."""
 
 from __future__ import annotations
 
@@ -53,8 +53,8 @@ class _PipelineApi:
         named = {REQUEST_ID_METADATA: request_id, REQUEST_AGE_METADATA: str(age_ms)} if request_id else {}
         context = self.context.another({**self._metadata, **named})
         response = await inner_calls.call(self._pipeline, _PATHS[method], request, context)
-        for each in context.findings():
-            on_finding(each)
+        for finding in context.findings():
+            on_finding(finding)
         return response
 
     def stream(self, method: str, request: Message | AsyncIterator[Message]) -> AsyncGenerator[Any, None]:
@@ -79,6 +79,7 @@ class CoordinatorHost:
         return self._backend.authority.trust_bundle_pem.decode()
 
     def is_named(self, name: str) -> bool:
+        """Returns whether a host name is an IP address, or a DNS name in the coordinator's certificate."""
         try:
             ipaddress.ip_address(name)  # an IP address cannot be used for DNS rebinding
         except ValueError:
@@ -113,10 +114,12 @@ class CoordinatorHost:
         return api
 
     def _counts_logouts(self) -> bool:
+        """Returns whether all coordinators have the schema that counts console logouts."""
         return versions.schema_of_all(self._backend.state) >= _LOGOUTS_SCHEMA
 
     def _for_session(self, token: str, logouts: int) -> str:
-        """A token with a count of logouts works until the next one. An earlier release would refuse that form."""
+        """Appends the count of logouts to a token, which then works until the next one. An earlier release would refuse
+        that form, so the token is unchanged until all coordinators support it."""
         return f"{token}.{logouts}" if "." not in token and self._counts_logouts() else token
 
 

@@ -1,4 +1,4 @@
-"""The subset of `grpc.aio.ServicerContext` that the pipeline and the handlers use, for an HTTP request."""
+"""Implements, for an HTTP request, the subset of `grpc.aio.ServicerContext` that the pipeline and the handlers use."""
 
 from __future__ import annotations
 
@@ -29,8 +29,8 @@ async def _no_stream(_: object) -> None:
 
 
 class HttpContext:
-    """One call. `certificate` is the caller's (PEM), which TLS has verified; `begin` and `write` send a stream's head
-    and its messages."""
+    """Holds the context of one call. `certificate` is the caller's (PEM), which TLS has verified; `begin` and `write`
+    send a stream's head and its messages."""
 
     over_http = True  # absent on gRPC's contexts
 
@@ -54,7 +54,7 @@ class HttpContext:
         self._trailers: dict[str, str | bytes] = {}
 
     def another(self, metadata: Mapping[str, str]) -> HttpContext:
-        """A context for another call by the same caller, whose responses do not go to the client."""
+        """Returns a context for another call by the same caller, whose responses do not go to the client."""
         return HttpContext(certificate=self._certificate, metadata=metadata, peer=self._peer)
 
     async def read(self) -> Any:
@@ -94,13 +94,13 @@ class HttpContext:
         return HTTP_STATUS.get(self._code, 200 if self._code is grpc.StatusCode.OK else 500)
 
     def findings(self) -> list[Finding]:
-        """The planner's findings on a successful write."""
+        """Returns the planner's findings on a successful write."""
         data = self._trailers.get(FINDINGS_TRAILER)
         found = change_pb2.ChangePlan.FromString(data).findings if isinstance(data, bytes) else ()
         return list(map(Finding.of, found))
 
     def refusal(self) -> dict[str, str]:
-        """The fields of the call's error, from the trailers; empty if it succeeded."""
+        """Returns the fields of the call's error, from the trailers; empty if it succeeded."""
         if self._code is grpc.StatusCode.OK:
             return {}
         remedy = self._trailers.get(REMEDY_TRAILER, b"")

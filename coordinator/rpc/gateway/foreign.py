@@ -50,7 +50,7 @@ _NOT_ADMITTED: Final = (401, 403, 429, 503)
 
 @dataclass(frozen=True, slots=True)
 class Reply:
-    """`body` is sent unchanged if it is bytes, else as JSON. None means no body."""
+    """Holds an HTTP response. `body` is sent unchanged if it is bytes, else as JSON. None means no body."""
 
     body: Any = None
     status: int = 200
@@ -60,9 +60,10 @@ class Reply:
 
 @dataclass(frozen=True, slots=True)
 class ForeignRoute:
-    """`path` is below the prefix, with variables in braces. The caller must be allowed to call `rpc` (`Service/Method`)
-    in the namespace before `handle` runs. That RPC must stream nothing for an empty request. `rpc` is None for a login,
-    whose body has the credential. Query parameters outside `query` are refused, unless it has `*`."""
+    """Declares a route. `path` is below the prefix, with variables in braces. The caller must be allowed to call `rpc`
+    (`Service/Method`) in the namespace before `handle` runs. That RPC must stream nothing for an empty request. `rpc`
+    is None for a login, whose body has the credential. Query parameters outside `query` are refused, unless it has
+    `*`."""
 
     verb: str
     path: str
@@ -73,7 +74,8 @@ class ForeignRoute:
 
 @dataclass(frozen=True, slots=True, eq=False)
 class ForeignApi:
-    """`prefix` has the variable {namespace}. `refusal` gets an error, its usual HTTP status and the request's path."""
+    """Declares another product's API. `prefix` has the variable {namespace}. `refusal` gets an error, its usual HTTP
+    status and the request's path."""
 
     prefix: str
     routes: tuple[ForeignRoute, ...]
@@ -94,13 +96,13 @@ def load(name: str) -> ForeignApi:
 
 @cache
 def _pattern(path: str) -> re.Pattern[str]:
-    """A variable whose name ends in `_path` may contain slashes."""
+    """Compiles a route's path to a regular expression. A variable whose name ends in `_path` may contain slashes."""
     pattern = re.sub(r"\\\{(\w+_path)\\\}", r"(?P<\1>.+)", re.escape(path))
     return re.compile(re.sub(r"\\\{(\w+)\\\}", r"(?P<\1>[^/]+)", pattern))
 
 
 class Exchange:
-    """One HTTP request. `variables` are its decoded path variables."""
+    """Holds one HTTP request. `variables` are its decoded path variables."""
 
     def __init__(
         self, request: web.BaseRequest, context: HttpContext, pipeline: Pipeline, variables: Mapping[str, str]
@@ -114,20 +116,21 @@ class Exchange:
         self._calls: Counter[str] = Counter()
 
     async def body(self) -> bytes:
-        """Can be read once."""
+        """Reads the request's body, which is possible only once."""
         return await bodies.received(self._request, self.bytes_max)
 
     async def json(self) -> dict[str, Any]:
-        """The body, which must be an object; an empty body or null counts as an empty object."""
+        """Parses the body, which must be a JSON object; an empty body or null counts as an empty object."""
         body = await self.body()
-        return await work_pool.compute(self.namespace, _object, body, size_bytes=len(body))
+        return await work_pool.compute(self.namespace, _parse_object, body, size_bytes=len(body))
 
     async def call(self, rpc: str, request: Message, *, token: str | None = None) -> Any:
-        """The response of a unary RPC, `Service/Method`. Raises its error. `token` replaces the credentials."""
+        """Calls a unary RPC, `Service/Method`, and returns its response or raises its error. `token` replaces the
+        credentials."""
         return await inner_calls.call(self._pipeline, API + rpc, request, self._context_of(rpc, token))
 
     def stream(self, rpc: str, request: Message | AsyncIterator[Message]) -> AsyncGenerator[Any, None]:
-        """The responses of a streaming RPC. Use `contextlib.aclosing`, which ends the call."""
+        """Calls a streaming RPC, and returns its responses. Use `contextlib.aclosing`, which ends the call."""
         return inner_calls.stream(self._pipeline, API + rpc, request, self._context_of(rpc, None))
 
     def _context_of(self, rpc: str, token: str | None) -> HttpContext:
@@ -142,7 +145,7 @@ class Exchange:
         return self._context.another(metadata)
 
 
-def _object(body: bytes) -> dict[str, object]:
+def _parse_object(body: bytes) -> dict[str, object]:
     try:
         tree = bounded_json.loads(body) if body.strip() else None
         bounded_json.dumps(_STRICT, tree).encode()  # no message can hold NaN or a lone surrogate
@@ -168,11 +171,11 @@ class ForeignGateway:
             ]
             if not found:
                 raise NotFound(f"{request.method} {path[:200]} is not supported", reason="RouteUnknown")
-            route, match = next((each for each in found if each[0].verb == request.method), (None, None))
+            route, match = next((pair for pair in found if pair[0].verb == request.method), (None, None))
             if route is None or match is None:
                 error = InvalidArgument(f"{request.method} {path[:200]} is not supported", reason="MethodNotAllowed")
                 response = _response(api.refusal(error, 405, path))
-                response.headers["Allow"] = ", ".join(sorted({each.verb for each, _ in found}))
+                response.headers["Allow"] = ", ".join(sorted({other.verb for other, _ in found}))
                 return response
             variables = {name: unquote(text) for name, text in match.groupdict().items()}
             exchange = Exchange(request, context, self._pipeline, variables)
@@ -210,7 +213,8 @@ class ForeignGateway:
 
 
 def _password_as_token(context: HttpContext) -> HttpContext:
-    """RFC 7617. The user name is ignored: the token says who calls. Authentication refuses a malformed header."""
+    """Returns the context with a Basic password (RFC 7617) as its bearer token. The user name is ignored: the token
+    says who calls. Authentication refuses a malformed header."""
     metadata = dict(context.invocation_metadata())
     scheme, _, encoded = metadata.get(AUTHORIZATION_METADATA, "").partition(" ")
     if scheme.lower() == "basic":
@@ -221,6 +225,7 @@ def _password_as_token(context: HttpContext) -> HttpContext:
 
 
 def _in_namespace(request: Any, namespace: str) -> Any:
+    """Sets every namespace field of a request, its metadata and its options, and returns the request."""
     fields = request.DESCRIPTOR.fields_by_name
     for part in (request, *(getattr(request, name) for name in ("metadata", "options") if name in fields)):
         if "namespace" in part.DESCRIPTOR.fields_by_name:

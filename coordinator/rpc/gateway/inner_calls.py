@@ -15,8 +15,8 @@ from cloudless.request_size import check_request_size
 
 
 async def call(pipeline: Pipeline, path: str, request: Any, context: HttpContext) -> object:
-    """The response of the RPC with this gRPC path. Raises its error. `request` is a message, or an asynchronous
-    iterator if the client streams. `context` serves one call."""
+    """Calls the RPC with this gRPC path, and returns its response or raises its error. `request` is a message, or an
+    asynchronous iterator if the client streams. `context` serves one call."""
     if isinstance(request, AsyncIterator):
         context.requests = request
     else:
@@ -32,7 +32,7 @@ async def call(pipeline: Pipeline, path: str, request: Any, context: HttpContext
 
 
 async def stream(pipeline: Pipeline, path: str, request: object, context: HttpContext) -> AsyncGenerator[object, None]:
-    """The responses of a streaming RPC. Use `contextlib.aclosing`, which ends the call."""
+    """Yields the responses of a streaming RPC. Use `contextlib.aclosing`, which ends the call."""
     responses: asyncio.Queue[Any] = asyncio.Queue(1)
     context.write = responses.put
     running = asyncio.create_task(call(pipeline, path, request, context))

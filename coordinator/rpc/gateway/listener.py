@@ -1,4 +1,4 @@
-"""The HTTP listener. It uses the same credentials and the same pipeline as the gRPC listener.
+"""Runs the HTTP listener, which uses the same credentials and the same pipeline as the gRPC listener.
 
 Unary calls return one JSON object. Streams return one object per line (application/x-ndjson); logs and backups return
 raw bytes. A failed JSON stream ends with the line `{"error": ...}`; a failed byte stream is aborted.
@@ -77,7 +77,7 @@ class Gateway:
         self.address = ""
 
     async def start(self, address: str, certificate: ServerCertificate) -> None:
-        """Raises FailedPrecondition (PortInUse), InvalidArgument (BadSetting)."""
+        """Starts to listen at the address. Raises FailedPrecondition (PortInUse), InvalidArgument (BadSetting)."""
         host, port = addresses.split(address, "listen.http")
         try:
             self._server = await asyncio.get_running_loop().create_server(
@@ -153,7 +153,7 @@ class Gateway:
 
 
 class _Response:
-    """The HTTP response: one object, or a stream whose headers are sent with its first message."""
+    """Writes the HTTP response: one object, or a stream whose headers are sent with its first message."""
 
     def __init__(self, request: web.BaseRequest) -> None:
         self.plain = ""
@@ -183,7 +183,7 @@ class _Response:
             if refusal:
                 return _refused(context.status, refusal)
             if result is not None:
-                headers = warning_headers([*(f"{each.reason}: {each}" for each in context.findings()), *self.warnings])
+                headers = warning_headers([*(f"{note.reason}: {note}" for note in context.findings()), *self.warnings])
                 text = await _json(result) + "\n"
                 return web.Response(text=text, status=self.status, content_type=_JSON, headers=headers)
             with suppress(asyncio.CancelledError):
@@ -230,7 +230,7 @@ def _refused(status: int, fields: Mapping[str, str]) -> web.Response:
 
 
 def _allowed(verb: str, path: str, found: tuple[str, ...]) -> str:
-    """The `Allow` header for a path. Raises NotFound if it has no route."""
+    """Returns the `Allow` header for a path. Raises NotFound if it has no route."""
     if not found:
         raise NotFound(f"there is no {verb} {path[:200]}", reason="RouteUnknown", remedy=f"see GET {OPENAPI}")
     return ", ".join((*found, *(("HEAD",) if "GET" in found else ()), "OPTIONS"))
@@ -253,7 +253,7 @@ def _refuse_cross_origin(request: web.BaseRequest) -> None:
 
 
 def _refuse_compressed(request: web.BaseRequest) -> None:
-    """An anonymous caller's body may not be larger in memory than on the wire."""
+    """Refuses a compressed or YAML body: an anonymous caller's body may not be larger in memory than on the wire."""
     if "Content-Encoding" in request.headers or request.content_type in YAML:
         raise InvalidArgument("a login request must be uncompressed JSON", reason="BadJson")
 

@@ -27,11 +27,11 @@ _FIELD: Final = "workloads"
 def fill_manifests(
     message: Message, body: bytes, parameters: Sequence[tuple[str, str]], warnings: list[str]
 ) -> list[tuple[str, str]]:
-    """Like `fill_workloads`, but also handles the request that takes one workflow."""
+    """Fills a request from manifests as `fill_workloads` does, but also handles the request that takes one workflow."""
     if message.DESCRIPTOR.name != "PutWorkflowRequest":
         return fill_workloads(message, body, parameters, warnings)
     parsed = _parsed(body, parameters)
-    if parsed.manifests or [each.kind.name for each in parsed.others] != ["Workflow"]:
+    if parsed.manifests or [other.kind.name for other in parsed.others] != ["Workflow"]:
         raise InvalidArgument("the body must be one Workflow manifest", reason="BadManifest")
     request: Any = message
     workflow: Any = parsed.others[0]
@@ -67,10 +67,8 @@ def fill_workloads(
     parsed = _parsed(body, parameters)
     inliner = ConfigInliner(parsed.of(ConfigMapManifest))
     specs = [inliner.inlined(manifest.metadata.namespace, manifest.spec) for manifest in parsed.manifests]
-    names = [each for each in parsed.others if _only_names_a_workload(each)]
-    others = [
-        each for each in parsed.others if not (isinstance(each, ConfigMapManifest) or _only_names_a_workload(each))
-    ]
+    names = [other for other in parsed.others if _only_names_a_workload(other)]
+    others = [doc for doc in parsed.others if not (isinstance(doc, ConfigMapManifest) or _only_names_a_workload(doc))]
     if lines := [other.line for other in (*others, *inliner.unused.values(), *inliner.incomplete.values())]:
         problem, remedy = "only workloads are accepted here", "send it to its own route, or use `cloudlessctl apply`"
         raise InvalidArgument(f"body:{min(lines)}: {problem}", reason="BadManifest", remedy=remedy)
@@ -83,12 +81,12 @@ def fill_workloads(
         convert.fill(spec, row.spec)
     if warnings is not None:
         warnings += map(str, parsed.warnings)
-        warnings += [f"body:{each.line}: {each.metadata.name} gets no DNS name from this call" for each in names]
+        warnings += [f"body:{doc.line}: {doc.metadata.name} gets no DNS name from this call" for doc in names]
     return [(name, text) for name, text in parameters if name != "namespace"]
 
 
 def _only_names_a_workload(document: Document) -> bool:
-    """Whether this is the name-only service of a Compose service without ports. Accepted for compatibility."""
+    """Returns whether this is the name-only service of a Compose service without ports, accepted for compatibility."""
     is_compose = COMPOSE_SERVICE in document.metadata.labels
     return is_compose and isinstance(document, ServiceManifest) and not document.spec.ports
 

@@ -1,4 +1,5 @@
-"""The console behind an ingress. It has only the console's routes: the API needs a session there, not a token."""
+"""Serves the console behind an ingress. It has only the console's routes: the API needs a session there, not a
+token."""
 
 from __future__ import annotations
 
@@ -18,7 +19,7 @@ class PublishedHost(CoordinatorHost):
         return name in console_hosts(self._backend.state)
 
     async def serve_webhook(self, request: web.BaseRequest) -> web.Response | None:
-        """None if no ingress publishes a webhook at the request's address."""
+        """Serves a git webhook, or returns None if no ingress publishes one at the request's address."""
         path, host = request.rel_url.raw_path, request.host.lower().partition(":")[0].removesuffix(".")
         if not path.startswith("/git/") or not publishes_webhook(self._backend.state, host, path):
             return None

@@ -1,4 +1,4 @@
-"""The API listener's gRPC server: HTTP/2 over TLS, on the event loop.
+"""Implements the API listener's gRPC server: HTTP/2 over TLS, on the event loop.
 
     http2.c        HTTP/2 through nghttp2, and gRPC message framing
     session        its Python interface: bytes in, records out; responses in, bytes out

@@ -1,4 +1,4 @@
-"""One gRPC call: the handler's context, and the call's lifecycle from the first message to the trailers."""
+"""Implements one gRPC call: the handler's context, and the call's lifecycle from the first message to the trailers."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ _NONE: Final[deque[bytes]] = deque()  # sentinel for unary calls
 
 
 class Link(Protocol):
-    """The connection that a call came on."""
+    """Describes the connection that a call came on."""
 
     loop: asyncio.AbstractEventLoop
     peer: str
@@ -50,11 +50,11 @@ class Link(Protocol):
 
 
 class _Compressed(bytes):
-    """A compressed message of an anonymous peer. It is decompressed only when a handler reads it."""
+    """Marks a compressed message of an anonymous peer. It is decompressed only when a handler reads it."""
 
 
 class Method:
-    """A pipeline handler in the form that calls need. It is a coroutine function for all four kinds of call."""
+    """Holds a pipeline handler in the form that calls need: a coroutine function for all four kinds of call."""
 
     __slots__ = ("deserialize", "request_streaming", "response_streaming", "serialize", "serve")
 
@@ -68,7 +68,7 @@ class Method:
 
 
 class ServerCall(msgspec.Struct, eq=False):
-    """The subset of `grpc.aio.ServicerContext` that our handlers and gRPC's own packages use.
+    """Implements the subset of `grpc.aio.ServicerContext` that our handlers and gRPC's own packages use.
 
     It is a msgspec struct because that is the fastest to construct with this many fields.
     """
@@ -121,7 +121,7 @@ class ServerCall(msgspec.Struct, eq=False):
         return self._head.metadata
 
     def time_remaining(self) -> float | None:
-        """Seconds until the caller's deadline; None if there is no deadline."""
+        """Returns the seconds until the caller's deadline; None if there is no deadline."""
         if self._until_s is None:
             return None
         return max(0.0, self._until_s - self._link.loop.time())
@@ -152,7 +152,8 @@ class ServerCall(msgspec.Struct, eq=False):
         raise grpc.aio.AbortError("the call was aborted")
 
     async def write(self, message: Any) -> None:
-        """Raises asyncio.InvalidStateError if the call has ended."""
+        """Sends a response, and waits while too much is unsent. Raises asyncio.InvalidStateError if the call has
+        ended."""
         data = self._serialized(message)
         waiting = self._link.answer(self._stream, data)
         if waiting < 0:
@@ -161,7 +162,7 @@ class ServerCall(msgspec.Struct, eq=False):
             await self._link.drained(self._stream)
 
     async def read(self) -> Any:
-        """The next message, or grpc.aio.EOF. Raises asyncio.InvalidStateError if the call has ended first."""
+        """Returns the next message, or grpc.aio.EOF. Raises asyncio.InvalidStateError if the call has ended first."""
         while not self._messages:
             if self._ended:
                 return grpc.aio.EOF
@@ -214,7 +215,7 @@ class ServerCall(msgspec.Struct, eq=False):
 
     @property
     def held(self) -> bool:
-        """Whether flow control stops the peer until the handler has read more."""
+        """Returns whether flow control stops the peer until the handler has read more."""
         return self._held
 
     def refuse(self, code: grpc.StatusCode, details: str, trailers: Iterable[tuple[str, str | bytes]] = ()) -> None:
@@ -262,6 +263,7 @@ class ServerCall(msgspec.Struct, eq=False):
             self._end()
 
     def _finish(self, message: bytes | None) -> None:
+        """Sends the last message, if there is one, and the trailers with the call's status."""
         if self._code is _OK and not self._trailers:
             self._link.answer(self._stream, message, metadata.OK)
             return
@@ -274,6 +276,7 @@ class ServerCall(msgspec.Struct, eq=False):
         self._link.answer(self._stream, message, end)
 
     def _end(self) -> None:
+        """Releases the call's timer and task, and removes it from its connection."""
         if self._timer is not None:
             self._timer.cancel()
             self._timer = None

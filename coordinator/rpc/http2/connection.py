@@ -1,4 +1,4 @@
-"""One client connection: moves data between its socket and its calls."""
+"""Moves data between the socket of a client connection and its calls."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ class Handlers(Protocol):
 
 
 class Limits(NamedTuple):
-    """Message size limits in bytes."""
+    """Holds the message size limits in bytes."""
 
     received: int
     sent: int
@@ -55,7 +55,7 @@ class _Details(NamedTuple):
 
 
 class Connection(asyncio.Protocol):
-    """One client connection. `begun` is called once it is ready for requests."""
+    """Serves one client connection. `begun` is called once it is ready for requests."""
 
     def __init__(self, handlers: Handlers, limits: Limits, begun: Callable[[Connection], None]) -> None:
         self._handlers = handlers
@@ -118,7 +118,8 @@ class Connection(asyncio.Protocol):
             self._transport.pause_reading()
 
     def _receive_bounded(self, current: Session, data: bytes) -> list[Record]:
-        """HPACK expands a few bytes into a whole header block, so the decoded size is limited too. Raises Broken."""
+        """Parses an anonymous peer's bytes into records, with a limit on the decoded headers, because HPACK expands a
+        few bytes into a whole header block. Raises Broken."""
         records: list[Record] = []
         for at in range(0, max(len(data), 1), _ANONYMOUS_SLICE_BYTES):
             for record in current.receive(data[at : at + _ANONYMOUS_SLICE_BYTES]):
@@ -216,7 +217,7 @@ class Connection(asyncio.Protocol):
             call.begin_unread()
 
     def answer(self, stream: int, message: bytes | None, trailers: bytes | None = None) -> int:
-        """As `Session.answer`."""
+        """Queues a response as `Session.answer` does, and schedules its sending."""
         if self._session is None:
             return -1
         waiting = self._session.answer(stream, message, trailers)
@@ -228,7 +229,7 @@ class Connection(asyncio.Protocol):
         return waiting
 
     def hold(self, stream: int, held: bool) -> None:
-        """As `Session.hold`."""
+        """Withholds or releases a stream's flow control window, as `Session.hold` does."""
         if self._session is not None:
             self._session.hold(stream, held)
             self._wake()
@@ -279,8 +280,8 @@ class Connection(asyncio.Protocol):
             self._transport.close()
 
     def check(self) -> None:
-        """Called every `CHECK_S`. Pings an idle peer, drops a silent peer, times out incomplete requests, and cleans up
-        calls whose streams were closed during sending."""
+        """Pings an idle peer, drops a silent peer, times out incomplete requests, and cleans up calls whose streams
+        were closed during sending. It is called every `CHECK_S`."""
         if self._session is None:
             return
         self._silent_checks += 1
@@ -293,7 +294,8 @@ class Connection(asyncio.Protocol):
         self.data_received(b"")
 
     def _time_out_requests(self, current: Session) -> None:
-        """A stream that is idle between two messages has no limit."""
+        """Refuses the calls whose current message stalls or takes too long. A stream idle between messages has no
+        limit."""
         partial = self._partial.streams
         for stream, waiting in self.calls.items():
             if waiting.task is None and stream not in partial:  # the call's only request has not started to arrive

@@ -58,6 +58,7 @@ class Listener:
             task.cancel()
 
     def _listen(self) -> None:
+        """Starts, or resumes, accepting connections on the bound socket."""
         self._loop.add_reader(self._bound, self._accept)
 
     def _accept(self) -> None:

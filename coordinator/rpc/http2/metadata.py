@@ -20,7 +20,7 @@ _PLAIN: Final = "".join(chr(code) for code in range(0x20, 0x7F) if chr(code) != 
 
 @dataclass(frozen=True, slots=True)
 class Head:
-    """A request's parsed headers. `refusal`: why it is not a valid gRPC call, or empty."""
+    """Holds a request's parsed headers. `refusal` is why it is not a valid gRPC call, or empty."""
 
     method: str
     metadata: Metadata
@@ -53,7 +53,7 @@ def head(data: bytes) -> Head:
                 encoding = value
         elif name.endswith("-bin"):
             try:
-                metadata += ((name, _decoded(each)) for each in value.split(","))
+                metadata += ((name, _decoded(part)) for part in value.split(","))
             except ValueError:
                 refusal = f"metadata {name[:100]} is not base64"
         elif name not in _OF_THE_PROTOCOL:

@@ -23,8 +23,8 @@ _PREFIX_BYTES: Final = 5  # a message's prefix: the compression flag and the len
 
 @dataclass(slots=True)
 class PartialMessage:
-    """A message that is partly received or still expected. Times are sums of the connection's check intervals, so a
-    coordinator that was suspended times out no client."""
+    """Describes a message that is partly received or still expected. Times are sums of the connection's check
+    intervals, so a coordinator that was suspended times out no client."""
 
     prefix: bytes = b""
     missing_bytes: int = 0  # known once the prefix is complete
@@ -34,7 +34,7 @@ class PartialMessage:
 
 
 class PartialMessages:
-    """`streams` has the incomplete message of each stream. Its owner removes the entries of closed streams."""
+    """Tracks the incomplete message of each stream in `streams`. Its owner removes the entries of closed streams."""
 
     def __init__(self) -> None:
         self.streams: dict[int, PartialMessage] = {}

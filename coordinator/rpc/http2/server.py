@@ -1,4 +1,4 @@
-"""A gRPC server that runs directly on the event loop.
+"""Implements a gRPC server that runs directly on the event loop.
 
 grpcio's server uses threads that hand each call to the loop and take its response back. Here, calls that arrive
 together start in the loop iteration that reads them, and their responses are sent together. A client without a
@@ -32,7 +32,7 @@ _EVERYWHERE: Final[list[_Address]] = [(socket.AF_INET6, ("::", 0, 0, 0))]
 
 
 class Http2Server:
-    """`tls`: None for plaintext. `without_h2`: see `Probation.guard`."""
+    """Serves gRPC over HTTP/2. `tls` is None for plaintext. `Probation.guard` explains `without_h2`."""
 
     def __init__(
         self,
@@ -54,7 +54,7 @@ class Http2Server:
         self._checking: asyncio.Task[None] | None = None
 
     def bind(self, host: str, port: int) -> int:
-        """As `Sockets.bind`."""
+        """Binds a listening socket and returns its port, as `Sockets.bind` does."""
         return self._sockets.bind(host, port)
 
     async def start(self) -> None:
@@ -91,6 +91,7 @@ class Http2Server:
         connection.closed.add_done_callback(lambda _: self._connections.discard(connection))
 
     async def _check(self) -> None:
+        """Checks every connection periodically, and tunes malloc while many clients connect."""
         was_growing = False
         while True:
             before = len(self._connections)
@@ -108,7 +109,7 @@ class Http2Server:
 
 
 class Sockets:
-    """Listening sockets that no `Listener` has taken yet."""
+    """Holds the listening sockets that no `Listener` has taken yet."""
 
     def __init__(self) -> None:
         self._sockets: list[socket.socket] = []

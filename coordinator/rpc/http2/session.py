@@ -1,4 +1,4 @@
-"""The server side of an HTTP/2 connection (http2.c), without sockets or a clock.
+"""Wraps the server side of an HTTP/2 connection (http2.c), without sockets or a clock.
 
 It turns received bytes into request records, and responses into bytes to send.
 """
@@ -30,11 +30,11 @@ Record = tuple[int, int, Any]  # (kind and flags, stream, payload); the payload 
 
 
 class Broken(Exception):
-    """The connection must be closed: the peer violated HTTP/2, or one side has shut down."""
+    """Signals that the connection must be closed: the peer violated HTTP/2, or one side has shut down."""
 
 
 class Session(Protocol):
-    """One connection, from its first byte on. Made by `begin`."""
+    """Describes one connection from its first byte on, as `begin` creates it."""
 
     def receive(self, data: bytes, /) -> list[Record]:
         """Parses received bytes into records, including stream events since the last call. Consecutive requests with
@@ -42,8 +42,8 @@ class Session(Protocol):
         ...
 
     def send(self) -> bytes:
-        """The next bytes to send, at most a few hundred KB; empty if there are none now. Raises Broken once the session
-        has finished."""
+        """Returns the next bytes to send, at most a few hundred KB; empty if there are none now. Raises Broken once the
+        session has finished."""
         ...
 
     def answer(self, stream: int, message: bytes | None, trailers: bytes | None = None, /) -> int:
@@ -53,7 +53,7 @@ class Session(Protocol):
         ...
 
     def waiting(self, stream: int, /) -> int:
-        """The stream's unsent bytes; negative if it has ended."""
+        """Returns the stream's unsent bytes; negative if it has ended."""
         ...
 
     def hold(self, stream: int, held: bool, /) -> None:
@@ -79,7 +79,7 @@ def _library() -> Any:
 
 
 def why_not() -> str:
-    """Why the C extension is unavailable; empty if it is available."""
+    """Returns why the C extension is unavailable; empty if it is available."""
     try:
         _library()
     except OSError as error:

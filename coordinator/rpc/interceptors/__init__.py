@@ -1,1 +1,1 @@
-"""The interceptors that every call passes through before its handler. `server` sets their order."""
+"""Holds the interceptors that every call passes through before its handler. `server` sets their order."""

@@ -1,4 +1,4 @@
-"""The audit interceptor: records denials, and the calls that `Method.audited` selects.
+"""Records denials in the audit log, and the calls that `Method.audited` selects.
 
 Each log entry that a call proposes carries its record (`carried`), so the record is committed with the write. Other
 records go to the `Recorder`.
@@ -47,7 +47,7 @@ _UNKNOWN: Final = _Method("Unknown", Audit.DENIALS, None)
 
 
 class Auditing:
-    """Runs before authentication, to see every denial. `authorized` runs after authorization."""
+    """Audits calls. It runs before authentication, to see every denial; `authorized` runs after authorization."""
 
     def __init__(self, servicers: Iterable[Servicer], recorder: Recorder, store: Store[State]) -> None:
         self._recorder = recorder
@@ -67,6 +67,7 @@ class Auditing:
         declared = self._methods.get(method.name, _UNKNOWN)
 
         async def denials(call: Call, request: object) -> object:
+            """Runs the call, and records it only if it is denied."""
             try:
                 return await proceed(call, request)
             except CloudlessError as error:
@@ -75,6 +76,7 @@ class Auditing:
                 raise
 
         async def calls(call: Call, request: object) -> object:
+            """Runs the call, and records its outcome unless a log entry carries the record."""
             call.audit = audited = _CallAudit(self, declared)
             try:
                 response = await proceed(call, request)
@@ -91,6 +93,8 @@ class Auditing:
         return denials if declared.audit is Audit.DENIALS else calls
 
     def authorized(self, method: Signature, proceed: Proceed) -> Proceed:
+        """Returns the interceptor after authorization, which records the start of a stream and withholds secrets while
+        the audit log is stalled."""
         declared = self._methods.get(method.name, _UNKNOWN)
 
         def unary(call: Call, request: Message) -> Awaitable[object]:
@@ -132,6 +136,7 @@ class Auditing:
         self._unsuccessful(call, audited.method, subject, error)
 
     def carry(self, call: Call, command: Any, request_id: str, actor: str) -> AuditRecord:
+        """Returns the audit record for a log entry that the call proposes, and notes the entry in the call."""
         audited: _CallAudit = call.audit
         method = audited.method
         subject = _subject(call, method, None, command)
@@ -163,6 +168,7 @@ class Auditing:
         self._recorder.add_failure(record, authenticated=record.actor != ANONYMOUS.actor)
 
     def _now(self, record: AuditRecord, outcome: str, reason: str = "") -> AuditRecord:
+        """Returns the record with the current time and the outcome."""
         return replace(record, time_ms=self._store.now_ms(), outcome=outcome, reason=reason)
 
     def _record(self, call: Call, method: _Method, subject: Subject, entry_actor: str = "") -> AuditRecord:
@@ -189,7 +195,8 @@ class Auditing:
 
 
 class _CallAudit:
-    """`Call.audit`. `entries`: the request id of the last entry that the call proposed, by resource."""
+    """Holds the state in `Call.audit`. `entries` has the request id of the last entry that the call proposed, by
+    resource."""
 
     __slots__ = ("auditing", "entries", "method", "repeated")
 
@@ -201,8 +208,8 @@ class _CallAudit:
 
 
 def carried(command: object, request_id: str, actor: str) -> AuditRecord | None:
-    """The record for the entry of a command that the current call proposes; None outside an audited call. A stream is
-    already recorded."""
+    """Returns the record for the entry of a command that the current call proposes; None outside an audited call. A
+    stream is already recorded."""
     call = current_or_none()
     if call is None or call.audit is None or call.streaming or type(command) in _NOT_WRITES:
         return None
@@ -211,14 +218,15 @@ def carried(command: object, request_id: str, actor: str) -> AuditRecord | None:
 
 
 def record_refusal(command: PutWorkload, error: CloudlessError) -> None:
-    """For the handler of a bulk write, which reports a refused command in its response instead of raising."""
+    """Records a refused command of a bulk write, whose handler reports it in its response instead of raising."""
     call = current_or_none()
     if call is not None and call.audit is not None:
         call.audit.auditing.failed(call, _subject(call, call.audit.method, None, command), error)
 
 
 def _subject(call: Call, method: _Method, received: object, command: object = None) -> Subject:
-    """`received` is the request as it entered the pipeline."""
+    """Returns the resource that a call or its command is about. `received` is the request as it entered the
+    pipeline."""
     subjects = method.subjects
     if subjects is None:
         return _NO_SUBJECT
@@ -238,13 +246,14 @@ def _outcome(error: BaseException) -> str:
 
 
 def _certified(call: Call) -> str:
-    """The actor of an unauthenticated call. TLS may still have verified its certificate, such as a revoked one."""
+    """Returns the actor of an unauthenticated call. TLS may still have verified its certificate, such as a revoked
+    one."""
     pems = call.context.auth_context().get("x509_pem_cert")
-    return _holder(pems[0]) if pems else ANONYMOUS.actor
+    return _certificate_actor(pems[0]) if pems else ANONYMOUS.actor
 
 
 @lru_cache(maxsize=256)
-def _holder(pem: bytes) -> str:
+def _certificate_actor(pem: bytes) -> str:
     try:
         who = read_certificate(pem).spiffe_id
     except CloudlessError:

@@ -79,7 +79,7 @@ class Subjects:
         self._has_namespace = "namespace" in fields
 
     def of(self, request: Any) -> Subject:
-        """`request` is None if it was not read."""
+        """Returns the namespace, resources and details that a request names. `request` is None if it was not read."""
         if request is None:
             return Subject("", (self.kind,), "")
         message = request.start if self._in_start else request
@@ -103,10 +103,12 @@ class Subjects:
 
 
 def _checked(name: str) -> str:
+    """Returns the name, or INVALID if it does not look like a name."""
     return name if _is_name(name) else INVALID
 
 
 def _named(kind: str, name: str) -> str:
+    """Returns KIND/NAME, with INVALID in place of a text that does not look like a name."""
     return f"{kind}/{name if _is_name(name) or (kind == 'coordinator' and _is_coordinator_id(name)) else INVALID}"
 
 

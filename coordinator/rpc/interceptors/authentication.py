@@ -1,4 +1,4 @@
-"""Authentication: checks the bearer token or the verified client certificate against the replicated state."""
+"""Authenticates a call: checks the bearer token or the verified client certificate against the replicated state."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ _ROUNDING_MS = 2000
 
 
 class _CachedCertificate:
-    """A parsed certificate. `principal`: its user, valid while the state's `users` are unchanged."""
+    """Holds a parsed certificate. `principal` is its user, valid while the state's `users` are unchanged."""
 
     __slots__ = ("certificate", "principal", "root_sha256", "sighting", "users")
 
@@ -135,7 +135,7 @@ class Authentication:
         return principal
 
     def root_of(self, context: Any) -> str:
-        """The root of a call's certificate; "" if it has none."""
+        """Returns the root of a call's certificate; "" if it has none."""
         pems = context.auth_context().get("x509_pem_cert")
         return (self._known.get(pems[0]) or self._read(pems[0])).root_sha256 if pems else ""
 
@@ -144,11 +144,11 @@ class Authentication:
         self._known.clear()
 
     def bearer_now(self, context: object) -> Principal:
-        """The caller of an open stream that was authenticated by a token. Raises Unauthenticated."""
+        """Verifies the token of an open stream again, and returns its caller. Raises Unauthenticated."""
         return bearer.verify(bearer.presented(context) or "", self._verifiers)
 
     def principal(self, certificate: CertificateInfo, root_sha256: str = "") -> Principal:
-        """The caller that a verified certificate currently identifies."""
+        """Returns the caller that a verified certificate currently identifies."""
         try:
             return self._principal(certificate, root_sha256)
         except CloudlessError as error:
@@ -156,8 +156,8 @@ class Authentication:
             raise
 
     def current_until_ms(self, principal: Principal) -> int:
-        """The time until which a stream that `principal` opened may stay open. A node's renewal since then extends it.
-        Raises Unauthenticated if the stream must end now."""
+        """Returns the time until which a stream that `principal` opened may stay open. A node's renewal since then
+        extends it. Raises Unauthenticated if the stream must end now."""
         state = self._state()
         if principal.root_sha256:
             self._check_root(principal.root_sha256)
@@ -172,12 +172,13 @@ class Authentication:
         return principal.certificate_expires_at_ms
 
     def refreshed(self, principal: Principal) -> Principal:
-        """The principal with its current bindings. Raises Unauthenticated for a revoked user."""
+        """Returns the principal with its current bindings. Raises Unauthenticated for a revoked user."""
         if principal.kind != USER:
             return principal
         return dataclasses.replace(principal, bindings=self._user_bindings(self._state(), principal.name))
 
     def _read(self, pem: bytes) -> _CachedCertificate:
+        """Parses a certificate and adds it to the cache."""
         certificate = read_certificate(pem)
         known = self._known[pem] = _CachedCertificate(
             certificate, self._authority.root_of(pem) if self._authority else ""
@@ -253,7 +254,7 @@ class Authentication:
 
 
 def expired(kind: str) -> Unauthenticated:
-    """The refusal of a certificate that has expired since the handshake."""
+    """Returns the refusal of a certificate that has expired since the handshake."""
     remedy = "reconnect with the renewed certificate" if kind != USER else NEW_FOR_A_PERSON
     return Unauthenticated("the client certificate has expired", reason="CertificateExpired", remedy=remedy)
 
@@ -273,7 +274,8 @@ def _removed(name: str) -> Unauthenticated:
 
 
 def is_superseded(principal: Principal, node: Node) -> bool:
-    """Whether the certificate belongs to an earlier device, after a new device was enrolled under the node's name."""
+    """Returns whether the certificate belongs to an earlier device, after a new one was enrolled under the node's
+    name."""
     # The earlier device's certificate may not have expired yet. A key rotated by renewal differs too, but its
     # certificate is newer than the enrollment.
     earlier = principal.issued_at_ms + _ROUNDING_MS < node.enrolled_at_ms
@@ -281,7 +283,7 @@ def is_superseded(principal: Principal, node: Node) -> bool:
 
 
 def _node(state: State, principal: Principal) -> Node:
-    """The principal's node. Raises Unauthenticated (NodeRemoved, CertificateSuperseded)."""
+    """Returns the principal's node. Raises Unauthenticated (NodeRemoved, CertificateSuperseded)."""
     node = state.nodes.get(principal.name)
     if node is None:
         raise _removed(principal.name)

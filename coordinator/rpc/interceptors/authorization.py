@@ -1,4 +1,4 @@
-"""Authorization: checks a method's access rule before its handler runs, and again while a stream stays open."""
+"""Authorizes a call: checks a method's access rule before its handler runs, and again while a stream stays open."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ _REMEDIES = {
 
 
 class _Stream:
-    """An open stream that is rechecked. `refusal` is set to the error that ends it."""
+    """Holds an open stream that is rechecked. `refusal` is set to the error that ends it."""
 
     def __init__(self, call: Call, rule: Rule, subject: object) -> None:
         self.call = call
@@ -53,8 +53,8 @@ class _Stream:
 
 
 class Authorization:
-    """Raises PermissionDenied (NotForThisCaller, CertificateRequired, RoleRequired), or ResourceExhausted
-    (TooManyStreams) if the caller has too many streams.
+    """Checks access rules. Raises PermissionDenied (NotForThisCaller, CertificateRequired, RoleRequired), or
+    ResourceExhausted (TooManyStreams) if the caller has too many streams.
 
     A stream outlives its authorization check, so `watch_streams` ends streams whose caller lost access.
     """
@@ -98,7 +98,7 @@ class Authorization:
         return authorize
 
     async def _authorize_slowly(self, call: Call, rule: Rule, request: object, proceed: Proceed) -> object:
-        """The slow path, for a stream or a request that has not been read yet."""
+        """Authorizes and runs a stream, or a request that has not been read yet."""
         caller = call.caller
         if isinstance(request, Unread):
             if rule.role is not None:
@@ -114,9 +114,9 @@ class Authorization:
         return await self._guarded(_Stream(call, rule, subject), request, proceed)
 
     async def watch_streams(self, *, interval_s: float = 1.0) -> None:
-        """Runs until cancelled. Checks open streams whenever users, nodes or coordinators change or a certificate
-        expires. A revoked or removed caller, or an expired and unrenewed certificate, ends a stream with
-        Unauthenticated. A lost role ends it with PermissionDenied. Streams with a token are checked in every round."""
+        """Checks open streams until cancelled, whenever users, nodes or coordinators change or a certificate expires. A
+        revoked or removed caller, or an expired and unrenewed certificate, ends a stream with Unauthenticated. A lost
+        role ends it with PermissionDenied. Streams with a token are checked in every round."""
         seen: tuple[Any, ...] = ()
         while True:
             await asyncio.sleep(interval_s)
@@ -130,7 +130,7 @@ class Authorization:
             self.check_streams()
 
     def check_streams(self) -> None:
-        """One round of `watch_streams`."""
+        """Checks all open streams once, and ends those whose caller has lost access."""
         self._earliest_expiry_ms = _NEVER_MS
         self._check_streams(tuple(self._streams))
 
@@ -156,6 +156,7 @@ class Authorization:
         stream.task.cancel()
 
     async def _guarded(self, stream: _Stream, request: object, proceed: Proceed) -> object:
+        """Runs a stream within the caller's limit of open streams, and registers it for rechecks."""
         if self._shutdown_error is not None:
             raise self._shutdown_error
         who = stream.call.caller.actor
@@ -235,7 +236,7 @@ def _who(caller: Principal) -> str:
 
 
 async def _first(stream: Any) -> Any:
-    """The first message of a client's stream, left in place for the handler."""
+    """Returns the first message of a client's stream, and leaves it in place for the handler."""
     try:
         async with asyncio.timeout(_FIRST_MESSAGE_S):
             first = await stream.peek()

@@ -1,4 +1,4 @@
-"""Linearizable reads: a read sees every write that was acknowledged before it, on any coordinator.
+"""Makes reads linearizable: a read sees every write that was acknowledged before it, on any coordinator.
 
 A `READ` method first waits until this coordinator has caught up with the leader (`Store.read_barrier`). The metadata
 `cloudless-consistency: stale` skips the barrier, so any coordinator answers from its own state, even without a leader.
@@ -57,9 +57,10 @@ class ReplicatedStore(Protocol):
 
 
 class Consistency:
-    """Runs before authentication, so that access is checked against the state that the read will see. Callers that no
-    newer state could admit are refused first, so that they cause the leader no work. `identify` returns the caller for
-    a context, or raises Unauthenticated. Raises Unavailable (NoLeader), InvalidArgument (BadConsistency)."""
+    """Applies the read barrier. It runs before authentication, so that access is checked against the state that the
+    read will see. Callers that no newer state could admit are refused first, so that they cause the leader no work.
+    `identify` returns the caller for a context, or raises Unauthenticated. Raises Unavailable (NoLeader),
+    InvalidArgument (BadConsistency)."""
 
     def __init__(
         self, methods: Mapping[str, Method], store: ReplicatedStore, identify: Callable[[object], Principal]
@@ -106,8 +107,8 @@ class Consistency:
         return await proceed(call, request)
 
     def _may_be_admitted(self, call: Call) -> bool:
-        """Whether a newer state could admit the caller. A revocation is permanent and a node never becomes a user, but
-        an unknown caller may have just been added."""
+        """Returns whether a newer state could admit the caller. A revocation is permanent and a node never becomes a
+        user, but an unknown caller may have just been added."""
         try:
             kind = self._identify(call.context).kind
             return kind not in (NODE, COORDINATOR) or kind in self._methods[call.method].access.kinds

@@ -1,4 +1,4 @@
-"""Deadlines of unary calls: applies the default if the client sets none, and caps longer deadlines."""
+"""Sets the deadlines of unary calls: applies the default if the client sets none, and caps longer deadlines."""
 
 from __future__ import annotations
 
@@ -13,8 +13,9 @@ from cloudless.errors import DeadlineExceeded
 
 
 class Deadlines:
-    """A caller's own shorter deadline is enforced by gRPC, which cancels the handler. Streams have no limit: they end
-    when the peer disconnects, at the caller's own deadline, or when the caller loses access."""
+    """Limits the duration of unary calls. A caller's own shorter deadline is enforced by gRPC, which cancels the
+    handler. Streams have no limit: they end when the peer disconnects, at the caller's own deadline, or when the caller
+    loses access."""
 
     def __init__(self, *, default_ms: int = 30_000, max_ms: int = 120_000) -> None:
         self._default = _Limit(default_ms / 1000)

@@ -27,8 +27,9 @@ log = structlog.get_logger(__name__)
 
 
 class FailureLimit:
-    """A token bucket for each source. As an interceptor, it counts the calls that end with Unauthenticated, except
-    calls with only a certificate. TLS has verified the certificate, and agents need the refusal's real reason."""
+    """Keeps a token bucket for each source. As an interceptor, it counts the calls that end with Unauthenticated,
+    except calls with only a certificate. TLS has verified the certificate, and agents need the refusal's real
+    reason."""
 
     def __init__(self, clock: Clock) -> None:
         self._clock = clock

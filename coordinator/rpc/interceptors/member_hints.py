@@ -50,6 +50,8 @@ class MemberHints:
         return add_hints
 
     def _trust(self, authority: CertificateAuthority, context: object) -> str:
+        """Returns the value of TRUST_TRAILER: the bundle's digest, and " renew" if the caller's root is not the signing
+        one."""
         if self._bundle[0] is not authority.trust_bundle_pem:
             self._bundle = authority.trust_bundle_pem, bundle_digest(authority.trust_bundle_pem)
         current = self._root_of(context) in ("", authority.root_sha256)

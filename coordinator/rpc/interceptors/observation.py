@@ -1,4 +1,4 @@
-"""The outermost interceptor: sets each call's request id, log context and span, and records metrics and failures."""
+"""Sets each call's request id, log context and span, and records metrics and failures, as the outermost interceptor."""
 
 from __future__ import annotations
 

@@ -24,8 +24,8 @@ def no_keys(before: State, after: State, changes: Iterable[Change]) -> Iterable[
 
 @dataclass(frozen=True, slots=True)
 class Collection(Generic[T]):
-    """How one kind is found, ordered and filtered. `touched` names the keys whose API representation a change may have
-    altered."""
+    """Describes how one kind is found, ordered and filtered. `touched` names the keys whose API representation a change
+    may have altered."""
 
     name: str
     table: Callable[[State], Mapping[Any, T]]
@@ -41,7 +41,7 @@ class Collection(Generic[T]):
 
     @staticmethod
     def of(table: Table[T], *, derived: Derived = no_keys) -> Collection[T]:
-        """The collection of a registered kind."""
+        """Returns the collection of a registered kind."""
         return Collection(
             name=table.kind,
             table=lambda state: state.table(table.record),
@@ -55,15 +55,18 @@ class Collection(Generic[T]):
 
 
 def _nothing(_state: State, _item: object) -> Mapping[str, str]:
+    """Returns no labels."""
     return {}
 
 
 def _own_key(kind: str) -> Callable[[Change], Iterable[Key]]:
+    """Returns a `touched` function that yields the key of a change of this kind."""
     return lambda change: (change.key,) if change.kind == kind else ()
 
 
 def _workload_touched(change: Change) -> Iterable[Key]:
-    """A workload's status counts its replicas, so a replica's change touches the workload too."""
+    """Returns the key of the workload that a change touches. Its status counts its replicas, so their changes do
+    too."""
     if change.kind == "workload":
         return ((change.namespace, change.key),)
     return ((change.namespace, change.workload),) if change.kind == "replica" else ()
@@ -75,8 +78,8 @@ def _workload_labels(state: State, replica: Replica) -> Mapping[str, str]:
 
 
 def _with_ordinal(state: State, namespace: str, text: str) -> list[Replica] | None:
-    """`db-1` means the replica with that number, and never `db-10`. A placed replica precedes its successor. Of an
-    index's attempts, the one that succeeded comes first, and then the newest."""
+    """Returns the replicas that a name such as `db-1` means (never `db-10`), or None if it is no such name. A placed
+    replica precedes its successor. Of an index's attempts, the one that succeeded comes first, and then the newest."""
     workload, _, number = text.rpartition("-")
     record = state.workloads.get((namespace, workload))
     if record is None or not has_ordinals(record.spec) or not number.isdecimal():

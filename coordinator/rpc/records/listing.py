@@ -1,4 +1,4 @@
-"""List RPCs for any `Collection`: label selectors, namespaces, pagination and id prefixes."""
+"""Implements list RPCs for any `Collection`: label selectors, namespaces, pagination and id prefixes."""
 
 from __future__ import annotations
 
@@ -38,8 +38,8 @@ _NAMED_MAX: Final = 3  # maximum ids listed in one error
 
 @dataclass(frozen=True, slots=True)
 class Query(Generic[T]):
-    """The filters of a list or watch. `visible`: whether the caller asked for a namespace and may see it; always true
-    for cluster-wide resources. `where`: the kind's own filter. `digest` binds page tokens to these filters."""
+    """Holds the filters of a list or watch. `visible`: whether the caller asked for a namespace and may see it; always
+    true for cluster-wide resources. `where`: the kind's own filter. `digest` binds page tokens to these filters."""
 
     selector: Selector
     visible: Callable[[str], bool]
@@ -57,8 +57,8 @@ class Query(Generic[T]):
 
 @dataclass(frozen=True, slots=True)
 class Page:
-    """`items` are messages. Every page has the first page's `revision`, so a watch from that revision misses no change
-    made while the pages were read."""
+    """Holds one page, whose `items` are messages. Every page has the first page's `revision`, so a watch from that
+    revision misses no change made while the pages were read."""
 
     items: tuple[Any, ...]
     next_page_token: str
@@ -66,7 +66,7 @@ class Page:
 
 
 class Paging(Protocol):
-    """`ListOptions`, or a list request with these fields of its own."""
+    """Describes `ListOptions`, or a list request with these fields of its own."""
 
     page_size: int
     page_token: str
@@ -106,19 +106,19 @@ def query(
 def inline_query(
     call: Call, request: policy_pb2.ListPoliciesRequest | secret_pb2.ListSecretsRequest, role: Role
 ) -> Query[Any]:
-    """As `query`, for a request that has the fields of `ListOptions` itself. Its digest matches the page tokens of
+    """Builds the query for a request that has the fields of `ListOptions` itself. Its digest matches the page tokens of
     older coordinators."""
     digest = f"{request.all_namespaces or namespace_or_default(request.namespace)}/{request.label_selector}"[:200]
     return replace(query(call, request, role=role), digest=digest)
 
 
 def cluster_wide(where: Callable[[Any], bool] = everything) -> Query[Any]:
-    """The query for a cluster-wide kind that has no labels."""
+    """Returns the query for a cluster-wide kind that has no labels."""
     return Query(selectors.EVERYTHING, lambda namespace: True, where, "")
 
 
 def page_size(paging: Paging) -> int:
-    """The requested size, or the default. Raises InvalidArgument (BadPageSize)."""
+    """Returns the requested page size, or the default. Raises InvalidArgument (BadPageSize)."""
     if not 0 <= paging.page_size <= PAGE_SIZE_MAX:
         raise InvalidArgument(f"page_size must be 0 to {PAGE_SIZE_MAX}", reason="BadPageSize")
     return paging.page_size or PAGE_SIZE_DEFAULT
@@ -127,7 +127,7 @@ def page_size(paging: Paging) -> int:
 def page(
     collection: Collection[T], snapshot: Snapshot[State], query: Query[T], paging: Paging, render: Callable[[T], Any]
 ) -> Page:
-    """One page of rendered items, ordered by key. It has fewer than requested if the items are large.
+    """Returns one page of rendered items, ordered by key. It has fewer than requested if the items are large.
 
     A later page is read from the present state, after the last key of the page before. Items created or removed
     meanwhile may or may not appear; all others appear exactly once.
@@ -161,7 +161,7 @@ def _matching(collection: Collection[T], state: State, query: Query[T], last: Ke
 
 
 def _candidates(collection: Collection[T], state: State, query: Query[T]) -> Iterable[T]:
-    """A list of one app or project reads only its members."""
+    """Returns the items that may match: only its members for a list of one app or project, and otherwise all."""
     records, kind = collection.table(state), INDEXED.get(collection.name, "")
     for term in query.selector.requirements if kind and query.namespace else ():
         if term.key in (APP, COMPOSE_PROJECT) and term.operator == "in" and len(term.values) == 1:
@@ -171,13 +171,13 @@ def _candidates(collection: Collection[T], state: State, query: Query[T]) -> Ite
 
 
 def encode_token(collection: Collection[Any], digest: str, revision: int, last: Key) -> str:
-    """An opaque token: where the next page starts, for this kind and query."""
+    """Returns an opaque token for where the next page starts, for this kind and query."""
     fields = [collection.name, digest, revision, list(last) if isinstance(last, tuple) else last]
     return base64.urlsafe_b64encode(json.dumps(fields, separators=(",", ":")).encode()).decode().rstrip("=")
 
 
 def decode_token(token: str, collection: Collection[Any], digest: str) -> tuple[int, Key]:
-    """(revision of the first page, last key of the previous page). Raises InvalidArgument (BadPageToken)."""
+    """Returns the first page's revision and the previous page's last key. Raises InvalidArgument (BadPageToken)."""
     bad = InvalidArgument(
         "the page token was not issued for this list",
         reason="BadPageToken",
@@ -200,8 +200,8 @@ def decode_token(token: str, collection: Collection[Any], digest: str) -> tuple[
 
 
 def exact(collection: Collection[T], state: State, text: str, *, namespace: str = "") -> T:
-    """The item whose id is exactly `text`. Use it for changes: a prefix may match another item once the intended item
-    is deleted. Raises NotFound, whose remedy lists the ids with that prefix."""
+    """Returns the item whose id is exactly `text`. Use it for changes: a prefix may match another item once the
+    intended item is deleted. Raises NotFound, whose remedy lists the ids with that prefix."""
     found = collection.table(state).get(text)
     if found is not None and collection.namespace(found) == namespace:
         return found
@@ -214,8 +214,8 @@ def exact(collection: Collection[T], state: State, text: str, *, namespace: str 
 
 
 def by_prefix(collection: Collection[T], state: State, text: str, *, namespace: str = "") -> T:
-    """The item whose id is `text` or the only item with that id prefix. Use it only for reads. Raises NotFound, and
-    InvalidArgument (AmbiguousPrefix)."""
+    """Returns the item whose id is `text`, or the only item with that id prefix. Use it only for reads. Raises
+    NotFound, and InvalidArgument (AmbiguousPrefix)."""
     whole = collection.table(state).get(text)
     if whole is not None and collection.namespace(whole) == namespace:
         return whole
@@ -240,7 +240,7 @@ def _with_prefix(collection: Collection[T], state: State, text: str, namespace: 
 
 
 def not_found(noun: str, name: str, namespace: str, *, reason: str = "", remedy: str = "") -> NotFound:
-    """`reason` follows from the noun by default."""
+    """Returns the NotFound error for a resource. `reason` follows from the noun by default."""
     where = f" in namespace {namespace}" if namespace else ""
     return NotFound(
         f"{noun} {name!r} was not found{where}", reason=reason or f"{noun.capitalize()}NotFound", remedy=remedy
@@ -248,8 +248,8 @@ def not_found(noun: str, name: str, namespace: str, *, reason: str = "", remedy:
 
 
 def checked_key(noun: str, request: Named) -> tuple[str, str]:
-    """The request's namespace and name. Raises NotFound unless both are DNS labels, so that arbitrarily long text
-    reaches neither the log nor the deduplication cache."""
+    """Returns the request's namespace and name. Raises NotFound unless both are DNS labels, so that arbitrarily long
+    text reaches neither the log nor the deduplication cache."""
     namespace, name = namespace_or_default(request.namespace), required(request.name, "name")
     if not is_dns_label(namespace) or not is_dns_label(name):
         raise not_found(noun, name[:NAME_LENGTH_MAX], namespace[:NAME_LENGTH_MAX])

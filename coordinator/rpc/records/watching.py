@@ -1,4 +1,4 @@
-"""Watch RPCs for any `Collection`: streams the current records, then each change."""
+"""Implements watch RPCs for any `Collection`: streams the current records, then each change."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ T = TypeVar("T")
 
 @dataclass(frozen=True, slots=True)
 class Present(Generic[T]):
-    """The item as it is in `state`."""
+    """Reports an item as it is in `state`."""
 
     item: T
     state: State
@@ -31,13 +31,13 @@ class Present(Generic[T]):
 
 @dataclass(frozen=True, slots=True)
 class Gone:
-    """The item was deleted, or no longer matches the query."""
+    """Reports that an item was deleted, or no longer matches the query."""
 
     key: Key
     revision: int
 
     def fields(self) -> dict[str, Any]:
-        """The fields of the watch response."""
+        """Returns the fields of the watch response."""
         if isinstance(self.key, str):
             return {"revision": self.revision, "deleted_id": self.key}
         return {"revision": self.revision, "deleted_namespace": self.key[0], "deleted_name": self.key[1]}
@@ -45,7 +45,7 @@ class Gone:
 
 @dataclass(frozen=True, slots=True)
 class Synced:
-    """All items that existed at `revision` have been sent."""
+    """Reports that all items that existed at `revision` have been sent."""
 
     revision: int
 
@@ -114,7 +114,7 @@ def _namespace_of(key: Key) -> str:
 
 
 def _was_shown(collection: Collection[T], query: Query[T], before: State | None, key: Key, namespace: str) -> bool:
-    """Whether the watcher may know the item. If `before` is None, decides by the item's namespace."""
+    """Returns whether the watcher may know the item. If `before` is None, decides by the item's namespace."""
     if before is None:
         return query.visible(namespace)
     table: Any = collection.table(before)

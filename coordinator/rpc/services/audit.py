@@ -1,4 +1,4 @@
-"""AuditService: lists and exports the audit log."""
+"""Implements AuditService, which lists and exports the audit log."""
 
 from __future__ import annotations
 
@@ -60,7 +60,8 @@ class AuditService(BaseHandlers):
     async def ExportAuditLog(
         self, request: pb.ExportAuditLogRequest, context: object
     ) -> AsyncIterator[pb.ExportAuditLogResponse]:
-        """Raises Unavailable (AuditLogPruned) if records are pruned before they are exported."""
+        """Streams the audit log's checkpoints and records. Raises Unavailable (AuditLogPruned) if records are pruned
+        first."""
         backend, store = self._backend, self._backend.store
         signed = True
         await backend.audit_recorder.commit(counts=True)
@@ -102,7 +103,8 @@ class AuditService(BaseHandlers):
 
 
 async def page(backend: Backend, wanted: queries.Filter, request: listing.Paging) -> dict[str, Any]:
-    """The fields of a list response. Raises InvalidArgument (BadPageSize, BadPageToken)."""
+    """Returns the fields of a list response for one page of records. Raises InvalidArgument (BadPageSize,
+    BadPageToken)."""
     size, token = listing.page_size(request), request.page_token
     if token and not (token.isascii() and token.isdigit() and len(token) <= _TOKEN_LENGTH_MAX):
         raise InvalidArgument(

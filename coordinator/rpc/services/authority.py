@@ -1,4 +1,4 @@
-"""AuthorityService: rotates the CA, and serves the members that follow a rotation or return after an absence."""
+"""Implements AuthorityService: rotates the CA, and serves members that follow a rotation or return after an absence."""
 
 from __future__ import annotations
 
@@ -88,7 +88,9 @@ class Authorities(BaseHandlers):
             )
         caller = current().caller  # the caller's new certificate may not be recorded yet
         moved = caller.public_key_sha256 if caller.root_sha256 == authority.signing else None
-        blocking = (each.member for each in dependents(state) if each.blocking and each.public_key_sha256 != moved)
+        blocking = (
+            holder.member for holder in dependents(state) if holder.blocking and holder.public_key_sha256 != moved
+        )
         names = list(dict.fromkeys(blocking))
         if names and not force:
             raise FailedPrecondition(
@@ -157,7 +159,7 @@ class Authorities(BaseHandlers):
             phase=authority.phase,
             changed_at_ms=authority.changed_at_ms,
             roots=roots,
-            dependents=[pb.RootDependent(**dataclasses.asdict(each)) for each in dependents(self._backend.state)],
+            dependents=[pb.RootDependent(**dataclasses.asdict(holder)) for holder in dependents(self._backend.state)],
         )
 
 

@@ -1,4 +1,4 @@
-"""BackupStatusService: serves `cloudless.backups.protection`, from the same facts as the problems."""
+"""Implements BackupStatusService, which serves `cloudless.backups.protection` from the same facts as the problems."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from cloudless.core.model import Role
 from cloudless.problems.model import SOURCES
 
 _FIELDS: Final = ("nodes", "volumes", "snapshots", "buckets", "storage", "unmanaged", "offsite")
-_SOURCES: Final = [each for each in SOURCES if each.field in _FIELDS]
+_SOURCES: Final = [source for source in SOURCES if source.field in _FIELDS]
 
 
 class BackupStatus(FactReader):
@@ -34,7 +34,7 @@ class BackupStatus(FactReader):
 
 
 def servicer(servicers: Callable[[], Sequence[Servicer]]) -> Servicer:
-    """`servicers` returns all servicers, including this one."""
+    """Declares the BackupStatusService. `servicers` returns all servicers, including this one."""
     return Servicer(
         pb.DESCRIPTOR.services_by_name["BackupStatusService"],
         lambda backend: BackupStatus(backend, servicers()),

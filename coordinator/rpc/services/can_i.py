@@ -1,4 +1,4 @@
-"""AccessService: evaluates a method's access rule for the caller, without making the call."""
+"""Implements AccessService, which evaluates a method's access rule for the caller without making the call."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ class Access:
             refuse_violations(validate_name(namespace, "namespace"))
         method = self._by_name.get(name.lower())
         if method is None:
-            similar = [self._by_name[each].name for each in difflib.get_close_matches(name.lower(), self._by_name)]
+            similar = [self._by_name[key].name for key in difflib.get_close_matches(name.lower(), self._by_name)]
             raise InvalidArgument(
                 f"the API has no method {name!r}",
                 reason="MethodUnknown",
@@ -50,7 +50,7 @@ def _why_not(caller: Principal, rule: Rule, namespace: str) -> str:
 
 
 def servicer(methods: Callable[[], Mapping[str, Method]]) -> Servicer:
-    """`methods` returns the method table, of which this service is itself a part."""
+    """Declares the AccessService. `methods` returns the method table, of which this service is itself a part."""
     return Servicer(
         pb.DESCRIPTOR.services_by_name["AccessService"],
         lambda backend: Access(methods()),

@@ -1,4 +1,4 @@
-"""Helpers for handlers that use a channel to a node: reading its frames, and relaying bytes in both directions."""
+"""Helps handlers that use a channel to a node: reads its frames, and relays bytes in both directions."""
 
 from __future__ import annotations
 
@@ -21,7 +21,8 @@ async def start_message(stream: Any, method: str) -> Any:
 
 
 async def received(channel: Channel) -> session_pb2.ChannelRequest:
-    """The next frame of an open channel. Raises Unavailable (ChannelBroken) if it ended without its last frame."""
+    """Returns the next frame of an open channel. Raises Unavailable (ChannelBroken) if it ended without its last
+    frame."""
     frame = await channel.receive()
     if frame is None:
         raise Unavailable(f"node {channel.node_id} ended the channel too early", reason="ChannelBroken")
@@ -35,7 +36,7 @@ def raise_failure(end: session_pb2.ChannelEnd) -> None:
 
 
 async def frames(channel: Channel) -> AsyncIterator[session_pb2.ChannelRequest]:
-    """The frames before the channel's end. Raises the node's error, if it reports one."""
+    """Yields the frames before the channel's end. Raises the node's error, if it reports one."""
     while (frame := await received(channel)).WhichOneof("frame") != "end":
         yield frame
     raise_failure(frame.end)

@@ -1,4 +1,4 @@
-"""ClusterService: cluster status, membership changes, leadership transfer and backups."""
+"""Implements ClusterService: cluster status, membership changes, leadership transfer and backups."""
 
 from __future__ import annotations
 
@@ -54,7 +54,7 @@ log = structlog.get_logger(__name__)
 
 @dataclass(frozen=True, slots=True)
 class _Counts:
-    """The status values that need a full scan of the state, as of `index`."""
+    """Holds the status values that need a full scan of the state, as of `index`."""
 
     index: int = -1
     digest: str = ""
@@ -65,7 +65,7 @@ class _Counts:
 
 
 def _count(state: State, index: int, hashed: bool) -> _Counts:
-    """Runs in a thread, which is safe because the state is immutable."""
+    """Scans the state for the status values. It runs in a thread, which is safe because the state is immutable."""
     statuses = [workload_status(state, record) for record in state.workloads.values()]
     ready, desired = sum(status.ready for status in statuses), sum(status.desired for status in statuses)
     changed_at_ms, download = coverage.fabric_changed_at_ms(state), coverage.last_download(state, DOWNLOAD)
@@ -73,7 +73,8 @@ def _count(state: State, index: int, hashed: bool) -> _Counts:
 
 
 def _disk(directory: Path) -> tuple[int, int]:
-    """The disk's free and total bytes; (0, 0) on error. Runs in a thread, because a failing disk responds slowly."""
+    """Returns the disk's free and total bytes; (0, 0) on error. It runs in a thread, as a failing disk responds
+    slowly."""
     try:
         usage = shutil.disk_usage(directory)
     except OSError:
@@ -82,7 +83,7 @@ def _disk(directory: Path) -> tuple[int, int]:
 
 
 class Cluster:
-    """Membership changes are refused with FailedPrecondition: NotReplicated, LastVoter,
+    """Handles ClusterService. Membership changes are refused with FailedPrecondition: NotReplicated, LastVoter,
     MajoritySilent, ChangeUnderWay, UnknownMember, NotCaughtUp, MoveUnderWay; with Conflict (CoordinatorIdUsed) and
     NotFound (CoordinatorUnknown)."""
 
@@ -162,7 +163,8 @@ class Cluster:
     async def ListCoordinators(
         self, request: pb.ListCoordinatorsRequest, context: object
     ) -> pb.ListCoordinatorsResponse:
-        """Reads the local state, because a client that is looking for a leader needs a response without one."""
+        """Lists the coordinators from the local state, because a client that looks for a leader needs a response
+        without one."""
         known = self._backend.state.coordinators
         return pb.ListCoordinatorsResponse(
             coordinators=[
@@ -261,7 +263,7 @@ class Cluster:
         )
 
     async def Backup(self, request: pb.BackupRequest, context: ServerCall) -> AsyncIterator[pb.BackupResponse]:
-        """Records an event before it sends the backup. That write also ensures that the backup contains everything
+        """Records an event, and then streams a backup. That write also ensures that the backup contains everything
         acknowledged before the call. A stale request gets the local state, even without a leader, and appears only in
         this process's log output."""
         call = current()
@@ -287,7 +289,8 @@ class Cluster:
             await self._record_download(state, taken_at_ms)
 
     async def _record_download(self, state: State, taken_at_ms: int) -> None:
-        """The backup is at least as new as `state`. A failure only leaves the download uncounted."""
+        """Records that a backup at least as new as `state` was downloaded. A failure only leaves the download
+        uncounted."""
         changed_at_ms = await asyncio.to_thread(coverage.fabric_changed_at_ms, state)
         event = RecordEvent(
             type=coverage.DOWNLOADED,
@@ -332,7 +335,7 @@ def _shared_settings(network: NetworkConfig) -> dict[str, str]:
 
 
 def _is_remote(client_machine_id: str, peer: str) -> bool:
-    """`peer` is as gRPC gives it: `ipv4:192.0.2.7:40000`."""
+    """Returns whether the client is on another machine. `peer` is as gRPC gives it: `ipv4:192.0.2.7:40000`."""
     if client_machine_id:
         return client_machine_id != machine_id()
     return not is_own_address(unquote(peer).partition(":")[2].rpartition(":")[0])
@@ -351,7 +354,7 @@ def _check_not_last(state: State, status: EngineStatus, name: str) -> None:
 
 
 def _views(state: State, status: EngineStatus, *, asked: str) -> Iterator[pb.CoordinatorView]:
-    """Every coordinator that the fabric knows or the engine has as a member, by id."""
+    """Yields a view of every coordinator that the fabric knows or the engine has as a member, ordered by id."""
     members = {member.id: member for member in status.members}
     known = {name: record for name, record in state.coordinators.items() if not record.removed or name in members}
     for name in sorted({*known, *members}):

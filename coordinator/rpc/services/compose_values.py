@@ -23,7 +23,7 @@ _WORDS: Final = ("command", "args", "process")
 
 
 def are_hidden(metadata: Metadata) -> bool:
-    """For the current caller."""
+    """Returns whether a resource's Compose values are hidden from the current caller."""
     return _is_of_app(metadata.labels) and not current().caller.may(Role.OPERATOR, metadata.namespace)
 
 
@@ -40,20 +40,20 @@ def hide_workload(workload: types_pb2.Workload) -> None:
 
 
 def hide_spec(message: Any) -> None:
-    """The variables and commands of a spec, also those of its probes and hooks."""
+    """Hides the variables and commands of a spec, also those of its probes and hooks."""
     if message.DESCRIPTOR.name == "EnvVar" and message.value:
         message.value = HIDDEN
     for field, value in message.ListFields():
         if field.name in _WORDS:
             value[:] = [HIDDEN]
         elif field.message_type is not None and not field.message_type.GetOptions().map_entry:
-            for each in [value] if hasattr(value, "ListFields") else value:
-                hide_spec(each)
+            for part in [value] if hasattr(value, "ListFields") else value:
+                hide_spec(part)
 
 
 def hide_labels(services: Iterable[ingress_proxy_pb2.LabelledService]) -> None:
-    """Of `LabelledService` messages."""
-    for labels in (each.labels for each in services):
+    """Hides the labels of `LabelledService` messages, except the fabric's own."""
+    for labels in (service.labels for service in services):
         for key in [key for key in labels if not key.startswith(_OWN_ANNOTATIONS)]:
             labels[key] = HIDDEN
 

@@ -1,4 +1,4 @@
-"""EnrollmentService: exchanges a join token and a certificate signing request for a first certificate."""
+"""Implements EnrollmentService, which exchanges a join token and a signing request for a first certificate."""
 
 from __future__ import annotations
 
@@ -41,9 +41,9 @@ tracer = trace.get_tracer("cloudless.enrollment")
 
 
 class Enrollment:
-    """Refuses with TokenRefused (its reason says why), InvalidArgument (BadSpiffeId, CsrInvalid, CsrIdMismatch) or
-    FailedPrecondition; a readmission also with Unauthenticated (NodeUnknown) and PermissionDenied (ApprovalNeeded). A
-    retry with the same token, name and key does not use the token again."""
+    """Handles EnrollmentService. It refuses with TokenRefused (its reason says why), InvalidArgument (BadSpiffeId,
+    CsrInvalid, CsrIdMismatch) or FailedPrecondition; a readmission also with Unauthenticated (NodeUnknown) and
+    PermissionDenied (ApprovalNeeded). A retry with the same token, name and key does not use the token again."""
 
     def __init__(self, backend: Backend) -> None:
         self._backend = backend
@@ -98,7 +98,8 @@ class Enrollment:
         )
 
     async def _readmit(self, request: pb.ReadmitRequest) -> pb.ReadmitResponse:
-        """Requires the node's key, so that other clients learn nothing, not even which nodes exist."""
+        """Issues a certificate to a node whose own has expired, if it is within the window or approved. It requires the
+        node's key, so that other clients learn nothing, not even which nodes exist."""
         backend, name = self._backend, request.node_name
         key = read_csr(request.csr_der).public_key_sha256
         node = enrolled_node(backend, name, key)
@@ -121,9 +122,9 @@ class Enrollment:
         return pb.ReadmitResponse(certificate_chain_pem=issued.chain_pem.decode(), expires_at_ms=issued.expires_at_ms)
 
     def _approval(self, node: Node) -> JoinToken | None:
-        """The token that approves the node's readmission. Normally it is an unused token. The token that the node
-        already used counts if the last response was probably lost: the node is not ready, and the certificate issued
-        then is still valid."""
+        """Returns the token that approves the node's readmission. Normally it is an unused token. The token that the
+        node already used counts if the last response was probably lost: the node is not ready, and the certificate
+        issued then is still valid."""
         state, now_ms = self._backend.state, self._backend.clock.now_ms()
         last = state.tokens.get(node.token_id)
         if last is not None and last.node_pattern == node.id and not last.revoked:
@@ -147,7 +148,8 @@ class Enrollment:
         self._reported.add(asked)
 
     async def _join(self, request: pb.JoinCoordinatorRequest) -> pb.JoinCoordinatorResponse:
-        """Idempotent for the same token, id and key: a retry does not use the token again."""
+        """Enrols a coordinator and issues its certificate. A retry with the same token, id and key does not use the
+        token again."""
         backend = self._backend
         name = request.coordinator_id
         claims = self._claims(request.token)
@@ -211,7 +213,7 @@ class Enrollment:
         return claims
 
     def _is_retry(self, request_id: str, name: str, key: str) -> bool:
-        """Whether this enrollment already admitted the device, and the device still holds this node name."""
+        """Returns whether this enrollment already admitted the device, and the device still holds this node name."""
         state = self._backend.state
         node = state.nodes.get(name)
         return request_id in state.results and node is not None and node.public_key_sha256 == key
@@ -263,7 +265,7 @@ def _observed_refusal(results: Counter, **who: str) -> Iterator[None]:
 
 
 def _request_id(token_id: str, name: str, public_key_sha256: str) -> str:
-    """Derived from the token, name and key, so that a repeated enrollment is recognized."""
+    """Derives a request id from the token, name and key, so that a repeated enrollment is recognized."""
     same = hashlib.sha256(f"{token_id}\0{name}\0{public_key_sha256}".encode()).hexdigest()[:32]
     return f"enroll/{same}"
 

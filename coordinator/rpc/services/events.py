@@ -1,4 +1,4 @@
-"""EventService: lists and watches the events in the replicated state. A watch can resume after any index."""
+"""Implements EventService, which lists and watches the events in the state. A watch can resume after any index."""
 
 from __future__ import annotations
 
@@ -73,7 +73,8 @@ class Events(BaseHandlers):
 
 
 def _after(state: State, seen: tuple[int, int]) -> list[Event]:
-    """The kept events after `seen` (index, sequence), oldest first. Raises Compacted if some may have been dropped."""
+    """Returns the kept events after `seen` (index, sequence), oldest first. Raises Compacted if some may have been
+    dropped."""
     found: list[Event] = []
     for event in state.events.newest_first():
         if (event.index, event.sequence) <= seen:

@@ -1,4 +1,5 @@
-"""MemberService: calls between coordinators. The caller's id comes from its certificate, never from a message."""
+"""Implements MemberService: calls between coordinators. The caller's id comes from its certificate, never from a
+message."""
 
 from __future__ import annotations
 
@@ -41,7 +42,8 @@ class Members(BaseHandlers):
     CoordinatorRemoved). `Observe` and `RelayChannel` use only this process's sessions, so they need no leader."""
 
     async def FetchIdentity(self, request: pb.FetchIdentityRequest, context: ServerCall) -> pb.FetchIdentityResponse:
-        """Records an event before it returns the files, so that the log has a record of every copy of the CA."""
+        """Returns the CA's files and the token key. It records an event first, so that the log has every copy of the
+        CA."""
         backend = self._backend
         name = await self._admitted()
         await backend.write(
@@ -77,8 +79,8 @@ class Members(BaseHandlers):
                 yield answer
 
     async def RelayChannel(self, stream: RelayCall, context: object) -> None:
-        """A channel to a node that is connected here. The coordinator that the user called has already checked the
-        user's permissions. Raises the errors of `SessionHub.open_channel_here`."""
+        """Relays a channel to a node that is connected here. The coordinator that the user called has already checked
+        the user's permissions. Raises the errors of `SessionHub.open_channel_here`."""
         start = await start_message(stream, "RelayChannel")
         node_id = required(start.node_id, "node_id")
         call = current()
@@ -94,12 +96,14 @@ class Members(BaseHandlers):
             await relay(channel, stream)
 
     async def Supersede(self, request: pb.SupersedeRequest, context: object) -> pb.SupersedeResponse:
-        """The caller began after this coordinator's log ended, so only its certificate can admit it."""
+        """Tells this coordinator that the caller has superseded it. The caller began after this coordinator's log
+        ended, so only its certificate can admit it."""
         await self._backend.supersede(request.first_index)
         return pb.SupersedeResponse()
 
     async def Bequeath(self, request: pb.BequeathRequest, context: object) -> pb.BequeathResponse:
-        """Raises Unavailable (SuccessorNotReady), and as `moved_files.receive`."""
+        """Receives files, usage history and node addresses from the coordinator that this one succeeds. Raises
+        Unavailable (SuccessorNotReady), and as `moved_files.receive`."""
         backend, offset = self._backend, 0
         if problem := await self._why_not_ready(request.identity_files):
             raise Unavailable(f"coordinator {backend.config.id} {problem}", reason="SuccessorNotReady")
@@ -124,7 +128,7 @@ class Members(BaseHandlers):
         return ""
 
     async def _admitted(self) -> str:
-        """The calling coordinator, which the fabric has admitted and not removed."""
+        """Returns the calling coordinator's name. Raises PermissionDenied unless it was admitted and not removed."""
         name = current().caller.name
         await self._backend.store.read_barrier()  # another coordinator may have admitted or removed it just now
         known = self._backend.state.coordinators.get(name)

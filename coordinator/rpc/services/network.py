@@ -1,4 +1,4 @@
-"""NodeService: network paths, pings and diagnostics, which the nodes run on request over a channel."""
+"""Implements the network paths, pings and diagnostics of NodeService, which nodes run on request over a channel."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""NodeService: the nodes in the replicated state, with the latest reports of their agents."""
+"""Implements NodeService, which serves the nodes in the replicated state with the latest reports of their agents."""
 
 from __future__ import annotations
 
@@ -34,12 +34,13 @@ NOT_CONNECTED_MS = -1
 
 
 def removal_remedy(state: State, node_id: str, stored: str) -> str:
-    """For a node that holds volumes. The state machine's own remedy, `stored`, cannot change between releases."""
+    """Returns the remedy for removing a node that holds volumes. The state machine's own, `stored`, cannot change
+    between releases."""
     if state.is_ready(node_id):
         return f"move them with `cloudlessctl drain {node_id}` while the node is online; else {stored}"
     removal = f"`cloudlessctl node remove {node_id} --force --abandon-volumes`"
-    held = [each for each in volumes_on(state, node_id) if holds_data(each) or is_last_resort(state, each)]
-    if all(each.status.kept_from and each.status.phase is VolumePhase.UNCLAIMED for each in held):
+    held = [volume for volume in volumes_on(state, node_id) if holds_data(volume) or is_last_resort(state, volume)]
+    if all(volume.status.kept_from and volume.status.phase is VolumePhase.UNCLAIMED for volume in held):
         return f"these are earlier copies that no app uses; give them up with {removal}"
     failover = f"`cloudlessctl volume failover --node {node_id}`"
     return f"continue from their standbys or snapshots with {failover}; then give up the old copies with {removal}"
@@ -114,8 +115,8 @@ class Nodes(NetworkProbes):
         fill(node_reserved(state, node.id), view.reserved)
         claims = claims_on(state, node.id) if node.device.cdi_devices else []
         for gpu in node.device.cdi_devices:
-            if users := sum(each.uses(gpu) for each in claims):
-                view.gpu_uses.add(name=gpu.name, replicas=users, exclusive=any(each.excludes(gpu) for each in claims))
+            if users := sum(claim.uses(gpu) for claim in claims):
+                view.gpu_uses.add(name=gpu.name, replicas=users, exclusive=any(claim.excludes(gpu) for claim in claims))
         if (refused := generation_of(state, node.id).refused) is not None:
             fill(refused, view.refused)
         live = self._backend.hub.live(node.id)

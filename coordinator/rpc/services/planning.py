@@ -1,4 +1,4 @@
-"""PlanningService: explains placements and runs dry runs. Read-only."""
+"""Implements PlanningService, which explains placements and runs dry runs. It changes nothing."""
 
 from __future__ import annotations
 
@@ -52,7 +52,7 @@ _PUT_VOLUME: Final[Any] = next(command for command in COMMANDS if command.__name
 
 @dataclass(frozen=True, slots=True)
 class _Inputs:
-    """The immutable inputs from which a request is answered."""
+    """Holds the immutable inputs from which a request is answered."""
 
     state: State
     index: int
@@ -99,7 +99,7 @@ class Planning:
         if request.at_ms < 0:
             raise InvalidArgument(f"at_ms is {request.at_ms}", reason="BadTime", remedy="give a time after 1970")
         away = _away(inputs, request.drop_nodes, request.drop_zones, request.at_ms)
-        forecast = await work_pool.run(current().caller.share, _without, inputs, away, request.at_ms)
+        forecast = await work_pool.run(current().caller.share, _simulate_outage, inputs, away, request.at_ms)
         stakes = await forecast_stakes(self._backend, inputs.state, forecast, away=away)
         return pb.SimulateResponse(
             changes=_changes(forecast),
@@ -127,7 +127,11 @@ class Planning:
 
 def _explain(inputs: _Inputs, record: WorkloadRecord, replica: Replica | None) -> pb.ExplainPlacementResponse:
     arguments: dict[str, Any] = {"weights": inputs.weights, "usage": inputs.usage, "now_ms": inputs.now_ms}
-    waiting = (r for r in inputs.state.replicas_of(record.metadata.namespace, record.metadata.name) if not r.node_id)
+    waiting = (
+        other
+        for other in inputs.state.replicas_of(record.metadata.namespace, record.metadata.name)
+        if not other.node_id
+    )
     subject = replica or next(waiting, None)
     arguments["ordinal"] = None if subject is None else subject.ordinal
     decision = place(inputs.state, record, 1, **arguments)[0]
@@ -143,16 +147,16 @@ def _explain(inputs: _Inputs, record: WorkloadRecord, replica: Replica | None) -
 
 
 def _volume_puts(state: State, planned: Sequence[pb.PlannedVolume]) -> list[Command]:
-    """Raises InvalidArgument."""
+    """Validates the planned volumes, and returns the commands that put them. Raises InvalidArgument."""
     if len(planned) > BATCH_MAX:
         what = f"{len(planned)} volumes in one call; at most {BATCH_MAX}"
         raise InvalidArgument(what, reason="BatchTooLarge", remedy="split it")
     volumes = [
-        (defaults.metadata_of(from_proto(each.metadata, Metadata)), VolumeSpec(each.size_bytes, each.node))
-        for each in planned
+        (defaults.metadata_of(from_proto(volume.metadata, Metadata)), VolumeSpec(volume.size_bytes, volume.node))
+        for volume in planned
     ]
     refuse_violations(violation for metadata, spec in volumes for violation in validate_volume(metadata, spec))
-    stored = (state.table(PersistentVolume).get((each.namespace, each.name)) for each, _ in volumes)
+    stored = (state.table(PersistentVolume).get((meta.namespace, meta.name)) for meta, _ in volumes)
     return [
         _PUT_VOLUME(metadata, with_location(before.spec, spec) if before else spec)
         for (metadata, spec), before in zip(volumes, stored, strict=True)
@@ -160,7 +164,8 @@ def _volume_puts(state: State, planned: Sequence[pb.PlannedVolume]) -> list[Comm
 
 
 def _in_plan(request: pb.PlanWorkloadsRequest) -> set[str]:
-    return {*in_workloads(request), *(namespace_or_default(each.metadata.namespace) for each in request.volumes)}
+    """Returns the namespaces of a plan's workloads and volumes."""
+    return {*in_workloads(request), *(namespace_or_default(volume.metadata.namespace) for volume in request.volumes)}
 
 
 def _plan(inputs: _Inputs, volumes: list[Command], puts: list[PutWorkload]) -> DryRunResult:
@@ -173,14 +178,14 @@ def _plan(inputs: _Inputs, volumes: list[Command], puts: list[PutWorkload]) -> D
     return what_if.forecast()
 
 
-def _without(inputs: _Inputs, away: set[str], at_ms: int) -> DryRunResult:
+def _simulate_outage(inputs: _Inputs, away: set[str], at_ms: int) -> DryRunResult:
     what_if = inputs.what_if(at_ms=at_ms)
     what_if.drop_nodes(away)
     return what_if.forecast()
 
 
 def _away(inputs: _Inputs, nodes: Sequence[str], zones: Sequence[str], at_ms: int) -> set[str]:
-    """The ids of the nodes to simulate as offline. Raises NotFound for an unknown node or zone."""
+    """Returns the ids of the nodes to simulate as offline. Raises NotFound for an unknown node or zone."""
     known = inputs.state.nodes
     for name in nodes:
         if name not in known:

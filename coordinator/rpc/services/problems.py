@@ -1,4 +1,4 @@
-"""ProblemService: gathers the facts through the API's own list handlers, and serves `find_problems`."""
+"""Implements ProblemService, which gathers the facts through the API's own list handlers and serves `find_problems`."""
 
 from __future__ import annotations
 
@@ -43,7 +43,8 @@ class FactReader:
         coordinators: Sequence[control_pb2.GetStatusResponse],
         context: Any,
     ) -> T:
-        """`namespace` None: every one that the caller may see."""
+        """Gathers the facts from the sources, and returns what `decide` makes of them in the work pool. A `namespace`
+        of None means every one that the caller may see."""
         share = current().caller.share
         async with self._gathering.take(share):
             found = {source.field: await self._read(source, namespace, context) for source in sources}
@@ -95,7 +96,7 @@ class Problems(FactReader):
 
 
 def servicer(servicers: Callable[[], Sequence[Servicer]]) -> Servicer:
-    """`servicers` returns all servicers, including this one."""
+    """Declares the ProblemService. `servicers` returns all servicers, including this one."""
     return Servicer(
         pb.DESCRIPTOR.services_by_name["ProblemService"],
         lambda backend: Problems(backend, servicers()),

@@ -28,20 +28,21 @@ _Stream = GrpcMessageStream[pb.ReachConsoleResponse, pb.ReachConsoleRequest]
 
 
 def console_hosts(state: State) -> set[str]:
-    return {rule.host for each in state.table(Ingress).values() if each.spec.console for rule in each.spec.rules}
+    return {rule.host for entry in state.table(Ingress).values() if entry.spec.console for rule in entry.spec.rules}
 
 
 def publishes_webhook(state: State, host: str, path: str) -> bool:
     return any(
         (rule.host, rule.path) == (host, path) and path.startswith(webhook_path(namespace, ""))
-        for (namespace, _), each in state.table(Ingress).items()
-        if each.spec.git_webhook
-        for rule in each.spec.rules
+        for (namespace, _), ingress in state.table(Ingress).items()
+        if ingress.spec.git_webhook
+        for rule in ingress.spec.rules
     )
 
 
 def require_ingress_node(state: State) -> None:
-    """Only such a caller may speak for browsers. Raises FailedPrecondition (NotIngressNode)."""
+    """Raises FailedPrecondition (NotIngressNode) unless the caller is an ingress node, which alone may speak for
+    browsers."""
     node = state.nodes.get(current().caller.name)
     if node is None or node.labels.get(INGRESS_LABEL) != "true":
         raise FailedPrecondition("the caller is not an ingress node", reason="NotIngressNode")

@@ -27,8 +27,9 @@ log = structlog.get_logger(__name__)
 
 
 async def reissue(backend: Backend, csr_der: bytes, held_pem: str) -> IssuedCertificate | None:
-    """Returns None if the member needs an administrator. `held_pem` is the caller's last certificate; older callers
-    send none. Raises Unauthenticated (NodeUnknown) and FailedPrecondition (IdentityInUse)."""
+    """Issues a new certificate, or returns None if the member needs an administrator. `held_pem` is the caller's last
+    certificate; older callers send none. Raises Unauthenticated (NodeUnknown) and FailedPrecondition
+    (IdentityInUse)."""
     request = read_csr(csr_der)
     held = read_certificate(held_pem.encode()) if held_pem else None
     if held is not None and (held.spiffe_id, held.public_key_sha256) != (request.spiffe_id, request.public_key_sha256):
@@ -37,7 +38,7 @@ async def reissue(backend: Backend, csr_der: bytes, held_pem: str) -> IssuedCert
     if request.spiffe_id.trust_domain != backend.trust_domain:
         return None
     if request.spiffe_id.kind == NODE:
-        return await _for_node(backend, csr_der, request, held)
+        return await _reissue_for_node(backend, csr_der, request, held)
     if request.spiffe_id.kind == USER:
         is_ours = held is not None and backend.authority.has_signed(held_pem.encode())
         return await _for_user(backend, csr_der, request, held if is_ours else None)
@@ -45,8 +46,8 @@ async def reissue(backend: Backend, csr_der: bytes, held_pem: str) -> IssuedCert
 
 
 def enrolled_node(backend: Backend, name: str, public_key_sha256: str) -> Node:
-    """Raises Unauthenticated (NodeUnknown), which tells a caller without the key nothing, not even that the node
-    exists."""
+    """Returns the node with this name and key. Raises Unauthenticated (NodeUnknown), which tells a caller without the
+    key nothing, not even that the node exists."""
     node = backend.state.nodes.get(name)
     if node is None or node.public_key_sha256 != public_key_sha256:
         raise Unauthenticated(
@@ -55,7 +56,7 @@ def enrolled_node(backend: Backend, name: str, public_key_sha256: str) -> Node:
     return node
 
 
-async def _for_node(
+async def _reissue_for_node(
     backend: Backend, csr_der: bytes, request: CsrInfo, held: CertificateInfo | None
 ) -> IssuedCertificate | None:
     node = enrolled_node(backend, request.spiffe_id.name, request.public_key_sha256)
@@ -93,7 +94,8 @@ async def _for_node(
 async def _for_user(
     backend: Backend, csr_der: bytes, request: CsrInfo, held: CertificateInfo | None
 ) -> IssuedCertificate | None:
-    """`held` stands in for a key that the fabric has not recorded, such as that of the first admin."""
+    """Issues a certificate to a returning user, or returns None. `held` stands in for a key that the fabric has not
+    recorded, such as that of the first admin."""
     state, settings, now_ms = backend.state, backend.config.identity, backend.clock.now_ms()
     member, key = f"user/{request.spiffe_id.name}", request.public_key_sha256
     record = recorded(state, member, key)
@@ -103,7 +105,7 @@ async def _for_user(
     known += [record_of(held, backend.authority.root_sha256)] if held is not None else []
     if not known:
         return None
-    last = max(known, key=lambda each: each.expires_at_ms)  # still valid if a copy of the context has renewed it
+    last = max(known, key=lambda cert: cert.expires_at_ms)  # still valid if a copy of the context has renewed it
     if not readmission.user_returns(
         state,
         last,
@@ -140,6 +142,7 @@ def _sign(backend: Backend, csr_der: bytes, request: CsrInfo, ttl_ms: int) -> Is
 
 
 def _counted(issued: IssuedCertificate, request: CsrInfo) -> IssuedCertificate:
+    """Counts and logs a reissued certificate, and returns it."""
     ISSUED.labels(request.spiffe_id.kind).inc()
     log.info(
         "security.cert_reissued", member=_member(request), serial=issued.serial, expires_at_ms=issued.expires_at_ms

@@ -1,4 +1,4 @@
-"""SessionService: the agents' API. A node's id comes from its certificate, never from a message."""
+"""Implements SessionService, the agents' API. A node's id comes from its certificate, never from a message."""
 
 from __future__ import annotations
 
@@ -122,7 +122,7 @@ class Sessions:
         """Joins the source of a volume's round to its target. They encrypt the stream, and leave it for a direct path
         if they have one."""
         node_id, wanted = current().caller.name, await start_message(stream, "ReachVolumeCopy")
-        tasks = (each.task for each in tasks_of(self._backend.state, node_id))
+        tasks = (entry.task for entry in tasks_of(self._backend.state, node_id))
         if (send := next((task.send for task in tasks if task.id == wanted.task_id), None)) is None:
             raise NotFound(f"node {node_id} has no such task", reason="TaskNotAssigned")
         opening = pb.OpenChannel(volume_round=pb.VolumeRoundOpen(volume_uid=send.to_uid, round=send.round))
@@ -142,8 +142,8 @@ class Sessions:
     async def RenewCertificate(
         self, request: pb.RenewCertificateRequest, context: object
     ) -> pb.RenewCertificateResponse:
-        """Signs only for the caller's own id; otherwise raises InvalidArgument (CsrIdMismatch). Records the certificate
-        before returning it, so that every certificate of a node is in the log."""
+        """Renews a node's certificate, only for the caller's own id; otherwise raises InvalidArgument (CsrIdMismatch).
+        Records the certificate before returning it, so that every certificate of a node is in the log."""
         backend, name = self._backend, current().caller.name
         issued = backend.authority.sign_csr(
             request.csr_der,

@@ -37,15 +37,15 @@ async def forecast_stakes(
 
 
 async def stakes_of(backend: Backend, command: Any) -> list[Stake]:
-    """The data that the command would erase. Empty if none of it is protected (decided without a forecast), or if the
-    log will refuse the command anyway. Raises ResourceExhausted (ForecastTooLarge)."""
+    """Returns the data that the command would erase. It is empty if none of it is protected (decided without a
+    forecast), or if the log will refuse the command anyway. Raises ResourceExhausted (ForecastTooLarge)."""
     snapshot = backend.store.snapshot
     state, away = snapshot.state, (command.node_id,) if isinstance(command, commands.RemoveNode) else ()
     exposed = list(filter(at_stake.has_started, _exposed(state, command)))
     if not exposed and not away:
         return []
     reports = await node_reports(backend, state, exposed)
-    protected = any(each.protected for each in at_stake.erased_with(state, exposed, reports))
+    protected = any(stake.protected for stake in at_stake.erased_with(state, exposed, reports))
     if not protected and not any(map(reports.sole_chunks.get, away)):
         return []
     weights, now_ms = weights_of(backend.config.scheduler), backend.store.now_ms()
@@ -57,7 +57,7 @@ async def stakes_of(backend: Backend, command: Any) -> list[Stake]:
         except CloudlessError:
             return []
         asked = {"", *(replica.id for replica in exposed)}  # omits preempted replicas: not the caller's choice
-        return [each for each in _listed(state, what_if.forecast(), reports, away) if each.replica_id in asked]
+        return [stake for stake in _listed(state, what_if.forecast(), reports, away) if stake.replica_id in asked]
 
     return await asyncio.to_thread(predict)
 
@@ -73,14 +73,14 @@ async def refuse_erasure(backend: Backend, command: object) -> None:
 
 
 def _exposed(state: State, command: object) -> Iterable[Replica]:
-    """The replicas that the command may terminate."""
+    """Returns the replicas that the command may terminate."""
     match command:
         case commands.PutWorkload(metadata=metadata, spec=spec):
             key = metadata.namespace, metadata.name
             stored = state.workloads[key].spec if key in state.replicas_by_workload else spec
             if stored is spec or (stored.replicas <= spec.replicas and template_of(stored) == template_of(spec)):
                 return ()
-            names = (metadata.name, *(each.metadata.name for each in restarting_with(state, *key)))
+            names = (metadata.name, *(other.metadata.name for other in restarting_with(state, *key)))
             return [replica for name in names for replica in state.replicas_of(metadata.namespace, name)]
         case commands.StopWorkloads() | commands.StartWorkloads():
             return [replica for name in command.names for replica in state.replicas_of(command.namespace, name)]
@@ -100,11 +100,13 @@ def _exposed(state: State, command: object) -> Iterable[Replica]:
 
 
 def _listed(before: State, forecast: DryRunResult, reports: NodeReports, away: Collection[str]) -> list[Stake]:
+    """Returns the data that a forecast puts at stake."""
     concerned = {(step.namespace, step.workload) for step in forecast.steps}
     return at_stake.at_stake(before, forecast.after or before, reports, concerned=concerned, away=away)
 
 
 async def node_reports(backend: Backend, state: State, replicas: Sequence[Replica]) -> NodeReports:
+    """Asks the replicas' nodes for their image volumes, and adds each node's count of chunks that it alone holds."""
     able = (
         replica
         for replica in replicas
@@ -117,11 +119,11 @@ async def node_reports(backend: Backend, state: State, replicas: Sequence[Replic
         if answer.failure:
             continue
         paths.update({replica_id: [] for replica_id in answer.replica_ids})
-        for each in (each for each in answer.containers if each.replica_id in answer.replica_ids):
-            own = [path[:_PATH_MAX] for path in each.image_volumes[:_IMAGE_VOLUMES_MAX]]
-            paths[each.replica_id] += own
-            unwritten.update((each.replica_id, path) for path in each.unwritten_volumes)
-            written.update((each.replica_id, path) for path in own if path not in each.unwritten_volumes)
+        for usage in (item for item in answer.containers if item.replica_id in answer.replica_ids):
+            own = [path[:_PATH_MAX] for path in usage.image_volumes[:_IMAGE_VOLUMES_MAX]]
+            paths[usage.replica_id] += own
+            unwritten.update((usage.replica_id, path) for path in usage.unwritten_volumes)
+            written.update((usage.replica_id, path) for path in own if path not in usage.unwritten_volumes)
     holders = (holder for health in state.table(_STORAGE_HEALTH).values() for holder in health.holders)
     # Two containers of a replica may have different volumes at one path.
     return NodeReports(paths, unwritten - written, {holder.node_id: holder.sole for holder in holders})

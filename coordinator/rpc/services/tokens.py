@@ -1,4 +1,4 @@
-"""TokenService: join tokens. The JWT is signed for the response and never stored."""
+"""Implements TokenService, which manages join tokens. The JWT is signed for the response and never stored."""
 
 from __future__ import annotations
 

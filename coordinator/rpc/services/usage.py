@@ -33,7 +33,8 @@ class NodeAnswer:
 async def usage_by_node(
     hub: SessionHub, replicas: Iterable[Replica], *, interval_ms: int = USAGE_INTERVAL_MS
 ) -> list[NodeAnswer]:
-    """One answer for each node of the replicas, by node id. CPU time is measured over `interval_ms`."""
+    """Returns one usage answer for each node of the replicas, ordered by node id. CPU time is measured over
+    `interval_ms`."""
     return await ask_nodes(hub, replicas, session_pb2.UsageOpen(interval_ms=interval_ms))
 
 

@@ -1,4 +1,4 @@
-"""UsageService: serves this coordinator's usage history."""
+"""Implements UsageService, which serves this coordinator's usage history."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""UserService: users, their role bindings and their certificates. `people.accounts` serves RevokeUser."""
+"""Implements UserService: users, their role bindings and their certificates. `people.accounts` serves RevokeUser."""
 
 from __future__ import annotations
 
@@ -81,7 +81,8 @@ class Users(BaseHandlers):
     async def RenewUserCertificate(
         self, request: pb.RenewUserCertificateRequest, context: object
     ) -> pb.RenewUserCertificateResponse:
-        """Keeps the current certificate's lifetime, so that a user with an hour's access cannot renew for a month."""
+        """Renews the caller's certificate with its current lifetime, so that an hour's access cannot become a
+        month's."""
         name = current().caller.name
         issued = self._sign(request.csr_der, name, current().caller.certificate_ttl_ms)
         _log_issued(issued, name)
@@ -92,7 +93,8 @@ class Users(BaseHandlers):
         )
 
     async def _record(self, issued: IssuedCertificate, root_sha256: str) -> None:
-        """A certificate for another key than the caller's is handed out only once the log knows what made it."""
+        """Records an issued certificate. One for another key than the caller's is handed out only once the log knows
+        what made it."""
         backend, caller, certificate = self._backend, current().caller, read_certificate(issued.chain_pem)
         record = replace(described(certificate, root_sha256), made_with=origin.of_caller(backend))
         if not is_member(backend.state, record):

@@ -21,8 +21,8 @@ Entry: TypeAlias = service_pb2.CatalogueService | service_pb2.CatalogueNode | se
 
 
 class CatalogueLog:
-    """`version` grows with each change of an entry, and is 0 before the first `update`. `replicas`: the replica
-    network, if the entries leave nodes out."""
+    """Holds the catalog's entries. `version` grows with each change of an entry, and is 0 before the first `update`.
+    `replicas`: the replica network, if the entries leave nodes out."""
 
     def __init__(self, network: str, *, replicas: str = "") -> None:
         self.version = 0
@@ -38,7 +38,7 @@ class CatalogueLog:
         self._answers: dict[int, list[session_pb2.Catalogue]] = {}  # cached results of `since`, by the node's version
 
     def version_of(self, digest: bytes) -> int:
-        """0 if the digest is unknown."""
+        """Returns the version that has this digest, or 0 if it is unknown."""
         return self._versions.get(digest, 0)
 
     def update(self, entries: Mapping[Key, Entry | None], index: int) -> dict[Key, Entry | None]:
@@ -64,6 +64,7 @@ class CatalogueLog:
         return former
 
     def _note_digest(self) -> None:
+        """Computes the digest of the current version and remembers it, dropping the oldest beyond `DIGESTS_KEPT`."""
         self._digest = hashlib.sha256(f"{self._network}{self._replicas} {self._sum}".encode()).digest()[:_DIGEST_BYTES]
         self._versions.pop(self._digest, None)
         self._versions[self._digest] = self.version
@@ -71,6 +72,7 @@ class CatalogueLog:
             del self._versions[next(iter(self._versions))]
 
     def _forget(self) -> None:
+        """Drops the oldest tombstones beyond `GONE_KEPT`."""
         if len(self._changed) - len(self.entries) <= GONE_KEPT:
             return
         gone = [key for key in self._changed if key not in self.entries]
@@ -78,7 +80,7 @@ class CatalogueLog:
             self._forgotten = self._changed.pop(key)
 
     def since(self, version: int) -> Sequence[session_pb2.Catalogue]:
-        """The messages that update a node from `version` (0: none) to the current version. Shared between sessions."""
+        """Returns the messages that update a node from `version` (0: none) to the current one. Sessions share them."""
         if version not in self._answers:
             if len(self._answers) >= _ANSWERS_KEPT:
                 self._answers.clear()

@@ -16,7 +16,8 @@ from cloudless.coordinator.sessions.overlay_map import MapView
 
 
 class CatalogueView:
-    """Follows the session's `MapView`: once that is whole, so is the catalog."""
+    """Tracks one session's copy of the catalog. It follows the session's `MapView`: once that is whole, so is the
+    catalog."""
 
     def __init__(self, catalogue: Catalogue, map_view: MapView | None, hello: session_pb2.Hello) -> None:
         self.catalogue = catalogue
@@ -28,7 +29,7 @@ class CatalogueView:
             self._map_view.want(hello.catalogue_peers)
 
     def is_affected(self) -> bool:
-        """Whether the changes that are being announced may concern this node."""
+        """Returns whether the changes that are being announced may concern this node."""
         if self._map_view is None or self._version != self.catalogue.common.version:
             return True
         return not self.catalogue.changed.isdisjoint(self._peers)
@@ -38,7 +39,7 @@ class CatalogueView:
         return self._map_view is not None
 
     def update(self, state: State, index: int) -> Sequence[session_pb2.Catalogue]:
-        """The messages to send. `state` is the newest one, at the log index `index`."""
+        """Returns the messages that bring the node up to date. `state` is the newest one, at the log index `index`."""
         if self._map_view is not None and not self._map_view.is_partial:
             self._map_view, self._version, self._peers = None, 0, {}
         log = self.catalogue.whole if self._map_view is None else self.catalogue.common
@@ -56,7 +57,7 @@ class CatalogueView:
         return (*peers, *common) if peers or version != log.version else ()
 
     def _peer_messages(self, wanted: set[str], following: session_pb2.Catalogue) -> list[session_pb2.Catalogue]:
-        """The first parts of an update that continues with `following`."""
+        """Returns the messages with changed peer entries, which begin an update that continues with `following`."""
         before = {} if following.full else self._peers
         self._peers = {node_id: self.catalogue.whole.entries.get(node_id) for node_id in sorted(wanted)}
         changed = [

@@ -33,8 +33,9 @@ REST_S_PER_ENDPOINT: Final = 0.0001  # each change resends the whole service, so
 
 
 class Catalogue:
-    """Event loop only. `whole` has every entry. `common` is for nodes with a partial map, and has only the nodes that
-    a service, a policy or an app refers to. `network` and `replicas`: the ranges of virtual IPs and of replicas."""
+    """Holds the service catalog, on the event loop only. `whole` has every entry. `common` is for nodes with a partial
+    map, and has only the nodes that a service, a policy or an app refers to. `network` and `replicas`: the ranges of
+    virtual IPs and of replicas."""
 
     def __init__(self, network: str, *, replicas: str = "") -> None:
         self.whole = CatalogueLog(network)
@@ -92,7 +93,9 @@ class Catalogue:
                 on_change()
                 self.changed = set()
             entries = (self.whole.entries.get(key) for key in dirty)
-            endpoints = sum(len(each.endpoints) for each in entries if isinstance(each, service_pb2.CatalogueService))
+            endpoints = sum(
+                len(entry.endpoints) for entry in entries if isinstance(entry, service_pb2.CatalogueService)
+            )
             if (rest_s := endpoints * REST_S_PER_ENDPOINT - GATHER_S) > 0:
                 await asyncio.sleep(rest_s)
 
@@ -105,7 +108,7 @@ class Catalogue:
         dirty: set[Key] = {node_id}
         if (present := state.table(Service)) is not self._services:
             known, self._services = self._services, present
-            dirty |= {key for key, each in present.items() if each.spec.in_app and each is not known.get(key)}
+            dirty |= {key for key, service in present.items() if service.spec.in_app and service is not known.get(key)}
         self._refresh(state, index, dirty if self.whole.version else {*present, *state.nodes})
         if self._announced != self.whole.version:
             self._due.set()
@@ -159,7 +162,7 @@ class Catalogue:
 
 
 def _entry(state: State, key: Key, selection: Selection, referenced: policies.ReferencedNames | None) -> Entry | None:
-    """The catalog entry for `key`; None if it was deleted."""
+    """Builds the catalog entry for `key`; None if it was deleted."""
     if isinstance(key, str):
         node = address_owners_of(state, key)
         if node is not None and (members := policies.members_of(state, key, referenced)):
@@ -176,5 +179,7 @@ def _entry(state: State, key: Key, selection: Selection, referenced: policies.Re
 
 
 def _hosts(entry: Entry | None) -> set[str]:
-    """The nodes with an endpoint of a service."""
-    return {each.node_id for each in entry.endpoints} if isinstance(entry, service_pb2.CatalogueService) else set()
+    """Returns the nodes with an endpoint of a service; empty for other entries."""
+    return (
+        {endpoint.node_id for endpoint in entry.endpoints} if isinstance(entry, service_pb2.CatalogueService) else set()
+    )

@@ -1,1 +1,1 @@
-"""The Bucket kind: storage and API."""
+"""Implements the Bucket kind: its storage and its API."""

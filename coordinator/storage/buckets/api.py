@@ -1,4 +1,4 @@
-"""BucketService."""
+"""Serves BucketService."""
 
 from __future__ import annotations
 
@@ -84,6 +84,7 @@ class Buckets(KindHandlers[Bucket, BucketSpec]):
 
 
 def _snapshots(state: State, bucket: Bucket) -> BucketSnapshots | None:
+    """Returns the status of the bucket's snapshots with any obstacle as its message; None if it has no policy."""
     if (bucket := with_policy(state, bucket)).spec.snapshots is None:
         return None
     known = bucket.current_snapshots()

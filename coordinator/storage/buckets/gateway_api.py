@@ -1,4 +1,4 @@
-"""S3GatewayService: access keys and buckets, for the nodes that serve them."""
+"""Serves S3GatewayService, which gives access keys and buckets to the nodes that serve them."""
 
 from __future__ import annotations
 
@@ -63,7 +63,9 @@ class S3Gateway:
         await self._backend.store.read_barrier()
         grant, answer = self._grant(request.access_key_id), pb.ListS3BucketsResponse()
         covered = filter(grant.covers, self._backend.state.table(Bucket).values())
-        for name, created_at_ms, uid in sorted((each.metadata.name, each.created_at_ms, each.uid) for each in covered):
+        for name, created_at_ms, uid in sorted(
+            (bucket.metadata.name, bucket.created_at_ms, bucket.uid) for bucket in covered
+        ):
             # Without specs and labels, which would not fit into one response.
             metadata = {"name": name, "namespace": grant.namespace}
             answer.buckets.add(metadata=metadata, created_at_ms=created_at_ms, uid=uid)
@@ -140,6 +142,7 @@ class S3Gateway:
 
 
 def _configuration(bucket: Bucket, request: pb.ConfigureS3BucketRequest) -> ConfigureBucket:
+    """Validates an S3 client's change to one field of a bucket, and returns the command for it."""
     name, field = bucket.metadata.name, request.field
     command = ConfigureBucket(bucket.metadata.namespace, name, bucket.uid, field)
     if field in PERMISSIONS:
@@ -160,6 +163,7 @@ def _configuration(bucket: Bucket, request: pb.ConfigureS3BucketRequest) -> Conf
 
 
 def _refuse_limited(grant: Grant, verb: str) -> None:
+    """Raises PermissionDenied if the grant is read-only or limited to one bucket."""
     if grant.bucket or grant.read_only:
         raise grants.denied(f"only a key from `cloudlessctl bucket credentials --all-buckets` can {verb} buckets")
 

@@ -1,4 +1,4 @@
-"""Which node may use which bucket, and on whose behalf. Pure. The reasons of errors are S3 error codes.
+"""Decides which node may use which bucket, and on whose behalf. It is pure. The reasons of errors are S3 error codes.
 
     a stored access key           on gateway nodes
     a replica's key               on the replica's node and on gateway nodes, until the replica ends
@@ -47,7 +47,7 @@ _ENDED: Final = (ReplicaPhase.SUCCEEDED, ReplicaPhase.FAILED, ReplicaPhase.LOST)
 
 
 class Grant(NamedTuple):
-    """What an access key may use."""
+    """Describes what an access key may use."""
 
     namespace: str
     bucket: str  # empty: every bucket of the namespace, except internal ones
@@ -62,17 +62,18 @@ class Grant(NamedTuple):
 
 
 def is_gateway(node: Node) -> bool:
-    """Only an administrator's label counts, not one that the device states."""
+    """Returns whether an administrator has labelled the node as a gateway. A label that the device states does not
+    count."""
     return node.labels.get(GATEWAY_LABEL) == "true"
 
 
 def in_use(state: State) -> bool:
-    """Whether the fabric has a bucket or an access key."""
+    """Returns whether the fabric has a bucket or an access key."""
     return bool(state.table(Bucket) or state.table(BucketKey))
 
 
 def serves_buckets(state: State, node_id: str) -> bool:
-    """Whether the node needs a storage process to answer S3 requests."""
+    """Returns whether the node needs a storage process to answer S3 requests."""
     node = state.nodes.get(node_id)
     if node is None:
         return False
@@ -83,34 +84,37 @@ def serves_buckets(state: State, node_id: str) -> bool:
     replicas = state.replicas_on(node_id)
     if is_gateway(node) or published.on(state, node):
         return True
-    return any(bucket_use(state, each) or _step_bucket(state, each) for each in replicas)
+    return any(bucket_use(state, replica) or _step_bucket(state, replica) for replica in replicas)
 
 
 def serves(state: State, node_id: str, bucket: Bucket) -> bool:
-    """Whether the node can read the bucket: as a gateway, or for a replica that names it."""
+    """Returns whether the node can read the bucket: as a gateway, or for a replica that names it."""
     node, namespace = state.nodes.get(node_id), bucket.metadata.namespace
     if node is None or is_gateway(node):
         return node is not None
-    uses = (bucket_use(state, each) for each in state.replicas_on(node_id) if each.namespace == namespace)
+    uses = (bucket_use(state, replica) for replica in state.replicas_on(node_id) if replica.namespace == namespace)
     return any(use is not None and use.name == bucket.metadata.name for use in uses)
 
 
 def reaches(state: State, node_id: str, namespace: str, name: str) -> bool:
-    """Whether clients outside the fabric may use the bucket at this node. An empty name: any of the namespace."""
+    """Returns whether clients outside the fabric may use the bucket at this node. An empty name: any of the
+    namespace."""
     node = state.nodes[node_id]
     return is_gateway(node) or published.has(state, node, namespace=namespace, name=name, mode=S3)
 
 
 def answers_for(state: State, node_id: str, bucket: Bucket, modes: tuple[str, ...] = (S3, SITE)) -> bool:
-    """Whether the node answers unsigned requests for the bucket, in one of these modes."""
+    """Returns whether the node answers unsigned requests for the bucket, in one of these modes."""
     node, namespace, name = state.nodes.get(node_id), bucket.metadata.namespace, bucket.metadata.name
-    if node is not None and any(published.has(state, node, namespace=namespace, name=name, mode=m) for m in modes):
+    if node is not None and any(
+        published.has(state, node, namespace=namespace, name=name, mode=mode) for mode in modes
+    ):
         return True
     return S3 in modes and serves(state, node_id, bucket)
 
 
 def unserved(state: State, bucket: Bucket) -> str:
-    """Why no node can take a snapshot of the bucket; empty if one can."""
+    """Returns why no node can take a snapshot of the bucket; empty if one can."""
     if any(serves(state, node_id, bucket) for node_id in state.nodes):
         return ""
     label = f"cloudlessctl label node NAME {GATEWAY_LABEL}=true"
@@ -118,7 +122,7 @@ def unserved(state: State, bucket: Bucket) -> str:
 
 
 def snapshot_obstacle(state: State, bucket: Bucket) -> str:
-    """Why no snapshot of the bucket can be taken; empty if one can."""
+    """Returns why no snapshot of the bucket can be taken; empty if one can."""
     if RESTORING in bucket.metadata.labels:
         return f"its restore is incomplete; finish it, or remove its label {RESTORING}"
     return unserved(state, bucket)
@@ -132,7 +136,8 @@ def _step_bucket(state: State, replica: Replica) -> str:
 
 
 def bucket_use(state: State, replica: Replica) -> BucketUse | None:
-    """None if the replica names no bucket, or has ended. One that is stopping keeps it, for its shutdown."""
+    """Returns the bucket that the replica uses; None if it names none or has ended. A stopping replica keeps it, for
+    its shutdown."""
     spec = state.spec_of(replica)
     if spec is None or spec.bucket is None or replica.status.phase in _ENDED or is_internal(spec.bucket.name):
         return None
@@ -140,12 +145,14 @@ def bucket_use(state: State, replica: Replica) -> BucketUse | None:
 
 
 def internal_grant(bucket: Bucket, node_id: str, *, write: bool) -> Grant:
-    """Each node has its own secret, so that one whose task has ended cannot use the gateway of the next."""
+    """Returns a node's grant on a bucket. Each node has its own secret, so that one whose task has ended cannot use the
+    gateway of the next."""
     return Grant(bucket.metadata.namespace, bucket.metadata.name, not write, f"node/{node_id}", f"internal/{node_id}")
 
 
 def grant_of(state: State, node_id: str, access_key_id: str, *, now_ms: int) -> Grant:
-    """Raises NotFound (InvalidAccessKeyId), also for a key that this node may not serve."""
+    """Returns what an access key may use. Raises NotFound (InvalidAccessKeyId), also for a key that this node may not
+    serve."""
     node = state.nodes.get(node_id)
     grant = None if node is None else _grant(state, node, access_key_id, now_ms)
     if grant is None:
@@ -190,9 +197,9 @@ def _grant(state: State, node: Node, access_key_id: str, now_ms: int) -> Grant |
 
 
 def authorize(state: State, node_id: str, access: s3_gateway_pb2.BucketAccess, *, write: bool, now_ms: int) -> Bucket:
-    """The bucket of a `BucketAccess` message. Raises NotFound (InvalidAccessKeyId, NoSuchBucket), PermissionDenied
-    (AccessDenied), FailedPrecondition (StaleBucket, ServiceUnavailable). Without a key, the caller must also check
-    each object."""
+    """Checks a `BucketAccess` message and returns its bucket. Raises NotFound (InvalidAccessKeyId, NoSuchBucket),
+    PermissionDenied (AccessDenied), FailedPrecondition (StaleBucket, ServiceUnavailable). Without a key, the caller
+    must also check each object."""
     key_id = access.access_key_id
     grant = None if key_id in UNSIGNED_KEYS else grant_of(state, node_id, key_id, now_ms=now_ms)
     bucket = bucket_named(state, access.bucket)
@@ -217,7 +224,8 @@ def authorize(state: State, node_id: str, access: s3_gateway_pb2.BucketAccess, *
 
 
 def _admit_only_restore(state: State, access_key_id: str, bucket: str) -> None:
-    """An app would take the missing objects for a first start, and the restore would keep what it then wrote."""
+    """Raises FailedPrecondition for any key but the CLI's, which restores the bucket. An app would take the missing
+    objects for a first start, and the restore would keep what it then wrote."""
     if (key := keys.find(state, access_key_id)) is None or key.name != CLI_KEY_NAME:
         raise FailedPrecondition(
             f"bucket {bucket} is being restored",

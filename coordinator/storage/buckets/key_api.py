@@ -1,4 +1,4 @@
-"""The RPCs of BucketService for S3 access keys and endpoints."""
+"""Serves the RPCs of BucketService for S3 access keys and endpoints."""
 
 from __future__ import annotations
 
@@ -83,11 +83,13 @@ class BucketKeys:
 
 
 def _note(key: BucketKey) -> None:
+    """Notes the access key and its scope in the call's audit record."""
     access = "read-only" if key.read_only else "read-write"
     note_for_audit(resource=f"accesskey/{key.id}", detail=f"bucket={key.bucket or '*'} {access}")
 
 
 def _wanted(request: pb.IssueBucketKeyRequest) -> BucketKey:
+    """Validates the request, and returns the key that it asks for, with a new id."""
     caller, namespace, name = current().caller, namespace_or_default(request.namespace), request.name or "default"
     if caller.actor.startswith("serviceaccount/"):
         raise PermissionDenied(

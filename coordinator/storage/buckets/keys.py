@@ -30,7 +30,7 @@ TABLE: Final[Table[BucketKey]] = Table(
 
 @quick_frozen
 class AddBucketKey(Command):
-    """Changes nothing if the owner has a key of this name and scope."""
+    """Adds an access key, unless the owner has a key of this name and scope."""
 
     key: BucketKey = BucketKey()
     secret: SealedKey | None = None
@@ -51,7 +51,7 @@ def find(state: State, key_id: str) -> BucketKey | None:
 
 
 def find_like(state: State, wanted: BucketKey) -> BucketKey | None:
-    """The key with the same owner, credential, scope and name."""
+    """Returns the key with the same owner, credential, scope and name, or None."""
     identity = _identity(wanted)
     return next((key for key in state.table(BucketKey).values() if _identity(key) == identity), None)
 
@@ -61,7 +61,7 @@ def _identity(key: BucketKey) -> tuple[object, ...]:
 
 
 def works(state: State, key: BucketKey, now_ms: int) -> bool:
-    """Whether its owner could get it now, with the same credential."""
+    """Returns whether the key is still valid: its owner could get it now, with the same credential."""
     if key.token_id:
         token = api_tokens.find(state, key.token_id)
         if token is None or not api_tokens.is_usable(state, token, now_ms):
@@ -83,12 +83,12 @@ def add_bucket_key(t: Transition, command: AddBucketKey) -> ApplyResult:
         return t.accepted("unchanged", revision=existing.revision)
     if find(t.state, key.id) is not None:
         raise AlreadyExists(f"access key {key.id} exists", reason="AccessKeyExists")
-    for dead in sorted(each.id for each in t.state.table(BucketKey).values() if not works(t.state, each, t.now_ms)):
+    for dead in sorted(other.id for other in t.state.table(BucketKey).values() if not works(t.state, other, t.now_ms)):
         remove(t, dead)
     keys = t.state.table(BucketKey)
     if len(keys) >= KEYS_MAX:
         raise _too_many(f"the fabric has {KEYS_MAX}")
-    if sum(each.namespace == key.namespace for each in keys.values()) >= KEYS_PER_NAMESPACE_MAX:
+    if sum(other.namespace == key.namespace for other in keys.values()) >= KEYS_PER_NAMESPACE_MAX:
         raise _too_many(f"namespace {key.namespace} has {KEYS_PER_NAMESPACE_MAX}")
     token = api_tokens.find(t.state, key.token_id)
     sealed_keys.add(t, command.secret, name=secret_name(key.id), namespace=key.namespace)
@@ -120,7 +120,7 @@ def bucket_not_found(namespace: str, name: str) -> NotFound:
 
 
 def key_not_found(namespace: str) -> NotFound:
-    """Does not quote the id: the secret may have been given in its place."""
+    """Returns the error for an unknown key. It does not quote the id: the secret may have been given in its place."""
     return NotFound(
         f"namespace {namespace} has no access key with this id",
         reason="AccessKeyNotFound",

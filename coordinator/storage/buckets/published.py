@@ -1,4 +1,4 @@
-"""Which buckets the ingresses publish. An ingress node serves those from its own storage process. Pure."""
+"""Finds the buckets that ingresses publish. An ingress node serves those from its own storage process. It is pure."""
 
 from __future__ import annotations
 
@@ -21,6 +21,7 @@ class _Index:
         self._latest: tuple[object, Published] = (None, {})
 
     def of(self, ingresses: Mapping[Key, Ingress]) -> Published:
+        """Returns the names of the published buckets, by namespace and mode."""
         table, known = self._latest
         if table is ingresses:
             return known
@@ -37,10 +38,11 @@ _INDEX: Final = _Index()
 
 
 def on(state: State, node: Node) -> Published:
+    """Returns the buckets that the node publishes: all published ones on an ingress node, else none."""
     return _INDEX.of(state.table(Ingress)) if node.labels.get(INGRESS_LABEL) == "true" else {}
 
 
 def has(state: State, node: Node, *, namespace: str, name: str, mode: str) -> bool:
-    """An empty `name` stands for any bucket of the namespace."""
+    """Returns whether the node publishes the bucket in this mode. An empty `name` stands for any of the namespace."""
     names = on(state, node).get((namespace, mode), frozenset())
     return name in names or ALL in names if name else bool(names)

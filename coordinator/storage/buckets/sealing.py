@@ -29,7 +29,8 @@ _ATTEMPTS: Final = 5
 def put_bucket(
     state: State, envelope: Envelope, metadata: Metadata, spec: BucketSpec, expected_revision: int | None = None
 ) -> PutBucket:
-    """With a new data key, unless the bucket exists. Raises Unavailable (MasterKeyUnavailable)."""
+    """Builds the command that stores a bucket, with a new data key unless it exists. Raises Unavailable
+    (MasterKeyUnavailable)."""
     if (metadata.namespace, metadata.name) in state.table(Bucket):
         return PutBucket(metadata, spec, expected_revision)
     name, number = data_key_name(metadata.name), master_key_of(state)
@@ -38,24 +39,25 @@ def put_bucket(
 
 
 def new_key_id() -> str:
-    """Ids and secrets have the lengths that AWS uses."""
+    """Returns a random access key id. Ids and secrets have the lengths that AWS uses."""
     return "CLK" + base64.b32encode(secrets.token_bytes(15)).decode()[:17]
 
 
 def add_key(state: State, envelope: Envelope, key: BucketKey) -> AddBucketKey:
-    """With a new secret."""
+    """Builds the command that adds an access key with a new, sealed secret."""
     secret, name = secrets.token_hex(20).encode(), secret_name(key.id)
     sealed = envelope.seal_key(secret, name=name, namespace=key.namespace, master_key=master_key_of(state))
     return AddBucketKey(key, sealed)
 
 
 def data_key(state: State, envelope: Envelope, namespace: str, name: str) -> bytes:
-    """Raises NotFound (NoSuchBucket), Unavailable (MasterKeyUnavailable), Corrupt (KeyUnreadable)."""
+    """Derives a bucket's data key. Raises NotFound (NoSuchBucket), Unavailable (MasterKeyUnavailable), Corrupt
+    (KeyUnreadable)."""
     return hmac.digest(_bucket_secret(state, envelope, namespace, name), b"cloudless data key v1", "sha256")
 
 
 def _bucket_secret(state: State, envelope: Envelope, namespace: str, name: str) -> bytes:
-    """No node gets it, so a node that has the data key cannot compute the secrets of other access keys."""
+    """Decrypts a bucket's root secret. No node gets it, so one with the data key cannot compute other keys' secrets."""
     sealed = sealed_keys.find(state, data_key_name(name))
     if sealed is None or sealed.namespace != namespace:
         raise NotFound(
@@ -67,20 +69,21 @@ def _bucket_secret(state: State, envelope: Envelope, namespace: str, name: str) 
 
 
 def stored_secret(state: State, envelope: Envelope, access_key_id: str) -> str:
-    """The access key must exist."""
+    """Decrypts the secret of a stored access key, which must exist."""
     sealed = sealed_keys.find(state, secret_name(access_key_id))
     assert sealed is not None
     return envelope.open_key(sealed).decode()
 
 
 def derived_secret(state: State, envelope: Envelope, grant: Grant) -> str:
-    """Costs no log entry. It comes from the bucket's secret, which stays the same when the root key changes."""
+    """Derives the secret of a grant's access key, which costs no log entry. It comes from the bucket's secret, which
+    stays the same when the root key changes."""
     message = f"cloudless access key v1/{grant.derived_for}".encode()
     return hmac.digest(_bucket_secret(state, envelope, grant.namespace, grant.bucket), message, "sha256").hex()[:40]
 
 
 def fingerprint(state: State, envelope: Envelope, bucket: Bucket, password: bytes) -> str:
-    """Tells passwords apart. It is keyed, so whoever sees it cannot test guesses."""
+    """Returns a short digest that tells passwords apart. It is keyed, so whoever sees it cannot test guesses."""
     secret = _bucket_secret(state, envelope, bucket.metadata.namespace, bucket.metadata.name)
     return hmac.digest(secret, b"cloudless password fingerprint v1/" + password, "sha256").hex()[:16]
 
@@ -101,8 +104,8 @@ async def write_sealed(backend: Backend, build: Callable[[State], Command], *, s
 async def internal_bucket(
     backend: Backend, namespace: str, name: str, node_id: str, *, is_local: bool = False
 ) -> tuple[str, str, bytes]:
-    """For a bucket of volume snapshots, which users cannot see: the id and secret of its access key, and its data key.
-    Creates the bucket if it does not exist. The caller has checked that the node may use it. A gateway writes the
+    """Returns the access key's id and secret, and the data key, of a bucket of volume snapshots, which users cannot
+    see. Creates the bucket if it does not exist. The caller has checked that the node may use it. A gateway writes the
     chunks of a local one only to its own node, which a replication factor of 1 tells it."""
     assert is_internal(name), name
     envelope, metadata = Envelope.of(backend.keyring), Metadata(name, namespace)

@@ -17,7 +17,8 @@ from cloudless.resources.snapshotschedule.model import EXEMPT
 
 
 def with_policy(state: State, bucket: Bucket) -> Bucket:
-    """The bucket with the policy that it follows in `spec.snapshots`: its own, or else the off-site target's."""
+    """Returns the bucket with the policy that it follows in `spec.snapshots`: its own, or else the off-site
+    target's."""
     return _with_target(bucket, protection_of(state).offsite)
 
 
@@ -32,15 +33,18 @@ def _with_target(bucket: Bucket, target: OffsiteTarget | None) -> Bucket:
 
 
 def scheduled(state: State) -> list[Bucket]:
-    """The buckets that have a destination, as from `with_policy`, those with the oldest snapshots first."""
+    """Returns the buckets that have a destination, as from `with_policy`, those with the oldest snapshots first."""
     return _schedules(state.table(Bucket))(protection_of(state).offsite)
 
 
 @remembered
 def _schedules(buckets: Map[Key, Bucket]) -> Callable[[OffsiteTarget | None], list[Bucket]]:
+    """Returns a cached function that computes `scheduled` for these buckets and an off-site target."""
+
     @remembered
     def under(target: OffsiteTarget | None) -> list[Bucket]:
-        found = (one for each in buckets.values() if (one := _with_target(each, target)).spec.snapshots is not None)
-        return sorted(found, key=lambda each: (each.current_snapshots().taken_at_ms, each.metadata.name))
+        """Returns the buckets that have a snapshot policy under this target, oldest snapshots first."""
+        found = (one for bucket in buckets.values() if (one := _with_target(bucket, target)).spec.snapshots is not None)
+        return sorted(found, key=lambda bucket: (bucket.current_snapshots().taken_at_ms, bucket.metadata.name))
 
     return under

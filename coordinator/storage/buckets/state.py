@@ -73,7 +73,7 @@ def data_key_name(bucket: str) -> str:
 
 
 def bucket_named(state: State, name: str) -> Bucket | None:
-    """Searches all namespaces. A stored bucket has its defaults filled in."""
+    """Returns the bucket of this name in any namespace, or None. A stored bucket has its defaults filled in."""
     key = sealed_keys.find(state, data_key_name(name))
     return None if key is None else state.table(Bucket)[key.namespace, name]
 
@@ -115,6 +115,7 @@ def configure_bucket(t: Transition, command: ConfigureBucket) -> ApplyResult:
 
 
 def _permit(t: Transition, command: ConfigureBucket) -> ApplyResult:
+    """Replaces one field of a bucket's permissions."""
     before = _existing(t.state, command.namespace, command.name, command.uid)
     old = before.permissions or BucketPermissions()
     new = replace(old, **{command.field: getattr(command.permissions, command.field)})
@@ -179,7 +180,7 @@ def _existing(state: State, namespace: str, name: str, uid: int) -> Bucket:
 
 
 def _workloads_using(state: State, namespace: str, name: str) -> list[str]:
-    """The workloads that name the bucket, or still have a replica of a generation that did."""
+    """Returns the workloads that name the bucket, or still have a replica of a generation that did."""
     users = []
     for key, record in state.workloads.items():
         if key[0] == namespace:

@@ -1,4 +1,4 @@
-"""The object store's records in the replicated state.
+"""Defines the object store's records in the replicated state.
 
 It is pure, and every layer of the coordinator may import it.
 """

@@ -13,7 +13,8 @@ LABEL: Final = "cloudless.dev/log-archive"
 
 
 def archive_bucket(state: State) -> Bucket | None:
-    """Also while the archive is disabled, because its lines stay readable."""
+    """Returns the log archive's bucket, or None; also while the archive is disabled, because its lines stay
+    readable."""
     bucket = state.table(Bucket).get(LOG_ARCHIVE)
     return bucket if bucket is not None and LABEL in bucket.metadata.labels else None
 
@@ -24,6 +25,6 @@ def is_archiving(state: State) -> bool:
 
 
 def retention_ms(bucket: Bucket) -> int:
-    """0: lines are deleted only for the quota."""
+    """Returns how long the archive keeps lines; 0 if they are deleted only for the quota."""
     rules = (rule for rule in bucket.spec.expiry if not (rule.disabled or rule.prefix or rule.tags))
     return min((rule.after_ms for rule in rules if rule.after_ms), default=0)

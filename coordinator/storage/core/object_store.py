@@ -1,5 +1,5 @@
-"""What the in-memory state knows of the objects in the on-disk tables: usage, the collection horizon, and the keys that
-changed last (ADR 0046). These records change without revisions, events or watch batches."""
+"""Keeps what the in-memory state knows of the objects in the on-disk tables: usage, the collection horizon, and the
+keys that changed last (ADR 0046). These records change without revisions, events or watch batches."""
 
 from __future__ import annotations
 
@@ -65,8 +65,8 @@ def horizon_of(state: State) -> int:
 
 
 def restored_since(earlier: int, index: int) -> bool:
-    """Whether a restore lies between two log indexes. The horizon of the log that was lost is unknown, so a ticket from
-    before a restore counts as expired. Also true, and harmless, once in a billion entries."""
+    """Returns whether a restore lies between two log indexes. The horizon of the log that was lost is unknown, so a
+    ticket from before a restore counts as expired. It is also true, and harmless, once in a billion entries."""
     return earlier // RESTORE_GAP < index // RESTORE_GAP
 
 
@@ -89,5 +89,6 @@ def inline_bytes_of(state: State) -> int:
 
 
 def inline_max_bytes(state: State) -> int:
-    """For `StorageMap.inline_max_bytes`. It falls to 0 shortly before apply would refuse inline data."""
+    """Returns the size up to which objects are stored inline. It falls to 0 shortly before apply would refuse inline
+    data."""
     return INLINE_OBJECT_BYTES_MAX if inline_bytes_of(state) < INLINE_BUDGET_BYTES - _INLINE_MARGIN_BYTES else 0

@@ -1,4 +1,4 @@
-"""The holders and gateways of the object store, as they follow from the nodes and their storage records."""
+"""Derives the holders and gateways of the object store from the nodes and their storage records."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ def storage_node(state: State, node_id: str) -> StorageNode | None:
 
 
 def holders(state: State) -> Mapping[str, Holder]:
-    """The nodes that lend disk space or still have chunks, sorted by id. A removed node is not among them."""
+    """Returns the nodes that lend disk space or still have chunks, sorted by id. A removed node is not among them."""
     nodes, records = state.nodes, state.table(StorageNode)
     for last_nodes, last_records, result in _last:
         if last_nodes is nodes and last_records is records:
@@ -37,7 +37,8 @@ def holders(state: State) -> Mapping[str, Holder]:
 
 
 def s3_endpoints(state: State) -> tuple[str, ...]:
-    """The URLs of the connected gateways, for clients outside the fabric. Each gateway's preferred one comes first."""
+    """Returns the URLs of the connected gateways, for clients outside the fabric. Each gateway's preferred one comes
+    first."""
     records = state.table(StorageNode)
     connected = (records[key] for key in sorted(records) if records[key].coordinator_id and key[1] in state.nodes)
     return tuple(url for record in connected for url in record.s3_endpoints)

@@ -1,1 +1,1 @@
-"""The nodes that hold chunks, and the sessions of their storage processes."""
+"""Tracks the nodes that hold chunks, and the sessions of their storage processes."""

@@ -1,4 +1,4 @@
-"""StorageService: the sessions of the nodes' storage processes."""
+"""Serves StorageService, the sessions of the nodes' storage processes."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ _SESSIONS: Final[weakref.WeakKeyDictionary[SessionHub, StorageSessions]] = weakr
 
 
 def sessions_of(backend: Backend) -> StorageSessions:
-    """This coordinator's instance. Its `run` must be running."""
+    """Returns this coordinator's StorageSessions, created on first use. Its `run` must be running."""
     if backend.hub not in _SESSIONS:
         _SESSIONS[backend.hub] = StorageSessions(backend.store, backend.config.id)
     return _SESSIONS[backend.hub]
@@ -42,6 +42,7 @@ class Storage(BaseHandlers):
         await sessions_of(self._backend).serve(node_id, stream, lambda request: self._certify(node_id, peer, request))
 
     def _certify(self, node_id: str, peer: str, request: pb.ConnectStorageRequest) -> str:
+        """Signs a gateway's server certificate and returns the chain as PEM; empty if the node is no gateway."""
         backend = self._backend
         node = backend.state.nodes.get(node_id)
         if node is None or not is_gateway(node):

@@ -1,4 +1,4 @@
-"""Which names a gateway's certificate may have. Pure.
+"""Decides which names a gateway's certificate may have. It is pure.
 
 It is valid for servers only and has no SPIFFE id, so it passes as no member of the fabric. Members verify a coordinator
 by one reserved name, and HTTP clients by the host that they dialled, so it gets neither.
@@ -17,8 +17,9 @@ _NAMES_MAX: Final = 32
 
 
 def allowed_names(asked: Collection[str], *, reserved: str, coordinators: Iterable[str], peer: str) -> list[str]:
-    """The hosts of `asked` and loopback, with a wildcard for buckets below each DNS name. `coordinators` are their
-    hosts, which are allowed only if the gateway calls from a coordinator's machine; `peer` is its address."""
+    """Returns the allowed hosts of `asked` and loopback, with a wildcard for buckets below each DNS name.
+    `coordinators` are their hosts, which are allowed only if the gateway calls from a coordinator's machine; `peer` is
+    its address."""
     if len(asked) > _NAMES_MAX:
         raise InvalidArgument(f"a gateway may have at most {_NAMES_MAX} names", reason="TooManyNames")
     taken = {_canonical(host) for host in coordinators}
@@ -49,5 +50,5 @@ def _is_loopback(host: str) -> bool:
 
 
 def _covers(domain: str, host: str) -> bool:
-    """Whether `*.domain` matches the host, or a wildcard name of a coordinator."""
+    """Returns whether `*.domain` matches the host, or a wildcard name of a coordinator."""
     return host.partition(".")[2] == domain

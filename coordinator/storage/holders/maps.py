@@ -1,4 +1,5 @@
-"""The storage map of one coordinator, as numbered versions, so that each session is sent only what it lacks. Pure."""
+"""Keeps one coordinator's storage map as numbered versions, so that each session is sent only what it lacks. It is
+pure."""
 
 from __future__ import annotations
 
@@ -28,7 +29,7 @@ class StorageMaps:
         self._followed: tuple[Any, Any] = (None, None)
 
     def follow(self, state: State) -> bool:
-        """Returns whether there is a new version."""
+        """Updates the map to `state`, and returns whether there is a new version."""
         nodes, records = state.nodes, state.table(StorageNode)
         if nodes is self._followed[0] and records is self._followed[1]:
             return False
@@ -42,7 +43,7 @@ class StorageMaps:
             for prober in probers:
                 probes.setdefault(prober, []).append(node_id)
         self._probes = {prober: tuple(probed) for prober, probed in probes.items()}
-        changed = [each for each in {*entries, *self._entries} if entries.get(each) != self._entries.get(each)]
+        changed = [name for name in {*entries, *self._entries} if entries.get(name) != self._entries.get(name)]
         if changed:
             self._entries, self._messages = entries, {}
             self._changes.append(changed)
@@ -50,10 +51,11 @@ class StorageMaps:
         return bool(changed)
 
     def probe(self, node_id: str) -> tuple[str, ...]:
+        """Returns the holders that this node should probe."""
         return self._probes.get(node_id, ())
 
     def since(self, known: int | None) -> pb.StorageMap:
-        """The delta from an earlier version, or from none, to this one."""
+        """Returns the delta from an earlier version, or from none, to this one."""
         if known is not None and self.version - known > len(self._changes):
             known = None
         if known not in self._messages:

@@ -33,7 +33,7 @@ _ENDPOINT: Final = re.compile(rf"https?://{_HOST_PORT}")
 
 
 def role(state: State, node_id: str) -> tuple[bool, bool]:
-    """Whether the node should run a storage process, and whether that serves clients outside the fabric."""
+    """Returns whether the node should run a storage process, and whether that serves clients outside the fabric."""
     node = state.nodes.get(node_id)
     if node is None:
         return False, False
@@ -47,7 +47,7 @@ def role(state: State, node_id: str) -> tuple[bool, bool]:
 
 
 def is_absent(node: Node, now_ms: int) -> bool:
-    """Whether the node's agent is offline or reports no storage process."""
+    """Returns whether the node's agent is offline or reports no storage process."""
     away = node.state is not NodeState.READY and now_ms - node.state_since_ms >= NODE_ABSENT_MS
     return away or not node.device.has_feature(STORAGE_FEATURE)
 
@@ -55,7 +55,7 @@ def is_absent(node: Node, now_ms: int) -> bool:
 def reported(
     node: Node, request: storage_pb2.ConnectStorageRequest, *, coordinator_id: str, probe: tuple[str, ...]
 ) -> StorageNode:
-    """What may be recorded of a `ConnectStorageRequest`. Raises InvalidArgument."""
+    """Validates a `ConnectStorageRequest`, and returns the record that may be stored of it. Raises InvalidArgument."""
     valid = (
         all(_WORD.fullmatch(word) for word in (request.disk_id, request.machine, request.refusing))
         and max(len(request.addresses), len(request.s3_endpoints)) <= _ADDRESSES_MAX
@@ -86,7 +86,7 @@ def reported(
 
 
 def differs(record: StorageNode | None, report: StorageNode) -> bool:
-    """Whether the report needs a log entry. Usage must change by 10 %, or by 2 % of the capacity."""
+    """Returns whether the report needs a log entry. Usage must change by 10 %, or by 2 % of the capacity."""
     if record is None:
         return True
     step = max(2**20, min(record.used_bytes // 10, record.capacity_bytes // 50))
@@ -97,7 +97,7 @@ def differs(record: StorageNode | None, report: StorageNode) -> bool:
 
 
 def witnesses(state: State) -> Mapping[str, tuple[str, ...]]:
-    """For each connected holder, the nodes that probe it. A gateway has none: it reaches its own chunks."""
+    """Maps each connected holder to the nodes that probe it. A gateway has none: it reaches its own chunks."""
     records = state.table(StorageNode)
     connected = sorted(key[1] for key in records if records[key].coordinator_id and key[1] in state.nodes)
     gateways = [node_id for node_id in connected if is_gateway(state.nodes[node_id])]
@@ -110,13 +110,15 @@ def witnesses(state: State) -> Mapping[str, tuple[str, ...]]:
 
 
 def _following(ring: list[str], node_id: str) -> list[str]:
+    """Returns up to `_WITNESSES` other nodes that follow this one in the sorted ring."""
     start = bisect.bisect(ring, node_id)
     following = (ring[(start + step) % len(ring)] for step in range(min(_WITNESSES, len(ring))))
     return [other for other in following if other != node_id]
 
 
 def corrections(state: State, now_ms: int) -> Iterator[MarkStorageNode | RemoveStorageNode]:
-    """What the leader must record."""
+    """Yields the commands with which the leader marks storage nodes as disconnected, unreachable or gone, or removes
+    them."""
     records, probers = state.table(StorageNode), witnesses(state)
     for key in sorted(records):
         record, node = records[key], state.nodes.get(key[1])
@@ -125,7 +127,7 @@ def corrections(state: State, now_ms: int) -> Iterator[MarkStorageNode | RemoveS
             continue
         unreachable = record.unreachable
         if record.coordinator_id:
-            unreachable = _unreachable(record, [records["", each] for each in probers.get(node.id, ())])
+            unreachable = _unreachable(record, [records["", prober] for prober in probers.get(node.id, ())])
         long_offline = bool(record.offline_since_ms) and now_ms - record.offline_since_ms >= GONE_AFTER_MS
         # An unreachable holder without data is gone at once.
         gone = (unreachable or not record.coordinator_id) and (long_offline or (unreachable and not record.used_bytes))
@@ -135,11 +137,13 @@ def corrections(state: State, now_ms: int) -> Iterator[MarkStorageNode | RemoveS
 
 
 def _is_needed(state: State, node: Node, record: StorageNode) -> bool:
-    """A holder's record stays for as long as a table may name its copies."""
+    """Returns whether a node's storage record must stay. That of a holder does, while a table may name its copies."""
     return bool(record.used_bytes or (in_use(state) and record.disk_id)) or role(state, node.id)[0]
 
 
 def _unreachable(record: StorageNode, probers: list[StorageNode]) -> bool:
+    """Returns whether the probers' reports make a holder unreachable: all have failed, and none has reached it
+    since."""
     if not probers or any(record.node_id in prober.reached for prober in probers):
         return False
     return record.unreachable or all(record.node_id in prober.unreached for prober in probers)

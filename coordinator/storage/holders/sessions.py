@@ -1,4 +1,4 @@
-"""The sessions of storage processes at one coordinator.
+"""Serves the sessions of storage processes at one coordinator.
 
 A record names the coordinator that has the node's session. That coordinator records what the node reports, and the end
 of the session. The leader records what follows from time and from other nodes' reports (`rules.corrections`).
@@ -54,7 +54,8 @@ class _Session:
 
 
 class StorageSessions(LeaderLoop):
-    """Every coordinator records the end of its own sessions. The leader also corrects the other records."""
+    """Serves storage sessions. Every coordinator records the end of its own, and the leader also corrects the other
+    records."""
 
     def __init__(self, store: Store[State], coordinator_id: str) -> None:
         super().__init__(store, "storage-nodes", period_s=_CORRECT_INTERVAL_S, first_s=_CORRECT_INTERVAL_S)
@@ -71,7 +72,7 @@ class StorageSessions(LeaderLoop):
         await super().run()
 
     async def serve(self, node_id: str, stream: StorageStream, certify: Certify = lambda request: "") -> None:
-        """Returns or raises when the session ends."""
+        """Serves one node's storage session, replacing any earlier one. Returns or raises when it ends."""
         await self._store.read_barrier()  # a lagging member's index could be below the horizon
         if (earlier := self._sessions.get(node_id)) is not None:
             earlier.replaced = True
@@ -92,6 +93,7 @@ class StorageSessions(LeaderLoop):
             await cancel_all(tasks)
 
     async def _read(self, node_id: str, session: _Session, stream: StorageStream, certify: Certify) -> None:
+        """Receives the node's reports, records those that differ, and signs its certificate requests."""
         store = self._store
         while True:
             try:
@@ -119,6 +121,7 @@ class StorageSessions(LeaderLoop):
             await asyncio.sleep(_REPORT_INTERVAL_S)
 
     async def _write(self, node_id: str, session: _Session, stream: StorageStream) -> None:
+        """Sends the node a response with the changes of the map whenever one is due."""
         maps, known = self._maps, None
         while True:
             await session.due.wait()
@@ -142,6 +145,7 @@ class StorageSessions(LeaderLoop):
             await stream.send(response)
 
     def _follow(self) -> None:
+        """Updates the map and limits to the current state, and wakes the sessions if they changed."""
         state = self._store.snapshot.state
         before, self._limits = self._limits, (horizon_of(state), inline_max_bytes(state))
         earlier, self._awaited = self._awaited, awaited(scheduled(state))
@@ -151,6 +155,7 @@ class StorageSessions(LeaderLoop):
                     session.due.set()
 
     async def _publish(self) -> None:
+        """Keeps the map current while there are sessions, until cancelled."""
         while True:
             if not self._sessions:
                 self._active.clear()
@@ -175,13 +180,15 @@ class StorageSessions(LeaderLoop):
                 await self._store.propose(command, actor="system/storage-nodes")
 
     def _ended(self, state: State) -> list[MarkStorageNode]:
-        """Marks the sessions that are recorded at this coordinator but not open here."""
+        """Returns commands that mark as disconnected the overdue sessions which are recorded here but not open."""
         now_s, records = asyncio.get_running_loop().time(), state.table(StorageNode)
         mine = (records[key] for key in sorted(records) if records[key].coordinator_id == self._id)
         missing = [record for record in mine if record.node_id not in self._sessions]
-        self._expected_s = {each.node_id: self._expected_s.get(each.node_id, now_s + RESTART_S) for each in missing}
+        self._expected_s = {
+            record.node_id: self._expected_s.get(record.node_id, now_s + RESTART_S) for record in missing
+        }
         return [
-            MarkStorageNode(each.node_id, each.revision, True, each.unreachable, each.gone)
-            for each in missing
-            if now_s >= self._expected_s[each.node_id]
+            MarkStorageNode(record.node_id, record.revision, True, record.unreachable, record.gone)
+            for record in missing
+            if now_s >= self._expected_s[record.node_id]
         ]

@@ -82,6 +82,7 @@ def remove_storage_node(t: Transition, command: RemoveStorageNode) -> ApplyResul
 
 
 def _unchanged(t: Transition, command: MarkStorageNode | RemoveStorageNode) -> StorageNode:
+    """Returns the node's storage record. Raises Conflict unless it still has the command's revision."""
     record = storage_node(t.state, command.node_id)
     if record is None or record.revision != command.revision:
         raise Conflict(f"the storage record of node {command.node_id} has changed", reason="StorageNodeChanged")

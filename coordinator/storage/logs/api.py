@@ -1,4 +1,4 @@
-"""LogService."""
+"""Serves LogService."""
 
 from __future__ import annotations
 
@@ -52,7 +52,7 @@ _PARTS: Final[weakref.WeakKeyDictionary[SessionHub, Parts]] = weakref.WeakKeyDic
 
 
 def parts_of(backend: Backend) -> Parts:
-    """This coordinator's instances. The intake's `run` must be running."""
+    """Returns this coordinator's archive and intake, created on first use. The intake's `run` must be running."""
     if backend.hub not in _PARTS:
         envelope = Envelope.of(backend.keyring)
         relay = ChunkRelay(backend.store, weakref.proxy(backend.hub))
@@ -89,6 +89,7 @@ class Logs(BaseHandlers):
         return pb.SetLogArchiveResponse(archive=_described(backend))
 
     def _put(self, state: State, request: pb.SetLogArchiveRequest) -> Command:
+        """Builds the command that creates or updates the archive's bucket with the requested settings."""
         bucket = log_archive.archive_bucket(state)
         if bucket is None and (other := bucket_named(state, BUCKET)) is not None:
             raise AlreadyExists(
@@ -108,7 +109,10 @@ class Logs(BaseHandlers):
 
     async def AppendLogs(self, request: pb.AppendLogsRequest, context: object) -> pb.AppendLogsResponse:
         backend = self._backend
-        size_bytes, count = sum(len(b.data) for b in request.blocks), sum(b.data.count(b"\n") for b in request.blocks)
+        size_bytes, count = (
+            sum(len(block.data) for block in request.blocks),
+            sum(block.data.count(b"\n") for block in request.blocks),
+        )
         if max(count, len(request.blocks)) > APPEND_LINES_MAX or size_bytes > APPEND_BYTES_MAX:
             raise InvalidArgument(f"a call may have {APPEND_LINES_MAX} lines in 2 MiB", reason="TooManyLines")
         if not log_archive.is_archiving(backend.state):
@@ -119,12 +123,13 @@ class Logs(BaseHandlers):
 
 
 def _described(backend: Backend) -> pb.LogArchive:
+    """Returns the archive's settings, and its usage if the caller may view its namespace."""
     state = backend.state
     if (bucket := log_archive.archive_bucket(state)) is None:
         return pb.LogArchive()
     enabled, retention_ms = log_archive.is_archiving(state), log_archive.retention_ms(bucket)
     archive = pb.LogArchive(enabled=enabled, retention_ms=retention_ms, namespace=NAMESPACE, bucket=BUCKET)
-    archive.holders = sum(not each.gone for each in holders(state).values())
+    archive.holders = sum(not holder.gone for holder in holders(state).values())
     if current().caller.may(Role.VIEWER, NAMESPACE):
         usage = usage_of(state, bucket)
         archive.quota_bytes, archive.size_bytes = bucket.spec.quota_bytes, usage.size_bytes

@@ -44,7 +44,7 @@ class Chunks(Protocol):
 
 
 class Archive:
-    """`data_key` returns that of the bucket. Methods raise CloudlessError."""
+    """Accesses the archive's segments. `data_key` returns the key of the bucket. Methods raise CloudlessError."""
 
     def __init__(self, store: Store[State], chunks: Chunks, data_key: Callable[[State], bytes]) -> None:
         self._store, self._chunks, self._data_key = store, chunks, data_key
@@ -54,12 +54,12 @@ class Archive:
         return _bucket(self._store.snapshot.state)
 
     async def listed(self, directories: Iterable[str] = ("",), *, since_ms: int = 0) -> list[Segment]:
-        """The segments with lines from `since_ms` on, as of one moment. They stay readable for an hour."""
+        """Returns the segments with lines from `since_ms` on, as of one moment. They stay readable for an hour."""
         uid, start = self.bucket().uid, b"%013d" % since_ms if since_ms else b""
 
         def query(view: View) -> list[Segment]:
-            ranges = ((uid, each + start, each + END, 2 * OBJECTS_MAX) for each in map(str.encode, directories))
-            rows = (row for each in ranges for row in view.query(_LISTING, each))
+            ranges = ((uid, prefix + start, prefix + END, 2 * OBJECTS_MAX) for prefix in map(str.encode, directories))
+            rows = (row for bounds in ranges for row in view.query(_LISTING, bounds))
             return list(filter(None, (segments.parse_key(key.decode(), size, data) for key, size, data in rows)))
 
         return await self._store.tables.read(query)
@@ -81,30 +81,32 @@ class Archive:
     async def write(self, directory: str, lines: Sequence[Line]) -> set[str]:
         """Stores the lines on the holders, and returns the keys."""
         packed = await work_pool.run(SHARE, segments.pack, lines)
-        return {await self._put(directory, each, inline=False) for each in packed}
+        return {await self._put(directory, piece, inline=False) for piece in packed}
 
     async def write_recent(self, lines: Callable[[], Iterable[Line]]) -> None:
-        """Small objects go into the coordinators' tables. So do pieces of larger ones while the holders refuse writes:
-        with two holders, that is the case just when the last lines of one of them matter."""
+        """Stores the lines as recent segments. Small objects go into the coordinators' tables. So do pieces of larger
+        ones while the holders refuse writes: with two holders, that is the case just when the last lines of one of them
+        matter."""
         packed = await work_pool.run(SHARE, segments.pack, lines())
-        small = [each for each in packed if len(each.data) <= self._inline_max_bytes()]
+        small = [piece for piece in packed if len(piece.data) <= self._inline_max_bytes()]
         try:
             async with asyncio.timeout(_HOLDERS_S if self._inline_max_bytes() and not small else None):
-                for each in packed:
-                    await self._put(segments.RECENT, each, inline=each in small)
+                for part in packed:
+                    await self._put(segments.RECENT, part, inline=part in small)
             return
         except TimeoutError:
             failure: CloudlessError = Unavailable("the holders did not answer in time", reason="HolderSlow")
         except CloudlessError as error:
             failure = error
         bytes_max = self._inline_max_bytes()
-        if small or not bytes_max or sum(len(each.data) for each in packed) > _INLINE_PIECES_MAX * bytes_max:
+        if small or not bytes_max or sum(len(piece.data) for piece in packed) > _INLINE_PIECES_MAX * bytes_max:
             raise failure
         pieces = await work_pool.run(SHARE, _small_pieces, lines(), bytes_max)
-        await _all(self._put(segments.RECENT, each, inline=True) for each in pieces)
+        await _all(self._put(segments.RECENT, piece, inline=True) for piece in pieces)
 
     async def delete(self, keys: Sequence[str]) -> None:
         def decide(key: bytes, draft: ObjectEdits) -> None:
+            """Removes the key's latest version in the draft."""
             if (latest := draft.history(key).latest()) is not None:  # also with versioning, which would keep it
                 draft.history(key).remove(latest)
 
@@ -147,7 +149,8 @@ def _bucket(state: State, uid: int = 0) -> Bucket:
 
 
 def _small_pieces(lines: Iterable[Line], bytes_max: int) -> list[Packed]:
-    """Cuts a line that does not fit alone, so that it cannot hold up the others."""
+    """Packs the lines into pieces of at most `bytes_max`. A line that does not fit alone is cut, so it holds up no
+    others."""
     pieces = segments.pack(lines, bytes_max)
     for place, piece in enumerate(pieces):
         while len(piece.data) > bytes_max:
@@ -158,6 +161,7 @@ def _small_pieces(lines: Iterable[Line], bytes_max: int) -> list[Packed]:
 
 
 async def _all(calls: Iterable[Awaitable[object]]) -> None:
+    """Awaits all calls concurrently, and then raises the first error, if any."""
     for outcome in await asyncio.gather(*calls, return_exceptions=True):
         if isinstance(outcome, BaseException):
             raise outcome

@@ -1,4 +1,4 @@
-"""The leader's loop that regroups recent segments by workload, and keeps the archive below its quota.
+"""Runs the leader's loop that regroups recent segments by workload, and keeps the archive below its quota.
 
 It writes before it deletes, so an interruption leaves duplicates, which readers drop. The bucket's expiry rule enforces
 the retention.
@@ -49,9 +49,9 @@ class Compaction(LeaderLoop):
             return
         await self.trim()
         recent = await self._archive.listed([segments.RECENT])
-        new_bytes = sum(each.size_bytes for each in recent if each.key not in self._left)
+        new_bytes = sum(segment.size_bytes for segment in recent if segment.key not in self._left)
         if new_bytes >= _RECENT_BYTES_MAX or self._store.seconds() - self._compacted_s >= COMPACT_EVERY_S:
-            self._compacted_s, self._left = self._store.seconds(), {each.key for each in recent}
+            self._compacted_s, self._left = self._store.seconds(), {segment.key for segment in recent}
             await self.compact(recent)
 
     def on_error(self, error: CloudlessError) -> None:
@@ -61,12 +61,13 @@ class Compaction(LeaderLoop):
         log.error("logs.compaction_bug", exc_info=error)
 
     async def trim(self) -> None:
+        """Deletes old segments if the archive is near its quota or has too many objects."""
         bucket = self._archive.bucket()
         usage, limit = usage_of(self._store.snapshot.state, bucket), FULL * bucket.spec.quota_bytes
         excess_bytes = usage.size_bytes - int(_TRIMMED * limit) if 0 < limit < usage.size_bytes else 0
         excess_objects = usage.objects - int(_TRIMMED * OBJECTS_MAX) if usage.objects > OBJECTS_MAX else 0
         if excess_bytes or excess_objects:
-            listed = [each for each in await self._archive.listed() if each.format <= segments.FORMAT]
+            listed = [segment for segment in await self._archive.listed() if segment.format <= segments.FORMAT]
             keys = await work_pool.run(SHARE, lambda: surplus(listed, size_bytes=excess_bytes, objects=excess_objects))
             await self._archive.delete(keys)
             log.info("logs.trimmed", objects=len(keys))
@@ -89,6 +90,7 @@ class Compaction(LeaderLoop):
             await self.trim()
 
     async def _extend(self, directory: str, lines: list[Line]) -> None:
+        """Writes lines to a workload's directory, merging them with its last segment if that is small and recent."""
         # A rewrite restarts the expiry of a segment, so its span bounds how long a line outlives the retention.
         span_ms = min(_SPAN_MS_MAX, log_archive.retention_ms(self._archive.bucket()) // 4 or _SPAN_MS_MAX)
         since_ms = max(0, max(line.time_ms for line in lines) - span_ms)
@@ -102,6 +104,7 @@ class Compaction(LeaderLoop):
             await self._archive.delete([last.key])
 
     async def _readable(self, segment: Segment) -> list[Line] | None:
+        """Returns the segment's lines, or None if it cannot be read."""
         try:
             return await self._archive.read(segment)
         except CloudlessError as error:
@@ -110,14 +113,14 @@ class Compaction(LeaderLoop):
 
 
 def surplus(listed: Sequence[Segment], *, size_bytes: int, objects: int) -> list[str]:
-    """The keys to delete to free that much. Each is the oldest of the largest namespace, or of its workload that has
-    more than half of it, so that a flood displaces only its own lines. Pure."""
+    """Returns the keys to delete to free that much. Each is the oldest of the largest namespace, or of its workload
+    that has more than half of it, so that a flood displaces only its own lines. Pure."""
     namespaces: dict[str, list[Segment]] = defaultdict(list)
-    for segment in sorted(listed, key=lambda each: each.last_ms):
+    for segment in sorted(listed, key=lambda segment: segment.last_ms):
         namespaces[segment.directory.partition("/")[0]].append(segment)
-    orders = (_deletion_order(each) for each in namespaces.values())
+    orders = (_deletion_order(group) for group in namespaces.values())
     keys: list[str] = []
-    for _, segment in heapq.merge(*orders, key=lambda each: -each[0]):
+    for _, segment in heapq.merge(*orders, key=lambda pair: -pair[0]):
         if size_bytes <= 0 and len(keys) >= objects:
             break
         keys.append(segment.key)
@@ -126,13 +129,13 @@ def surplus(listed: Sequence[Segment], *, size_bytes: int, objects: int) -> list
 
 
 def _deletion_order(oldest_first: list[Segment]) -> Iterator[tuple[int, Segment]]:
-    """The segments of a namespace, each with the namespace's size before its deletion."""
+    """Yields a namespace's segments in deletion order, each with the namespace's size before its deletion."""
     sizes: Counter[str] = Counter()
-    for each in oldest_first:
-        sizes[each.directory] += each.size_bytes + _OBJECT_COST_BYTES
+    for stored in oldest_first:
+        sizes[stored.directory] += stored.size_bytes + _OBJECT_COST_BYTES
     ((largest, own_bytes),), total = sizes.most_common(1), sizes.total()
-    own = deque(each for each in oldest_first if each.directory == largest)
-    others = deque(each for each in oldest_first if each.directory != largest)
+    own = deque(stored for stored in oldest_first if stored.directory == largest)
+    others = deque(stored for stored in oldest_first if stored.directory != largest)
     while own or others:
         from_own = 2 * own_bytes > total or (bool(own) and own[0].last_ms <= others[0].last_ms)
         segment = (own if from_own else others).popleft()

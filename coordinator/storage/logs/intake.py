@@ -44,7 +44,7 @@ _NOTICE: Final = (
 
 
 class Block(NamedTuple):
-    """Lines as an agent sends them. `last` has the position of the last one, and no text."""
+    """Holds lines as an agent sends them. `last` has the position of the last one, and no text."""
 
     last: Line
     data: bytes
@@ -69,25 +69,30 @@ class Block(NamedTuple):
 
 
 def accepted(state: State, node_id: str, sent: Iterable[LogBlock]) -> Iterator[Block]:
-    """The blocks that the node may write. A deleted replica cannot be checked, but its lines name their node."""
-    for each in sent:
-        replica, own = state.replicas.get(each.replica_id), (node_id, each.namespace, each.workload)
+    """Yields the blocks that the node may write. A deleted replica cannot be checked, but its lines name their node."""
+    for block in sent:
+        replica, own = state.replicas.get(block.replica_id), (node_id, block.namespace, block.workload)
         known = own if replica is None else (replica.node_id, replica.namespace, replica.workload)
-        if known == own and all(map(is_dns_label, (each.namespace, each.workload, each.replica_id, each.container))):
-            time_ms, position = min(max(each.time_ms, 0), segments.TIME_MS_MAX), max(each.position, 0)
-            last = Line(time_ms, each.replica_id, each.container, position, each.namespace, each.workload, node_id, "")
-            yield Block(last, each.data)
+        if known == own and all(
+            map(is_dns_label, (block.namespace, block.workload, block.replica_id, block.container))
+        ):
+            time_ms, position = min(max(block.time_ms, 0), segments.TIME_MS_MAX), max(block.position, 0)
+            last = Line(
+                time_ms, block.replica_id, block.container, position, block.namespace, block.workload, node_id, ""
+            )
+            yield Block(last, block.data)
 
 
 class Budgets:
-    """A token bucket for each workload. The quota alone would not protect the holders' disks, where deleted chunks stay
-    for hours. Pure."""
+    """Keeps a token bucket for each workload. The quota alone would not protect the holders' disks, where deleted
+    chunks stay for hours. Pure."""
 
     def __init__(self) -> None:
         self._spent: dict[str, tuple[float, float]] = {}  # by directory: bytes, and as of when; oldest first
 
     def admit(self, blocks: Iterable[Block], *, quota_bytes: int, now_s: float) -> tuple[list[Block], int]:
-        """The newest blocks that fit, with a notice for each log that lost some, and the number of lost lines."""
+        """Returns the newest blocks that fit, with a notice for each log that lost some, and the number of lost
+        lines."""
         hourly = quota_bytes / _HOURLY_PARTS
         kept: list[Block] = []
         lost: dict[tuple[str, str], tuple[Line, int]] = {}
@@ -108,14 +113,14 @@ class Budgets:
         return kept, sum(count for _, count in lost.values())
 
     def refund(self, blocks: Iterable[Block]) -> None:
-        """For blocks that were not stored, and will be sent again."""
+        """Returns to the budgets the weight of blocks that were not stored, and will be sent again."""
         for block in blocks:
             if (known := self._spent.get(block.directory)) is not None:
                 self._spent[block.directory] = known[0] - block.weight, known[1]
 
 
 class Intake:
-    """One write for all nodes, every `PERIOD_S` while there are lines. Event loop only."""
+    """Writes the lines of all nodes together, every `PERIOD_S` while there are any. Use it only on the event loop."""
 
     def __init__(self, archive: Archive) -> None:
         self._archive, self._budgets = archive, Budgets()
@@ -128,23 +133,23 @@ class Intake:
         self._failing_s = self._failed_s = 0.0  # the first and the last of the present failures
 
     def failure(self) -> str:
-        """Why writes have kept failing; empty if they have not, or if agents no longer retry."""
+        """Returns why writes have kept failing; empty if they have not, or if agents no longer retry."""
         recent = asyncio.get_running_loop().time() - self._failed_s < _RETRIED_WITHIN_S
         lasting = self._failure is not None and recent and self._failed_s - self._failing_s >= _REPORTED_AFTER_S
         return str(self._failure) if lasting else ""
 
     async def append(self, blocks: list[Block]) -> None:
-        """Returns when the lines are stored. They are also stored if the caller is cancelled, as when its node loses
-        power. Raises CloudlessError."""
+        """Queues the blocks, and returns when their lines are stored. They are also stored if the caller is cancelled,
+        as when its node loses power. Raises CloudlessError."""
         if self._bytes >= WAITING_BYTES_MAX:
             raise ResourceExhausted("too many lines are waiting for the log archive", reason="SlowDown")
         loop, quota_bytes = asyncio.get_running_loop(), self._archive.bucket().spec.quota_bytes or QUOTA_BYTES
-        if sum(each.weight for each in blocks) >= _BACKLOG_BYTES:
+        if sum(block.weight for block in blocks) >= _BACKLOG_BYTES:
             self._hurried.set()
         blocks, dropped = self._budgets.admit(blocks, quota_bytes=quota_bytes, now_s=loop.time())
         LINES.add(dropped, "dropped")
         self._blocks += blocks
-        self._bytes += sum(each.weight for each in blocks)
+        self._bytes += sum(block.weight for block in blocks)
         self._callers.append(stored := loop.create_future())
         self._wanted.set()
         await stored
@@ -158,7 +163,7 @@ class Intake:
             blocks, callers, began_s = self._blocks, self._callers, loop.time()
             self._blocks, self._callers, self._bytes = [], [], 0
             failure = await self._write(blocks)
-            LINES.add(sum(each.line_count for each in blocks), "failed" if failure else "stored")
+            LINES.add(sum(block.line_count for block in blocks), "failed" if failure else "stored")
             if failure is not None:
                 self._budgets.refund(blocks)
                 self._failed_s = loop.time()
@@ -166,14 +171,15 @@ class Intake:
                     self._failing_s = self._failed_s
                     log.warning("logs.not_archived", reason=failure.reason, cause=failure.message)
             self._failure = failure and failure.copy()
-            for caller in (each for each in callers if not each.done()):
+            for caller in (future for future in callers if not future.done()):
                 caller.set_exception(failure.copy()) if failure else caller.set_result(None)
             del blocks, callers
             await asyncio.sleep(began_s + _PERIOD_S_MIN - loop.time())
             await wait_for_event(self._hurried, began_s + PERIOD_S - loop.time())
 
     async def _write(self, blocks: list[Block], attempts: int = _ATTEMPTS) -> CloudlessError | None:
-        """Retries, because a node that has died cannot."""
+        """Writes the blocks to the archive, and returns the error or None. It retries, because a node that has died
+        cannot."""
         try:
             await self._archive.write_recent(lambda: (line for block in blocks for line in block.lines()))
         except CloudlessError as error:

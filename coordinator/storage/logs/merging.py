@@ -22,7 +22,7 @@ Batches = AsyncGenerator[tuple[list[Line], int], None]
 
 @dataclass(eq=False, slots=True)
 class Source:
-    """The times bound those of its lines. A node's log has no bounds."""
+    """Describes a source of lines, with bounds on their times. A node's log has no bounds."""
 
     batches: Batches
     first_ms: int = -1
@@ -30,13 +30,15 @@ class Source:
 
 
 async def in_order(sources: Sequence[Source]) -> AsyncGenerator[list[Line], None]:
-    """All lines. It always reads the sources that are furthest behind."""
-    behind = [(each.first_ms, place) for place, each in enumerate(sources)]
+    """Yields the lines of all sources in order, without duplicates. It always reads the sources that are furthest
+    behind."""
+    behind = [(source.first_ms, place) for place, source in enumerate(sources)]
     heapq.heapify(behind)
     pool: list[Line] = []
     duplicates = Duplicates()
 
     async def advance(place: int) -> None:
+        """Reads the next batch of one source into the pool."""
         if (batch := await anext(sources[place].batches, None)) is not None:
             for line in batch[0]:
                 heapq.heappush(pool, line)
@@ -56,11 +58,12 @@ async def in_order(sources: Sequence[Source]) -> AsyncGenerator[list[Line], None
 
 
 async def last(sources: Iterable[Source], count: int) -> list[Line]:
-    """The last `count` lines, or as many of them as fit into `TAIL_BYTES_MAX`."""
+    """Returns the last `count` lines, or as many of them as fit into `TAIL_BYTES_MAX`."""
     kept: list[Line] = []
     added_bytes, oldest_ms = 0, -1  # no line before `oldest_ms` can be among the last
 
     def trim() -> None:
+        """Reduces `kept` to the last lines that fit, and raises `oldest_ms` once it is full."""
         nonlocal added_bytes, oldest_ms
         lines, room = Duplicates().dropped(sorted(kept)), TAIL_BYTES_MAX
         start = len(lines)
@@ -71,6 +74,7 @@ async def last(sources: Iterable[Source], count: int) -> list[Line]:
             oldest_ms = kept[0].time_ms if kept else _END
 
     async def take(source: Source) -> None:
+        """Adds the source's lines that may be among the last to `kept`."""
         nonlocal added_bytes
         async for lines, _ in source.batches:
             newer = [line for line in lines if line.time_ms >= oldest_ms]
@@ -78,19 +82,20 @@ async def last(sources: Iterable[Source], count: int) -> list[Line]:
             if (added_bytes := added_bytes + weight(newer)) > TAIL_BYTES_MAX // 4:
                 trim()
 
-    waiting = sorted(sources, key=lambda each: each.last_ms)
+    waiting = sorted(sources, key=lambda source: source.last_ms)
     while waiting and waiting[-1].last_ms >= oldest_ms:
         now = [waiting.pop()]
         while waiting and (waiting[-1].last_ms == _END or (len(now) < _SEGMENTS_AT_ONCE and now[0].last_ms < _END)):
             now.append(waiting.pop())
-        await _together(take(each) for each in now if each.last_ms >= oldest_ms)
+        await _together(take(source) for source in now if source.last_ms >= oldest_ms)
         if added_bytes or not count:
             trim()
     return kept
 
 
 async def _together(calls: Iterable[Coroutine[object, object, None]]) -> None:
-    tasks = [asyncio.create_task(each) for each in calls]
+    """Runs the calls concurrently, and cancels the rest if one fails."""
+    tasks = [asyncio.create_task(call) for call in calls]
     try:
         await asyncio.gather(*tasks)
     finally:

@@ -23,7 +23,7 @@ _POSITION_MAX: Final = 2**63 - 1
 
 @dataclass(eq=False)
 class NodeLog:
-    """Each `read` continues where the last one ended."""
+    """Reads one container's log from its node. Each `read` continues where the last one ended."""
 
     open_channel: OpenChannel
     namespace: str
@@ -52,16 +52,16 @@ class NodeLog:
                     yield lines
 
     def _parse(self, data: bytes) -> list[Line]:
-        """The chunk ends at `position`, and its last line may lack a newline."""
+        """Parses a chunk into lines. The chunk ends at `position`, and its last line may lack a newline."""
         workload, replica, container, node = self.log
         raw = data.removesuffix(b"\n").split(b"\n") if data else []
         position, lines = self.position - len(data) + _STAMP_BYTES * len(raw), []
         if not self.position:
             position = self._counted
-        for each in raw:
-            position = min(position + len(each) + 1 - _STAMP_BYTES, self.position or _POSITION_MAX)
-            text = segments.cut(each[_STAMP_BYTES:].decode(errors="replace"))
-            time_ms = _time_ms(each[: _STAMP_BYTES - 1])
+        for line in raw:
+            position = min(position + len(line) + 1 - _STAMP_BYTES, self.position or _POSITION_MAX)
+            text = segments.cut(line[_STAMP_BYTES:].decode(errors="replace"))
+            time_ms = _time_ms(line[: _STAMP_BYTES - 1])
             lines.append(Line(time_ms, replica, container, max(position, 0), self.namespace, workload, node, text))
         self._counted = position
         return lines

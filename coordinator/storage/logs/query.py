@@ -1,4 +1,4 @@
-"""One `ReadLogs` call: the existing lines of the nodes and the archive, then the new lines of the nodes."""
+"""Serves one `ReadLogs` call: the existing lines of the nodes and the archive, then the new lines of the nodes."""
 
 from __future__ import annotations
 
@@ -58,6 +58,7 @@ class Query:
                         yield response
 
     def _on_nodes(self, tail_lines: int | None) -> Iterator[Source]:
+        """Yields a source for each selected log on a node, up to `LOGS_MAX`."""
         state, selection = self._store.snapshot.state, self._selection
         logs, filtered = selection.logs(state), bool(selection.contains) or selection.until_ms <= segments.TIME_MS_MAX
         if len(logs) > LOGS_MAX:
@@ -66,13 +67,14 @@ class Query:
             yield Source(self._existing(self._reader(log), -1 if tail_lines is None or filtered else tail_lines))
 
     async def _archived(self) -> list[Source]:
+        """Returns a source for each archived segment that may hold selected lines."""
         if log_archive.archive_bucket(self._store.snapshot.state) is None:
             return []
         selection = self._selection
         own = (segments.directory_of(selection.namespace, name) for name in self._workloads)
         listed = await self._archive.listed([segments.RECENT, *own], since_ms=selection.since_ms)
-        wanted = (each for each in listed if each.first_ms < selection.until_ms)
-        return [Source(self._segment(each), each.first_ms, each.last_ms) for each in wanted]
+        wanted = (segment for segment in listed if segment.first_ms < selection.until_ms)
+        return [Source(self._segment(segment), segment.first_ms, segment.last_ms) for segment in wanted]
 
     def _reader(self, log: Log) -> NodeLog:
         if log not in self._readers:
@@ -80,6 +82,7 @@ class Query:
         return self._readers[log]
 
     async def _existing(self, reader: NodeLog, tail_lines: int) -> Batches:
+        """Yields the matching lines that a node's log already has. A failure is noted as a gap."""
         try:
             async with aclosing(reader.read(tail_lines=tail_lines)) as batches:
                 async for lines in batches:
@@ -92,6 +95,7 @@ class Query:
                 reader.since_ms = max(reader.since_ms, self._store.now_ms())
 
     async def _segment(self, segment: Segment) -> Batches:
+        """Yields the matching lines of an archived segment. A failure is noted as a gap."""
         try:
             lines = await self._archive.read(segment, share=self._selection.namespace)
         except CloudlessError as error:
@@ -114,7 +118,7 @@ class Query:
                     if state is not looked_at:
                         looked_at, growing = state, self._selection.may_grow(state)
                         self._follow_all(state, followers, arrived)
-                    if not growing and arrived.empty() and all(each.done() for each in followers.values()):
+                    if not growing and arrived.empty() and all(task.done() for task in followers.values()):
                         yield []
                         return
                 lines: list[Line] = []
@@ -135,7 +139,7 @@ class Query:
         for log in {log for log, task in followers.items() if task.done()}.difference(logs):
             followers.pop(log).result()
             del self._readers[log]
-        room = LOGS_MAX - sum(not each.done() for each in followers.values())
+        room = LOGS_MAX - sum(not task.done() for task in followers.values())
         new = [log for log in logs if log not in followers]
         if len(new) > room:
             self._too_many(incomplete=True)
@@ -157,19 +161,22 @@ class Query:
             await asyncio.sleep(_RETRY_S)
 
     def _unreadable(self, log: Log, error: CloudlessError) -> None:
+        """Notes a gap for a log that could not be read, unless its absence is expected."""
         state = self._store.snapshot.state
         archiving = log_archive.is_archiving(state)
         # NotFound: the replica has not started yet, or its node has deleted its log.
         if not isinstance(error, NotFound) and (log.replica_id in state.replicas or not archiving):
-            message = error.message + ("; only its archived lines are shown" * archiving)
+            message = error.message + ("; only its archived lines are shown" if archiving else "")
             incomplete = not archiving and is_running(state, log.replica_id)
             self._gap(log.replica_id, message=message, incomplete=incomplete, log=log)
 
     def _too_many(self, *, incomplete: bool) -> None:
+        """Notes the gap that more than `LOGS_MAX` logs are selected."""
         message = f"only {LOGS_MAX} logs are read from nodes at once; select one workload, container or replica"
         self._gap("TooManyLogs", message=message, incomplete=incomplete)
 
     def _gap(self, subject: str, *, message: str, incomplete: bool, log: Log = _NO_LOG) -> None:
+        """Queues a gap for the next response, once per subject."""
         if subject not in self._reported:
             self._reported.add(subject)
             gap = pb.LogGap(replica_id=log.replica_id, node_id=log.node_id, message=message, incomplete=incomplete)

@@ -27,7 +27,7 @@ _ANSWER_BYTES_MAX: Final = STORED_BYTES_MAX + 4096
 
 
 class ChunkRelay:
-    """Its methods raise CloudlessError."""
+    """Stores and fetches chunks through a holder. Its methods raise CloudlessError."""
 
     def __init__(self, store: Store[State], hub: SessionHub) -> None:
         self._store, self._hub = store, hub
@@ -43,9 +43,10 @@ class ChunkRelay:
         return (await self._call(ChunkCall(get=extent), extent.holders)).chunk
 
     async def _call(self, call: ChunkCall, preferred: Container[str]) -> ChunkAnswer:
+        """Sends the call to up to three online holders, `preferred` ones first, and returns the first answer."""
         state = self._store.snapshot.state
-        online = (each for each in holders(state).values() if each.online)
-        able = [each for each in online if state.nodes[each.node_id].device.spec_schema >= _SCHEMA]
+        online = (holder for holder in holders(state).values() if holder.online)
+        able = [holder for holder in online if state.nodes[holder.node_id].device.spec_schema >= _SCHEMA]
         able.sort(key=lambda h: (h.node_id in self._suspects, h.node_id not in preferred, h.metered, not h.stable))
         failure: CloudlessError = Unavailable(
             "no node that lends disk space is online", reason="NoHolder", remedy="see `cloudlessctl storage status`"

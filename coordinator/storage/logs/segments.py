@@ -1,4 +1,4 @@
-"""The objects of the log archive: JSON lines, sorted by time and compressed with zstd. Pure.
+"""Encodes the objects of the log archive: JSON lines, sorted by time and compressed with zstd. It is pure.
 
     _recent/LAST-FIRST-ID.jsonl.zst               the lines of all workloads that arrived within a few seconds
     NAMESPACE/WORKLOAD/LAST-FIRST-ID.jsonl.zst    the lines of one workload
@@ -40,7 +40,8 @@ _SAME_WITHIN_MS: Final = 2_000
 
 
 class Line(msgspec.Struct, frozen=True, order=True, gc=False):
-    """Sorts in the order of output. `ReplicaLogLine` in replica_log.proto describes the fields."""
+    """Holds one log line, and sorts in the order of output. `ReplicaLogLine` in replica_log.proto describes the
+    fields."""
 
     time_ms: int
     replica: str
@@ -53,7 +54,7 @@ class Line(msgspec.Struct, frozen=True, order=True, gc=False):
 
 
 class Segment(NamedTuple):
-    """A stored object."""
+    """Describes a stored object of the archive."""
 
     key: str
     directory: str  # RECENT, or that of a workload
@@ -83,7 +84,7 @@ def key_of(directory: str, packed: Packed, digest: str) -> str:
 
 
 def parse_key(key: str, size_bytes: int, data_id: bytes = b"") -> Segment | None:
-    """None for an object that a user has put into the bucket."""
+    """Parses an object's key as a segment; None for an object that a user has put into the bucket."""
     match = _KEY.fullmatch(key)
     if match is None or not (match[4] or 0 < size_bytes <= CHUNK_BYTES):
         return None
@@ -95,7 +96,7 @@ def cut(text: str) -> str:
 
 
 def weight(lines: Iterable[Line]) -> int:
-    """About the bytes of the lines before compression."""
+    """Estimates the bytes of the lines before compression."""
     return sum(len(line.text) + LINE_OVERHEAD_BYTES for line in lines)
 
 
@@ -140,7 +141,7 @@ class Duplicates:
         self._older: dict[tuple[str, str, int], tuple[int, int]] = {}
 
     def dropped(self, lines: Iterable[Line]) -> list[Line]:
-        """The lines without those that were seen recently."""
+        """Returns the lines without those that were seen recently."""
         kept = []
         for line in lines:
             key, text = (line.replica, line.container, line.position), hash(line.text)

@@ -1,4 +1,4 @@
-"""Which lines a `ReadLogs` call asks for, and which containers on which nodes may have them. Pure."""
+"""Determines which lines a `ReadLogs` call asks for, and which containers on which nodes may have them. It is pure."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ _ENDED: Final = (ReplicaPhase.SUCCEEDED, ReplicaPhase.FAILED, ReplicaPhase.LOST)
 
 
 class Log(NamedTuple):
-    """The log of one container on its node."""
+    """Identifies the log of one container on its node."""
 
     workload: str
     replica_id: str
@@ -47,13 +47,13 @@ class Selection:
             found = [state.workloads.get((self.namespace, self.workload))]
         else:
             found = [record for key, record in state.workloads.items() if key[0] == self.namespace]
-        return [each for each in found if each is not None and self.app in ("", each.metadata.labels.get(APP))]
+        return [record for record in found if record is not None and self.app in ("", record.metadata.labels.get(APP))]
 
     def workloads(self, state: State) -> frozenset[str]:
-        """A workload that is named alone may be deleted."""
+        """Returns the names of the selected workloads. One that is named alone counts even if it is deleted."""
         if self.workload and not self.app:
             return frozenset({self.workload})
-        return frozenset(each.metadata.name for each in self.records(state))
+        return frozenset(record.metadata.name for record in self.records(state))
 
     def matching(self, lines: Iterable[Line], workloads: frozenset[str]) -> list[Line]:
         return [
@@ -68,17 +68,18 @@ class Selection:
         ]
 
     def logs(self, state: State) -> list[Log]:
-        """Of the replicas in the state: those that have not ended, then the newest."""
+        """Returns the selected logs of the replicas in the state: those that have not ended first, then the newest."""
         replicas = sorted(self._replicas(state), key=lambda r: (r.status.phase in _ENDED, -r.created_at_ms, r.id))
         return [
-            Log(each.workload, each.id, container, each.node_id)
-            for each in replicas
-            for container in (self._containers(state.spec_of(each)) if each.node_id else ())
+            Log(replica.workload, replica.id, container, replica.node_id)
+            for replica in replicas
+            for container in (self._containers(state.spec_of(replica)) if replica.node_id else ())
         ]
 
     def former_logs(self, state: State) -> list[Log]:
-        """Of deleted replicas, newest first. Only events name them, and their nodes keep their logs for a while."""
-        specs = {each.metadata.name: each.spec for each in self.records(state)}
+        """Returns the logs of deleted replicas, newest first. Only events name them, and their nodes keep the logs for
+        a while."""
+        specs = {record.metadata.name: record.spec for record in self.records(state)}
         names, nodes = {id_prefix(name): name for name in sorted(specs)}, dict[str, str]()
         for event in state.events.newest_first():
             own = event.namespace == self.namespace and event.resource.startswith("replica/")
@@ -93,21 +94,27 @@ class Selection:
         ]
 
     def may_grow(self, state: State) -> bool:
-        """Whether a replica runs or will run. A job and the runs of a cron end."""
-        if not self.replica_id and (self.app or any(each.spec.type not in _FINITE for each in self.records(state))):
+        """Returns whether a selected replica runs or will run. A job and the runs of a cron end."""
+        if not self.replica_id and (self.app or any(record.spec.type not in _FINITE for record in self.records(state))):
             return not self.app or (self.namespace, self.app) in state.table(App)
-        return any(each.status.phase not in _ENDED for each in self._replicas(state))
+        return any(replica.status.phase not in _ENDED for replica in self._replicas(state))
 
     def _replicas(self, state: State) -> Iterator[Replica]:
         for name in self.workloads(state):
-            yield from (each for each in state.replicas_of(self.namespace, name) if self.replica_id in ("", each.id))
+            yield from (
+                replica for replica in state.replicas_of(self.namespace, name) if self.replica_id in ("", replica.id)
+            )
 
     def _containers(self, spec: WorkloadSpec | None) -> list[str]:
-        return [each.name for each in (all_containers(spec) if spec else ()) if self.container in ("", each.name)]
+        return [
+            container.name
+            for container in (all_containers(spec) if spec else ())
+            if self.container in ("", container.name)
+        ]
 
 
 def _workload_of(replica_id: str, by_prefix: Mapping[str, str]) -> str:
-    """An id is WORKLOAD-SUFFIX or WORKLOAD-ORDINAL-SUFFIX."""
+    """Returns the workload of a replica id, which is WORKLOAD-SUFFIX or WORKLOAD-ORDINAL-SUFFIX; empty if unknown."""
     prefix = replica_id.rpartition("-")[0]
     name, _, ordinal = prefix.rpartition("-")
     return by_prefix.get(prefix) or (by_prefix.get(name, "") if ordinal.isdigit() else "")
@@ -118,7 +125,7 @@ def is_running(state: State, replica_id: str) -> bool:
 
 
 def selection_of(state: State, namespace: str, request: ReadLogsRequest) -> Selection:
-    """Raises InvalidArgument, NotFound."""
+    """Validates a `ReadLogs` request and returns its selection. Raises InvalidArgument, NotFound."""
     names = (namespace, request.app, request.workload, request.replica_id, request.container)
     for valid, rule in (
         (any(names[1:4]), "name an app, a workload or a replica"),

@@ -15,7 +15,7 @@ T = TypeVar("T")
 
 
 def read(bucket: Bucket, request: object, query: Callable[[], T]) -> T:
-    """Returns the result of `query`, which answers `request`. Raises PermissionDenied."""
+    """Returns the result of `query`, which answers `request`, if that is public. Raises PermissionDenied."""
     match request:
         case pb.GetObjectRequest():
             site = request.access.access_key_id == SITE_KEY
@@ -30,7 +30,8 @@ def read(bucket: Bucket, request: object, query: Callable[[], T]) -> T:
 
 
 def _by_acl(query: Callable[[], T], *, may_know: bool) -> T:
-    """As in S3, only a client that may list a key can tell a missing object from a private one."""
+    """Returns the result of `query` if the object's ACL makes it public. As in S3, only a client that may list a key
+    can tell a missing object from a private one."""
     try:
         response = query()
     except NotFound:

@@ -50,12 +50,12 @@ _columns: Final[Callable[[Any], Row]] = msgspec.structs.astuple
 
 
 def ticket_expired(ticket: int, horizon: int) -> bool:
-    """Whether a sweep may have deleted the copies that were stamped with this ticket."""
+    """Returns whether a sweep may have deleted the copies that were stamped with this ticket."""
     return ticket < horizon
 
 
 def changed_since(ledger: ObjectLedger, read_index: int) -> set[bytes] | None:
-    """The digests of the keys that changed after this entry; None if the window does not reach back so far."""
+    """Returns the digests of the keys that changed after this entry; None if the window does not reach back so far."""
     if read_index < ledger.window_start:
         return None
     later = itertools.takewhile(lambda entry: entry.index > read_index, reversed(ledger.window))
@@ -90,6 +90,7 @@ def change_objects(t: Transition, command: ChangeObjects) -> ApplyResult:
 
 
 def _refusal(state: State, index: int, change: ObjectChange, bucket: Bucket, inline_budget_bytes: int) -> str:
+    """Returns the reason to refuse a change (a quota, an expired ticket, the inline budget); empty if none."""
     blob, added, quota_bytes = change.blob, change.usage, bucket.spec.quota_bytes
     if quota_bytes and added.size_bytes > 0 and usage_of(state, bucket).size_bytes + added.size_bytes > quota_bytes:
         return "QuotaExceeded"
@@ -115,8 +116,8 @@ def _row_changes(index: int, uid: int, change: ObjectChange, trash_numbers: Iter
         yield PutRow(tables.UPLOADS, (uid, *_columns(change.started_upload)))
     if (ended := change.ended_upload) is not None:
         yield DeleteRow(tables.UPLOADS, (uid, ended.key, ended.data))
-        for each in change.layout:
-            yield PutRow(tables.LAYOUT, (uid, ended.data, each.start, each.part))
+        for placed in change.layout:
+            yield PutRow(tables.LAYOUT, (uid, ended.data, placed.start, placed.part))
     if (part := change.part) is not None:
         # Nobody reads the parts of an incomplete upload, so a replaced one needs no time in the trash.
         yield DeleteRange(tables.EXTENTS, (uid, part.data, part.part), (uid, part.data, part.part + 1))
@@ -185,6 +186,7 @@ def _add_usage(t: Transition, usage: BucketUsage, added: BucketUsage) -> None:
 
 
 def _with_keys(ledger: ObjectLedger, index: int, digests: bytes) -> ObjectLedger:
+    """Returns the ledger with this entry's changed keys added to its window, dropping the oldest if it is full."""
     window = (*ledger.window, ChangedKeys(index, digests))
     if len(window) <= WINDOW_ENTRIES:
         return replace(ledger, window=window)

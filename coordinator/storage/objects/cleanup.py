@@ -63,6 +63,8 @@ class Cleanup(LeaderLoop):
         deleted -= {bucket.uid for bucket in state.table(Bucket).values()}
 
         def plan(view: View) -> list[EmptyObjectTrash | PurgeBucketRows]:
+            """Returns the next commands: one that empties old trash and receipts, and one that purges a deleted
+            bucket."""
             emptying = EmptyObjectTrash(view.index, _releases(view, trash_through), _receipts(view, receipts_through))
             purges = [_purge(view, min(deleted))] if deleted else []
             return [emptying, *purges] if emptying.releases or emptying.receipts_through else [*purges]
@@ -73,6 +75,7 @@ class Cleanup(LeaderLoop):
         return bool(commands)
 
     def _mark(self) -> None:
+        """Notes the applied log index at the current time, and drops marks that are no longer needed."""
         now_s, index, marks = self._store.seconds(), self._store.applied_index, self._marks
         if not marks or (index > marks[-1][1] and now_s - marks[-1][0] >= self._mark_every_s):
             marks.append((now_s, index))
@@ -80,11 +83,13 @@ class Cleanup(LeaderLoop):
             marks.popleft()
 
     def _index_before(self, age_s: float) -> int:
+        """Returns the newest log index that was applied at least `age_s` ago; 0 if none is known."""
         now_s = self._store.seconds()
         return next((index for at_s, index in reversed(self._marks) if now_s - at_s >= age_s), 0)
 
 
 def _releases(view: View, through: int) -> tuple[TrashRelease, ...]:
+    """Returns the trash rows up to entry `through` to release next, within `ROWS_PER_ENTRY` extents."""
     releases, room = [], ROWS_PER_ENTRY
     for row in view.page(tables.TRASH, stop=(through + 1,), limit=_RELEASES_PER_ENTRY).rows:
         trash = StoredTrash(*row)
@@ -101,7 +106,7 @@ def _releases(view: View, through: int) -> tuple[TrashRelease, ...]:
 
 
 def _receipts(view: View, through: int) -> int:
-    """The last log entry whose receipts are deleted next; 0: none."""
+    """Returns the last log entry whose receipts are deleted next; 0 if there is none."""
     ((entry,),) = view.query(
         "SELECT max(entry) FROM (SELECT entry FROM object_receipts WHERE entry <= ? ORDER BY entry LIMIT ?)",
         (through, ROWS_PER_ENTRY),
@@ -110,6 +115,7 @@ def _receipts(view: View, through: int) -> int:
 
 
 def _purge(view: View, bucket_uid: int) -> PurgeBucketRows:
+    """Builds the command that purges the next rows of a deleted bucket."""
     more = any(
         view.query(f"SELECT 1 FROM {table.name} WHERE bucket = ? LIMIT 1 OFFSET ?", (bucket_uid, ROWS_PER_ENTRY))  # noqa: S608
         for table in tables.OF_BUCKETS

@@ -1,5 +1,5 @@
-"""The log commands of object metadata. Each class has the fields of its message in object_log.proto, and a class whose
-name starts with Stored has the columns of its table."""
+"""Defines the log commands of object metadata. Each class has the fields of its message in object_log.proto, and a
+class whose name starts with Stored has the columns of its table."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ class StoredVersion:
 
     @property
     def visible(self) -> bool:
-        """Whether it is the latest version and not a delete marker. Only these are in the table OBJECTS."""
+        """Returns whether this is the latest version and not a delete marker. Only these are in the table OBJECTS."""
         return bool(self.data) and not self.replaced_ms
 
 
@@ -73,7 +73,7 @@ class PackedExtent:
 
 @quick_frozen
 class PackedBlob:
-    """Names each holder once, so that the largest blob fits into a log entry."""
+    """Holds a blob's extents. It names each holder once, so that the largest blob fits into a log entry."""
 
     data: bytes = b""
     part: int = 0
@@ -97,7 +97,7 @@ class PartRange:
 
 @quick_frozen
 class ObjectChange:
-    """What the proposer decided for one request. It is applied as a whole, or not at all."""
+    """Holds what the proposer decided for one request. It is applied as a whole, or not at all."""
 
     request: bytes = b""  # identifies the request for its retries; empty: it has none
     response: bytes = b""
@@ -119,7 +119,7 @@ class ObjectChange:
 
 @quick_frozen
 class ChangeObjects(Command):
-    """`ApplyResult.changed` has one verdict for each change, separated by commas."""
+    """Applies a batch of changes. `ApplyResult.changed` has one verdict for each, separated by commas."""
 
     read_index: int = 0  # of the rows from which the changes were decided
     inline_budget_bytes: int = 0

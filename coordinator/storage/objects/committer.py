@@ -49,8 +49,8 @@ RETRY_WITHIN_S: Final = 600.0  # receipts are kept for longer
 
 @dataclass(slots=True, eq=False)
 class Write:
-    """`bucket` authorizes the write and returns its bucket. `decide` may read only the rows of `keys` and their
-    uploads; it runs in another thread, and again after each conflict."""
+    """Describes a pending write. `bucket` authorizes it and returns its bucket. `decide` may read only the rows of
+    `keys` and their uploads; it runs in another thread, and again after each conflict."""
 
     bucket: Callable[[State], Bucket]
     keys: Sequence[bytes]
@@ -79,7 +79,7 @@ class _Item:
 
 
 class Committer:
-    """It has one entry in flight. Event loop only."""
+    """Commits writes in batches, with one entry in flight. Use it only on the event loop."""
 
     def __init__(self, store: Store[State], *, inline_budget_bytes: int = INLINE_BUDGET_BYTES) -> None:
         self._store, self._inline_budget_bytes = store, inline_budget_bytes
@@ -87,7 +87,7 @@ class Committer:
         self._task: asyncio.Task[None] | None = None
 
     async def commit(self, write: Write) -> bytes:
-        """The encoded response. Raises a refusal, or what the store raises."""
+        """Commits a write and returns its encoded response. Raises a refusal, or what the store raises."""
         if len(self._waiting) >= WAITING_MAX:
             raise _slow_down("too many writes of objects are waiting")
         self._waiting.append(write)
@@ -111,7 +111,7 @@ class Committer:
             self._task = None
 
     async def _round(self, writes: list[Write]) -> list[Write]:
-        """Returns the writes that need another round."""
+        """Decides and proposes one batch, and returns the writes that need another round."""
         store = self._store
         await store.read_barrier()
         snapshot = store.snapshot
@@ -132,7 +132,7 @@ class Committer:
         return [write for write in writes if not write.outcome.done()]
 
     def _admit(self, writes: list[Write], state: State) -> list[_Item]:
-        """The first writes that are authorized and have no key in common."""
+        """Returns the first writes that are authorized and have no key in common. Unauthorized ones are failed."""
         items: list[_Item] = []
         taken: set[bytes] = set()
         for write in writes:
@@ -154,6 +154,7 @@ class Committer:
 
 
 def _settle(write: Write, change: ObjectChange, verdict: str) -> None:
+    """Finishes a write by its verdict. A stale one stays pending for another attempt, up to `ATTEMPTS_MAX`."""
     if verdict == STALE:
         CHANGES.inc("stale")
         write.attempts += 1
@@ -165,6 +166,7 @@ def _settle(write: Write, change: ObjectChange, verdict: str) -> None:
 
 
 def _decide_all(view: View, items: Sequence[_Item], context: BatchContext) -> int:
+    """Sets the decision of each item that fits into one entry, and returns the index of the rows that were read."""
     receipts = _receipts(view, [item.write.request for item in items])
     room = ENTRY_BYTES_MAX
     for item in items:
@@ -219,7 +221,7 @@ def _decide(view: View, item: _Item, context: BatchContext) -> ObjectChange | by
 
 
 def _digest(bucket_uid: int, key: bytes) -> bytes:
-    """Every release must compute the same. A collision costs only a retry."""
+    """Returns the digest of a bucket's key. Every release must compute the same. A collision costs only a retry."""
     return hashlib.blake2b(bucket_uid.to_bytes(8) + key, digest_size=DIGEST_BYTES).digest()
 
 

@@ -20,7 +20,7 @@ _RANKS_PER_INDEX: Final = 1024  # more than the versions that one change adds
 
 @quick_frozen
 class BatchContext:
-    """What the decisions of one batch know besides the rows."""
+    """Holds what the decisions of one batch know besides the rows."""
 
     now_ms: int
     applied_index: int
@@ -29,7 +29,7 @@ class BatchContext:
 
 
 class History:
-    """The versions of one key. Only those that a decision asks for are read."""
+    """Holds the versions of one key. Only those that a decision asks for are read."""
 
     def __init__(self, view: View, bucket_uid: int, key: bytes) -> None:
         self._view, self._bucket_uid, self.key = view, bucket_uid, key
@@ -49,9 +49,9 @@ class History:
         return self.edited[min(self.edited)] if self.edited else None
 
     def find(self, version_id: str) -> StoredVersion | None:
-        if not self._complete and not any(each.version_id == version_id for each in self.stored.values()):
+        if not self._complete and not any(version.version_id == version_id for version in self.stored.values()):
             self._learn(records.find_version(self._view, self._bucket_uid, self.key, version_id))
-        return next((each for each in self.edited.values() if each.version_id == version_id), None)
+        return next((version for version in self.edited.values() if version.version_id == version_id), None)
 
     def push(self, version: StoredVersion) -> None:
         """Adds the latest version. A null version replaces the earlier one."""
@@ -77,7 +77,7 @@ class History:
 
 
 class ObjectEdits:
-    """`request` is the digest of the request id. Lives for one decision, in the thread of its query."""
+    """Collects the edits of one decision, in the thread of its query. `request` is the digest of the request id."""
 
     def __init__(self, view: View, bucket: Bucket, request: bytes, context: BatchContext) -> None:
         self.view, self.bucket, self.context = view, bucket, context
@@ -95,11 +95,13 @@ class ObjectEdits:
         return self._histories[key]
 
     def new_data_id(self) -> bytes:
-        """Starts with the index, so that the uploads of a key are ordered by age, and new rows are stored together."""
+        """Returns an id for new data. It starts with the index, so that the uploads of a key are ordered by age, and
+        new rows are stored together."""
         return self.view.index.to_bytes(8) + self._request[:8]
 
     def add_version(self, version: StoredVersion) -> StoredVersion:
-        """Apply accepts a change only if it read the key's last one, so a key's ranks fall with every change."""
+        """Adds a key's latest version, and returns it with its rank, id and time. Apply accepts a change only if it
+        read the key's last one, so a key's ranks fall with every change."""
         rank = -(self.view.index * _RANKS_PER_INDEX + self._added)
         self._added += 1
         enabled = self.bucket.spec.versioning == "enabled"
@@ -109,11 +111,12 @@ class ObjectEdits:
         return version
 
     def change(self) -> ObjectChange | None:
-        """None if nothing was edited. The caller adds what identifies the request and the bucket."""
+        """Returns the edits as a change, or None if there are none. The caller adds what identifies the request and the
+        bucket."""
         removed, put, trash = [], [], list(self.trash)
         objects, versions, size_bytes = 0, 0, self.size_bytes
         for history in self._histories.values():
-            shown = any(each.visible for each in history.edited.values())
+            shown = any(version.visible for version in history.edited.values())
             for rank, old in history.stored.items():
                 new = history.edited.get(rank)
                 if (new is None or new.visible != old.visible) and not (old.visible and shown):
@@ -123,8 +126,10 @@ class ObjectEdits:
             put += [new for rank, new in history.edited.items() if new != history.stored.get(rank)]
             for sign, each_version in ((-1, history.stored), (1, history.edited)):
                 for version in each_version.values():
-                    objects += sign * version.visible
-                    versions += sign * (not version.visible)
+                    if version.visible:
+                        objects += sign
+                    else:
+                        versions += sign
                     size_bytes += sign * version.size
         if not (removed or put or self.fields):
             return None

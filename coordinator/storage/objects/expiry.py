@@ -79,7 +79,7 @@ class Expiry(LeaderLoop):
                 await self._scan_range(name, buckets[name], table, prefix, time_ms)
 
     async def _trusted_time(self, *, wanted: bool) -> int:
-        """The time used for expiry in this pass; 0: skip the pass."""
+        """Advances and returns the time used for expiry in this pass; 0 means that the pass is skipped."""
         store, state = self._store, self._store.snapshot.state
         stored_ms, now_ms, now_s = ledger_of(state).expiry_time_ms, store.now_ms(), store.seconds()
         elapsed_ms, self._trusted_at_s = int(1000 * (now_s - self._trusted_at_s)), now_s
@@ -100,6 +100,7 @@ class Expiry(LeaderLoop):
 
     async def _scan_range(self, name: Key, bucket: Bucket, table: DiskTable, prefix: bytes, time_ms: int) -> None:
         def current(state: State) -> Bucket:
+            """Returns the bucket in this state. Raises NotFound if it was deleted or created again."""
             found = state.table(Bucket).get(name)
             if found is None or found.uid != bucket.uid:
                 raise NotFound(f"bucket {name[1]} was deleted", reason="NoSuchBucket")
@@ -109,7 +110,7 @@ class Expiry(LeaderLoop):
         after: RowKey | None = ()
         while after is not None:
             due, after = await self._store.tables.read(partial(_due, bucket, table, prefix, after, time_ms))
-            writes = [Write(current, [key], partial(expire, key, each, time_ms)) for key, each in due]
+            writes = [Write(current, [key], partial(expire, key, due_id, time_ms)) for key, due_id in due]
             for outcome in await asyncio.gather(*map(self._committer.commit, writes), return_exceptions=True):
                 if isinstance(outcome, BaseException):
                     raise outcome
@@ -119,7 +120,7 @@ class Expiry(LeaderLoop):
 
 
 def _ranges(bucket: Bucket) -> Iterator[tuple[DiskTable, bytes]]:
-    """Each table with the prefixes that its rules name, none of them within another."""
+    """Yields each table with the prefixes that its rules name, none of them within another."""
     active = rules.active_rules(bucket)
     for table, applying in (
         (tables.OBJECTS, [rule for rule in active if rule.after_ms]),
@@ -136,7 +137,7 @@ def _ranges(bucket: Bucket) -> Iterator[tuple[DiskTable, bytes]]:
 def _due(
     bucket: Bucket, table: DiskTable, prefix: bytes, after: RowKey, time_ms: int, view: View
 ) -> tuple[list[tuple[bytes, str]], RowKey | None]:
-    """The keys and ids of what has expired in one page, and where the next page starts."""
+    """Returns the keys and ids of what has expired in one page, and where the next page starts."""
     start, stop = () if after else (bucket.uid, prefix), (bucket.uid, prefix + END)
     page = view.page(table, limit=PAGE_ROWS, after=after, start=start, stop=stop)
     if table is tables.UPLOADS:

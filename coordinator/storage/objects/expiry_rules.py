@@ -21,7 +21,7 @@ CATCH_UP: Final = 10  # the trusted time advances by at most so many times the t
 
 
 def clock_doubt(now_ms: int, clock_stability: ClockStability, nodes: Iterable[Node]) -> str:
-    """Why nothing may expire now, or ""."""
+    """Returns why the clock is too doubtful for anything to expire now; empty if it is not."""
     if now_ms < CREDIBLE_MS:
         return "the clock is not set"
     if clock_stability.before_ms is not None and now_ms - clock_stability.since_ms < SETTLE_MS:
@@ -33,8 +33,8 @@ def clock_doubt(now_ms: int, clock_stability: ClockStability, nodes: Iterable[No
 
 
 def trusted_time(trusted_ms: int, *, now_ms: int, elapsed_ms: int) -> int:
-    """The next trusted time. A clock that is years ahead after a restart looks like a long outage, and no check can
-    tell the two apart; so trusted time catches up slowly in both."""
+    """Returns the next trusted time. A clock that is years ahead after a restart looks like a long outage, and no check
+    can tell the two apart; so trusted time catches up slowly in both."""
     return max(trusted_ms, min(now_ms, trusted_ms + CATCH_UP * elapsed_ms)) if trusted_ms else now_ms
 
 
@@ -43,7 +43,8 @@ def active_rules(bucket: Bucket) -> list[ExpiryRule]:
 
 
 def version_expired(bucket: Bucket, version: StoredVersion, time_ms: int) -> bool:
-    """For a delete marker that is the latest version: whether it may go once it is the only one."""
+    """Returns whether a rule expires the version. For a latest delete marker: whether it may go once it is the only
+    one."""
     for rule in _rules_for(bucket, version.key):
         if version.replaced_ms:
             due = _is_due(version.replaced_ms, rule.noncurrent_after_ms, time_ms)
@@ -64,7 +65,8 @@ def upload_expired(bucket: Bucket, upload: StoredUpload, time_ms: int) -> bool:
 
 
 def expire_version(key: bytes, version_id: str, time_ms: int, draft: ObjectEdits) -> None:
-    """Checks again: the version, its tags or the rules may have changed since the scan."""
+    """Deletes the version in the draft if it is still expired: it, its tags or the rules may have changed since the
+    scan."""
     history = draft.history(key)
     version = history.find(version_id)
     if version is None or not version_expired(draft.bucket, version, time_ms):

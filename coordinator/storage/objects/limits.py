@@ -30,6 +30,7 @@ _ETAG: Final = re.compile(r"[0-9a-f]{32}")
 
 
 def key_bytes(key: str) -> bytes:
+    """Encodes an object key as UTF-8. Raises InvalidArgument if it is empty or too long."""
     encoded = key.encode()
     if not encoded:
         raise _invalid("the key is empty")
@@ -65,7 +66,7 @@ def checksum_bytes(checksum: Checksum) -> bytes:
 
 
 def attribute_bytes(attributes: ObjectAttributes) -> bytes:
-    """Without the checksum."""
+    """Validates and encodes an object's attributes, without the checksum."""
     check_tags(attributes.tags)
     stored = ObjectAttributes(headers=attributes.headers)
     if stored.ByteSize() > HEADER_BYTES_MAX:
@@ -86,7 +87,7 @@ def check_listed_parts(parts: Sequence[PartRecord]) -> None:
 
 
 def packed(blob: Blob) -> PackedBlob:
-    """Without `data` and `part`."""
+    """Validates a blob and returns its packed form, without `data` and `part`. Raises InvalidArgument."""
     if blob.size > BLOB_BYTES_MAX or len(blob.extents) > EXTENTS_MAX:
         raise InvalidArgument(
             f"one request may store 5 GiB in up to {EXTENTS_MAX} chunks",

@@ -78,6 +78,7 @@ def list_uploads(view: View, bucket: Bucket, request: pb.ListUploadsRequest) -> 
 
 
 def _rank_behind(view: View, bucket: Bucket, key: bytes, version_id: str) -> int:
+    """Returns the rank behind which a listing continues, for a version id marker."""
     if not version_id:
         return _RANK_MAX
     if version_id == records.NULL_VERSION:
@@ -98,10 +99,11 @@ def _entries(
     after: Position,
     lowest: object,
 ) -> Iterator[Row | bytes]:
-    """The rows and common prefixes behind `after`. `lowest` is below every position within a key."""
+    """Yields the rows and common prefixes behind `after`. `lowest` is below every position within a key."""
     prefix, delimiter = request.prefix.encode(), request.delimiter.encode()
 
     def common_prefix(key: bytes) -> bytes:
+        """Returns the key up to its first delimiter after the prefix; empty if it has none."""
         at = key.find(delimiter, len(prefix)) if delimiter and key.startswith(prefix) else -1
         return b"" if at < 0 else key[: at + len(delimiter)]
 

@@ -1,4 +1,4 @@
-"""The queries that read one object or upload."""
+"""Defines the queries that read one object or upload."""
 
 from __future__ import annotations
 
@@ -65,7 +65,7 @@ def list_parts(view: View, bucket: Bucket, key: bytes, request: pb.ListPartsRequ
 
 
 def _add_extents(out: Any, view: View, uid: int, data: bytes, start: int, stop: int, *, in_parts: bool) -> None:
-    """`in_parts`: the body may have been uploaded in parts."""
+    """Adds to `out` the first extents of a byte range, with their holders. `in_parts`: the body may have parts."""
     layout = view.query(_LAYOUT, (uid, data, start, stop, EXTENTS_PER_RESPONSE)) if in_parts else []
     for part, base in layout or [(0, 0)]:
         wanted = (max(start - base, 0), stop - base, EXTENTS_PER_RESPONSE - len(out))

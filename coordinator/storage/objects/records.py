@@ -33,12 +33,13 @@ def find_version(view: View, bucket_uid: int, key: bytes, version_id: str) -> St
 
 
 def version_id_of(rank: int, request: bytes) -> str:
-    """It has the rank, so that a listing can continue behind a version that was deleted meanwhile."""
+    """Builds a version id. It has the rank, so that a listing can continue behind a version that was deleted
+    meanwhile."""
     return f"{-rank:016x}{request[:8].hex():0<16}"
 
 
 def rank_of(version_id: str) -> int | None:
-    """None if no version can have had this id, and for the null version."""
+    """Returns the rank in a version id; None if no version can have had this id, and for the null version."""
     raw = id_bytes(version_id)
     return -int.from_bytes(raw[:8]) if raw and raw[0] < 0x80 else None
 

@@ -1,4 +1,4 @@
-"""The refusals that depend on the state. A receipt stores only the reason, so that their texts may change."""
+"""Defines the refusals that depend on the state. A receipt stores only the reason, so that their texts may change."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ _REFUSALS: Final[dict[str, tuple[type[CloudlessError], str, str]]] = {
 
 
 def refusal(reason: str) -> CloudlessError:
-    """A newer coordinator may have recorded a reason that is unknown here."""
+    """Returns the error for a reason, also for an unknown one that a newer coordinator has recorded."""
     if reason == NAMESPACE_QUOTA:
         return FailedPrecondition(
             "the write exceeds the namespace's quota for bucket-storage",

@@ -1,4 +1,4 @@
-"""The calls of ObjectService, without gRPC. It needs only a store, so the simulator runs it too."""
+"""Implements the calls of ObjectService, without gRPC. It needs only a store, so the simulator runs it too."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ _OFFSET_MAX: Final = PARTS_MAX * limits.BLOB_BYTES_MAX
 
 @dataclass(frozen=True, slots=True)
 class Caller:
-    """A gateway's node. `sent_s`: of a retry, when the request was first sent, by the store's timer."""
+    """Identifies a gateway's call. `sent_s`: of a retry, when the request was first sent, by the store's timer."""
 
     node_id: str
     request_id: str = ""
@@ -41,7 +41,7 @@ class Caller:
 
 
 class ObjectStore:
-    """One per coordinator. It has a method for each RPC, which raises CloudlessError."""
+    """Serves one coordinator's object metadata, with a method for each RPC, which raises CloudlessError."""
 
     def __init__(self, store: Store[State], *, inline_budget_bytes: int = INLINE_BUDGET_BYTES) -> None:
         self._store = store
@@ -100,10 +100,11 @@ class ObjectStore:
         )
 
     async def DeleteObjects(self, caller: Caller, request: pb.DeleteObjectsRequest) -> pb.DeleteObjectsResponse:
-        """As in S3, the deletions are not atomic as a whole."""
+        """Deletes the objects in slices. As in S3, the deletions are not atomic as a whole."""
         limits.check_range("the number of objects", len(request.objects), 1, limits.DELETIONS_MAX)
 
         async def delete(first: int) -> pb.DeleteObjectsResponse:
+            """Deletes the slice of the request's objects that starts at index `first`."""
             some = request.objects[first : first + _DELETIONS_PER_CHANGE]
             keys = [deletion.key.encode() for deletion in some]
             return await self._write(

@@ -1,4 +1,5 @@
-"""The on-disk tables of objects and chunks. `bucket` is a bucket's uid, and `key` is UTF-8, which sorts bytewise.
+"""Declares the on-disk tables of objects and chunks. `bucket` is a bucket's uid, and `key` is UTF-8, which sorts
+bytewise.
 
 `data` identifies the body of one object version or multipart upload. Its parts are numbered from 1; a body that was not
 uploaded in parts has only part 0.

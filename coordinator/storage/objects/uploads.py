@@ -90,12 +90,13 @@ def complete_upload(
 
 
 def _end(draft: ObjectEdits, upload: StoredUpload, uploaded: Sequence[StoredPart]) -> None:
+    """Ends the upload in the draft, and subtracts it and its parts from the usage."""
     draft.fields["ended_upload"] = StoredUpload(upload.key, upload.data)
     draft.uploads, draft.size_bytes = -1, -sum(part.size for part in uploaded)
 
 
 def _completed(draft: ObjectEdits, key: bytes, data: bytes, listed: Sequence[pb.PartRecord]) -> StoredVersion:
-    """The object that an earlier completion with the same parts made."""
+    """Returns the object that an earlier completion with the same parts made. Raises NoSuchUpload or InvalidPart."""
     for version in records.newest_versions(draft.view, draft.bucket.uid, key, _REPEAT_DEPTH):
         if version.data == data and version.part_count:
             if len(_chosen(records.parts_of(draft.view, draft.bucket.uid, data), listed)) != version.part_count:
@@ -105,6 +106,7 @@ def _completed(draft: ObjectEdits, key: bytes, data: bytes, listed: Sequence[pb.
 
 
 def _chosen(uploaded: Sequence[StoredPart], listed: Sequence[pb.PartRecord]) -> list[StoredPart]:
+    """Returns the uploaded parts that `listed` names. Raises InvalidPart if one is absent or differs."""
     by_number = {part.part: part for part in uploaded}
     parts = []
     for wanted in listed:
@@ -118,6 +120,7 @@ def _chosen(uploaded: Sequence[StoredPart], listed: Sequence[pb.PartRecord]) -> 
 
 
 def _unused(uploaded: Sequence[StoredPart], chosen: Sequence[StoredPart]) -> list[PartRange]:
+    """Returns the ranges of uploaded parts that were not chosen."""
     used = {part.part for part in chosen}
     ranges: list[PartRange] = []
     in_range = False

@@ -22,7 +22,8 @@ _SETTINGS_CACHED_MS: Final = 120_000  # longer than a gateway keeps a bucket's s
 
 
 def required_copies(bucket: Bucket, ticket: int, context: BatchContext) -> int:
-    """One, if the upload may have followed an earlier replication factor; repair then adds the others."""
+    """Returns the copies that a chunk needs for a commit: the write quorum, or one if the upload may have followed an
+    earlier replication factor. Repair then adds the others."""
     recently = bucket.revision > ticket or context.now_ms < bucket.updated_at_ms + _SETTINGS_CACHED_MS
     if recently and bucket.revision != bucket.uid:
         return 1
@@ -30,7 +31,8 @@ def required_copies(bucket: Bucket, ticket: int, context: BatchContext) -> int:
 
 
 def add_blob(draft: ObjectEdits, blob: PackedBlob) -> None:
-    """Leaves out the copies that may be gone already."""
+    """Checks a blob's ticket, copies and inline data, and adds it to the draft without copies that may be gone
+    already."""
     if blob.ticket > draft.context.applied_index:
         raise refusal("InvalidTicket")
     known = [_still_holds(node_id, blob.ticket, draft.context) for node_id in blob.nodes]
@@ -52,7 +54,7 @@ def add_blob(draft: ObjectEdits, blob: PackedBlob) -> None:
 
 
 def _still_holds(node_id: str, ticket: int, context: BatchContext) -> bool:
-    """False if the node was removed during the upload, or its disk was replaced."""
+    """Returns False if the node was removed during the upload, or its disk was replaced."""
     record = storage_node(context.state, node_id)
     return node_id in context.holders and (record is None or record.disk_index <= ticket)
 
@@ -120,7 +122,7 @@ def _delete(draft: ObjectEdits, deletion: pb.ObjectDeletion) -> pb.DeletionResul
 
 
 def delete_latest(draft: ObjectEdits, key: bytes) -> StoredVersion | None:
-    """Returns the delete marker, if the bucket has or had versioning."""
+    """Deletes a key's latest version. If the bucket has or had versioning, adds and returns a delete marker instead."""
     if draft.bucket.spec.versioning:
         return draft.add_version(StoredVersion(key))
     history = draft.history(key)

@@ -1,4 +1,4 @@
-"""Repair, recoding and garbage collection of chunks (ADR 0047).
+"""Repairs, recodes and garbage-collects chunks (ADR 0047).
 
 records      what the replicated state holds: batches, the last survey, sweeps and scrubs
 state        the commands

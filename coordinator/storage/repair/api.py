@@ -1,4 +1,4 @@
-"""RepairService."""
+"""Serves RepairService."""
 
 from __future__ import annotations
 
@@ -48,9 +48,9 @@ class Repair:
             return pb.GetStorageStatusResponse(current=True, collection_suspended=suspended, sealed_repositories=sealed)
         due_ms = max(record.marked_at_ms + self._config.collection_interval_ms, self._backend.store.now_ms())
         response = pb.GetStorageStatusResponse(
-            buckets=[to_proto(each, pb.BucketHealth) for each in health.buckets if each.uid in fleet.policies],
-            work=[to_proto(each, pb.ChunkCount) for each in health.work],
-            waiting=[to_proto(each, pb.ChunkCount) for each in health.waiting],
+            buckets=[to_proto(bucket, pb.BucketHealth) for bucket in health.buckets if bucket.uid in fleet.policies],
+            work=[to_proto(count, pb.ChunkCount) for count in health.work],
+            waiting=[to_proto(count, pb.ChunkCount) for count in health.waiting],
             surveyed_at_ms=health.surveyed_at_ms,
             current=health.basis == basis_of(state, fleet),
             paused=fleet.paused,
@@ -60,7 +60,10 @@ class Repair:
             collected_at_ms=record.marked_at_ms,
             next_collection_at_ms=due_ms if record.garbage and not suspended else 0,
         )
-        surveyed, scrubs = {each.node_id: each for each in health.holders}, {s.node_id: s for s in record.scrubs}
+        surveyed, scrubs = (
+            {holder.node_id: holder for holder in health.holders},
+            {scrub.node_id: scrub for scrub in record.scrubs},
+        )
         for node_id, member in fleet.members.items():
             status, batch = _status_of(member), batch_of(state, node_id)
             status.tasks = len(batch.tasks) if batch else 0
@@ -80,7 +83,10 @@ class Repair:
         health = health_of(state)
         unseen = BucketHealth(namespace, request.name, bucket.uid)
         return pb.GetBucketHealthResponse(
-            health=to_proto(next((each for each in health.buckets if each.uid == bucket.uid), unseen), pb.BucketHealth),
+            health=to_proto(
+                next((bucket_health for bucket_health in health.buckets if bucket_health.uid == bucket.uid), unseen),
+                pb.BucketHealth,
+            ),
             surveyed_at_ms=health.surveyed_at_ms,
             current=health.basis == basis_of(state, fleet),
             holders=sum(member.stays for member in fleet.members.values()),
@@ -108,7 +114,7 @@ class Repair:
         await self._backend.write(
             RequestMaintenance(resume=True, delete_newer_snapshots=request.delete_newer_snapshots)
         )
-        was, now = (len(sealed_repositories(each.state, each.index)) for each in (before, store.snapshot))
+        was, now = (len(sealed_repositories(snapshot.state, snapshot.index)) for snapshot in (before, store.snapshot))
         return pb.ResumeCollectionResponse(
             was_suspended=maintenance_of(before.state).suspended(before.index),
             sealed_repositories=now,
@@ -131,6 +137,8 @@ class Repair:
         return await self._calls.report_chunks(current().caller.name, request)
 
     async def _request(self, command: RequestMaintenance) -> int:
+        """Writes a maintenance request and returns the number of holders. Raises FailedPrecondition if there are
+        none."""
         await self._backend.store.read_barrier()
         if not self._backend.state.table(StorageNode):
             raise FailedPrecondition("no node holds chunks", reason="NoHolders", remedy="create a bucket first")

@@ -1,5 +1,5 @@
-"""The leader's loop. A survey finds the chunks that need work; each is then planned again on its present rows, until
-nothing is left to do. Batches are in the replicated state, so any coordinator can serve them."""
+"""Runs the leader's repair loop. A survey finds the chunks that need work; each is then planned again on its present
+rows, until nothing is left to do. Batches are in the replicated state, so any coordinator can serve them."""
 
 from __future__ import annotations
 
@@ -93,7 +93,7 @@ class RepairController(LeaderLoop):
         return _RETRY_S_MIN * 6
 
     def _publish_metrics(self) -> bool:
-        """Returns False, and publishes nothing, if the fabric has never used the object store."""
+        """Publishes the metrics and returns True, unless the fabric has never used the object store."""
         state = self._store.snapshot.state
         if used := bool(state.table(StorageNode) or state.table(Bucket) or health_of(state).revision):
             metrics.publish(state, self._store.snapshot.index)
@@ -101,7 +101,7 @@ class RepairController(LeaderLoop):
 
 
 class _RepairTerm:
-    """The queue and the surveys of one term."""
+    """Holds the queue and the surveys of one term."""
 
     def __init__(self, store: Store[State], config: RepairConfig, term: int) -> None:
         self._store, self._config, self._term = store, config, term
@@ -116,6 +116,7 @@ class _RepairTerm:
         self._ledger_at_loss: object = None  # of the last survey, if that found lost chunks
 
     async def step(self) -> None:
+        """Runs one round: cancels dead batches, begins a due sweep or survey, then dispatches work or waits."""
         state, now_ms = self._store.snapshot.state, self._store.now_ms()
         fleet = fleet_of(state, self._config, now_ms)
         await self._cancel_batches(state, fleet, now_ms)
@@ -134,7 +135,7 @@ class _RepairTerm:
             await until(self._store, lambda: self._store.snapshot.state.table(RepairBatch) is not batches, TICK_S)
 
     def _quiet_s(self, state: State, fleet: Fleet) -> float:
-        """How long until work is due, unless the state changes."""
+        """Returns how long it is until work is due, unless the state changes."""
         config, record, now_ms = self._config, maintenance_of(state), self._store.now_ms()
         due_ms = [record.marked_at_ms + config.collection_interval_ms] if record.garbage else []
         for member in fleet.members.values():
@@ -142,9 +143,10 @@ class _RepairTerm:
                 due_ms.append(member.absent_since_ms + config.urgent_delay_ms)
             if member.availability in (Availability.BRIEFLY_AWAY, Availability.AWAY):
                 due_ms.append(member.gone_at_ms)
-        return min([_QUIET_S_MAX, self._again_s - self._now_s(), *((each - now_ms) / 1000 for each in due_ms)])
+        return min([_QUIET_S_MAX, self._again_s - self._now_s(), *((at_ms - now_ms) / 1000 for at_ms in due_ms)])
 
     async def _cancel_batches(self, state: State, fleet: Fleet, now_ms: int) -> None:
+        """Cancels the batches of holders that are offline, and those older than `BATCH_LIFE_MS`."""
         for (_, node_id), batch in sorted(state.table(RepairBatch).items()):
             member = fleet.members.get(node_id)
             if member is None or not member.online or abs(now_ms - batch.issued_at_ms) > BATCH_LIFE_MS:
@@ -158,7 +160,8 @@ class _RepairTerm:
             await self._propose(BeginSweep(record.mark))
 
     def _is_outdated(self, basis: bytes) -> bool:
-        """Deleting an object leaves the basis as it is, but may end a loss."""
+        """Returns whether the last survey is outdated. Deleting an object leaves the basis as it is, but may end a
+        loss."""
         written = self._ledger_at_loss not in (None, ledger_of(self._store.snapshot.state))
         return basis != self._basis or self._worked or written
 
@@ -172,12 +175,14 @@ class _RepairTerm:
         return not self._queue and self._now_s() >= self._again_s
 
     async def _survey(self) -> None:
+        """Scans all chunks, drops unreferenced copies, records the health, and rebuilds the queue."""
         store = self._store
         state, now_ms = store.snapshot.state, store.now_ms()
         fleet = fleet_of(state, self._config, now_ms)
         basis, survey = basis_of(state, fleet), Survey(fleet, now_ms)
 
         def read(after: bytes, view: View) -> tuple[list[Copy], bytes | None]:
+            """Surveys one page of chunks. Returns its unreferenced copies, and where the next page starts."""
             chunks, last = queries.page(view, after)
             return survey.add(chunks, partial(queries.live_references, view)), last
 
@@ -196,7 +201,7 @@ class _RepairTerm:
         self._idle_surveys = 0 if self._worked or basis != self._basis else self._idle_surveys + 1
         retry_s = exponential_delay(self._idle_surveys, first=_RETRY_S_MIN, limit=_RETRY_S_MAX)
         self._basis, self._worked = basis, False
-        self._ledger_at_loss = ledger_of(state) if any(each.lost for each in health.buckets) else None
+        self._ledger_at_loss = ledger_of(state) if any(bucket.lost for bucket in health.buckets) else None
         self._surveyed_s, self._rest_s = self._now_s(), survey.chunks / _CHUNKS_PER_REST_S
         self._again_s = self._surveyed_s + retry_s + self._rest_s if self._queue or not complete else math.inf
 
@@ -209,7 +214,7 @@ class _RepairTerm:
         if len(busy) >= BATCHES_MAX:
             return False
         running = {task.copy.chunk for batch in batches.values() for task in batch.tasks}
-        ready = (name for name, each in self._queue.items() if name not in running and each.blocked_by not in busy)
+        ready = (name for name, entry in self._queue.items() if name not in running and entry.blocked_by not in busy)
         names = list(islice(ready, _PLANNED_MAX))
         if not names:
             return False
@@ -253,7 +258,8 @@ class _RepairTerm:
         return plan
 
     async def _drop(self, copies: Sequence[Copy], seen: int) -> bool:
-        """Returns False if other copies were removed since `seen`. A page or a round bounds the entry's size."""
+        """Proposes to drop the copies. Returns False if others were removed since `seen`. A page or a round bounds the
+        entry's size."""
         if copies:
             rows = tuple(ChunkCopy(copy.chunk, copy.position, copy.node_id) for copy in copies)
             try:
@@ -267,7 +273,7 @@ class _RepairTerm:
 
 
 class _NewBatches:
-    """The batches of one round."""
+    """Collects the batches of one round."""
 
     def __init__(self, busy: set[str], bytes_max: int) -> None:
         self._busy, self._bytes_max = busy, bytes_max
@@ -275,6 +281,7 @@ class _NewBatches:
         self.tasks: dict[str, list[RepairTask]] = {}
 
     def add(self, node_id: str, task: RepairTask) -> bool:
+        """Adds the task to the node's batch. Returns False if the node is busy or a limit is reached."""
         if node_id in self._busy or (node_id not in self.tasks and len(self._busy) + len(self.tasks) >= BATCHES_MAX):
             return False
         tasks = self.tasks.setdefault(node_id, [])

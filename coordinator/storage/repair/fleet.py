@@ -76,28 +76,38 @@ class Fleet:
     paused: bool = False
 
     def policy(self, buckets: Iterable[int]) -> Redundancy | None:
-        """The strictest policy of the buckets that refer to a chunk; None if they were all deleted. Only a faulty
-        gateway makes two buckets share a chunk, and it must not weaken the other bucket."""
+        """Returns the strictest policy of the buckets that refer to a chunk; None if they were all deleted. Only a
+        faulty gateway makes two buckets share a chunk, and it must not weaken the other bucket."""
         found = [self.policies[uid] for uid in buckets if uid in self.policies]
         if len(found) == 1:
             return found[0]
-        return Redundancy(max(each.copies for each in found), all(each.cold for each in found)) if found else None
+        return (
+            Redundancy(max(policy.copies for policy in found), all(policy.cold for policy in found)) if found else None
+        )
 
     def digest(self) -> bytes:
-        """Changes when a plan might."""
+        """Returns a digest of the members and policies, which changes when a plan might."""
         members = [
-            (name, int(m.availability), m.disk_index, m.leaving, m.takes_chunks, m.holder.refusing, m.holder.metered)
-            for name, m in self.members.items()
+            (
+                name,
+                int(member.availability),
+                member.disk_index,
+                member.leaving,
+                member.takes_chunks,
+                member.holder.refusing,
+                member.holder.metered,
+            )
+            for name, member in self.members.items()
         ]
-        places = [(m.holder.stable, m.holder.zone, m.holder.machine) for m in self.members.values()]
-        policies = sorted((uid, each.copies, each.cold, *each.keepers) for uid, each in self.policies.items())
+        places = [(member.holder.stable, member.holder.zone, member.holder.machine) for member in self.members.values()]
+        policies = sorted((uid, policy.copies, policy.cold, *policy.keepers) for uid, policy in self.policies.items())
         return hashlib.blake2b(repr((members, places, policies)).encode(), digest_size=8).digest()
 
 
 def fleet_of(state: State, config: RepairConfig, now_ms: int) -> Fleet:
     present = holders(state)
     records = {node_id: storage_node(state, node_id) for node_id in present}
-    since = {node_id: each.offline_since_ms for node_id, each in records.items() if each and not each.online}
+    since = {node_id: record.offline_since_ms for node_id, record in records.items() if record and not record.online}
     together = vanished_together(since, len(present))
     members = {}
     for node_id, holder in present.items():
@@ -124,15 +134,15 @@ def _redundancy(state: State, bucket: Bucket) -> Redundancy:
 
 
 def basis_of(state: State, fleet: Fleet) -> bytes:
-    """Changes when a survey might give another result, except by the controller's own work. Writes of objects change
-    only its last `INDEX_BYTES`."""
+    """Returns a value that changes when a survey might give another result, except by the controller's own work. Writes
+    of objects change only its last `INDEX_BYTES`."""
     maintenance = maintenance_of(state)
     indexes = (maintenance.corrected, maintenance.sweep, ledger_of(state).references_index)
     return fleet.digest() + b"".join(index.to_bytes(INDEX_BYTES) for index in indexes)
 
 
 def usual_absence_ms(presence: NodePresence | None) -> int:
-    """The longest run of hours in which a device is mostly offline each week, and one more."""
+    """Returns the longest run of hours in which a device is mostly offline each week, plus one hour, in ms."""
     if presence is None or len(presence.online_permille) != HOURS:
         return 0
     longest = run = 0
@@ -143,8 +153,8 @@ def usual_absence_ms(presence: NodePresence | None) -> int:
 
 
 def vanished_together(offline_since_ms: Mapping[str, int], total: int) -> frozenset[str]:
-    """The holders that went offline at about the same time, if they are over a third of all. That is a power cut or a
-    partition rather than many failures, and copying all their data would only overload the rest."""
+    """Returns the holders that went offline at about the same time, if they are over a third of all. That is a power
+    cut or a partition rather than many failures, and copying all their data would only overload the rest."""
     ordered = sorted(offline_since_ms, key=lambda node_id: offline_since_ms[node_id])
     found: set[str] = set()
     first = 0
@@ -157,7 +167,7 @@ def vanished_together(offline_since_ms: Mapping[str, int], total: int) -> frozen
 
 
 def spreads(nodes: Sequence[Holder]) -> bool:
-    """Whether shards on these nodes survive the loss of a zone or a machine wherever copies on them would."""
+    """Returns whether shards on these nodes survive the loss of a zone or a machine wherever copies on them would."""
     for domains in (Counter(n.zone for n in nodes), Counter(n.machine or n.node_id for n in nodes)):
         if len(domains) > 1 and sum(min(count, SHARDS - DATA_SHARDS) for count in domains.values()) < SHARDS:
             return False

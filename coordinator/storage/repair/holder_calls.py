@@ -29,17 +29,20 @@ POLL_S: Final = 15.0
 
 
 class HolderCalls:
-    """Each method takes the caller's node id and the request of the RPC that it is named after."""
+    """Serves the holders' RPCs. Each method takes the caller's node id and the request of the RPC that it is named
+    after."""
 
     def __init__(self, store: Store[State], config: RepairConfig, *, backup_interval_ms: int = 0) -> None:
         self._store, self._config = store, config
         self._trash_ms = max(config.trash_retention_ms, 2 * backup_interval_ms)
 
     async def poll_repair(self, node_id: str, request: pb.PollRepairRequest) -> pb.PollRepairResponse:
-        """A stale answer is harmless: apply checks the report."""
+        """Returns the node's new batch, sweep and scrub, after waiting for a change if asked. A stale answer is
+        harmless: apply checks the report."""
         store, config = self._store, self._config
 
         def orders() -> tuple[int, int, int]:
+            """Returns the revision of the node's new batch (0: none), and the current sweep and scrub."""
             index, state = store.snapshot.index, store.snapshot.state
             batch, record = batch_of(state, node_id), maintenance_of(state)
             new = batch.revision if batch is not None and batch.revision != request.batch else 0
@@ -62,7 +65,7 @@ class HolderCalls:
             chunks = await store.tables.read(lambda view: queries.chunks(view, names))
             response.tasks.extend(to_proto(task, pb.RepairTask) for task in batch.tasks)
             copies = (copy for chunk in chunks.values() for copy in chunk.copies)
-            response.sources.extend(to_proto(_named(copy), pb.ChunkCopy) for copy in copies)
+            response.sources.extend(to_proto(_to_chunk_copy(copy), pb.ChunkCopy) for copy in copies)
         return response
 
     async def finish_repair(self, node_id: str, request: pb.FinishRepairRequest) -> pb.FinishRepairResponse:
@@ -83,7 +86,11 @@ class HolderCalls:
         disk_index = self._disk_index(node_id)
 
         def read(view: View) -> list[bytes]:
-            return [digest(queries.all_held_names(view, node_id, p, disk_index=disk_index)) for p in range(first, stop)]
+            """Returns a digest, for each requested prefix, of the chunk names that the node should hold."""
+            return [
+                digest(queries.all_held_names(view, node_id, prefix, disk_index=disk_index))
+                for prefix in range(first, stop)
+            ]
 
         return pb.GetChunkDigestsResponse(digests=await self._store.tables.read(read))
 
@@ -97,6 +104,7 @@ class HolderCalls:
         suspended = maintenance_of(snapshot.state).suspended(snapshot.index)
 
         def read(view: View) -> None:
+            """Fills the response with the names that the node lacks, must have recorded, and may delete."""
             first, last = request.first, request.last
             expected = queries.held_names(view, node_id, first, last, disk_index=disk_index, limit=COMPARED_MAX)
             response.last = last = expected[-1] if len(expected) == COMPARED_MAX else last
@@ -125,7 +133,7 @@ class HolderCalls:
         lost = [copy for copy in lost if copy.written <= request.index]
         record = maintenance_of(store.snapshot.state)
         if lost or found or (request.garbage and not record.garbage):
-            command = CorrectCopies(request.index, tuple(map(_named, lost)), tuple(found), request.garbage)
+            command = CorrectCopies(request.index, tuple(map(_to_chunk_copy, lost)), tuple(found), request.garbage)
             await self._propose(node_id, command)
         if request.HasField("scrub"):
             scrub = request.scrub
@@ -137,19 +145,21 @@ class HolderCalls:
         return fleet_of(self._store.snapshot.state, self._config, self._store.now_ms())
 
     def _disk_index(self, node_id: str) -> int:
+        """Returns the log index at which the node's disk was last replaced. Raises FailedPrecondition if it is no
+        holder."""
         record = storage_node(self._store.snapshot.state, node_id)
         if record is None or not record.disk_id:
             raise FailedPrecondition(f"node {node_id} holds no chunks", reason="NotAHolder")
         return record.disk_index
 
     async def _propose(self, node_id: str, command: Command) -> None:
-        """Needs no request id, because each of these commands may be repeated."""
+        """Proposes a command as the node, without a request id, because each of these commands may be repeated."""
         await self._store.propose(command, actor=f"node/{node_id}")
 
 
 def _needed(view: View, node_id: str, names: Sequence[bytes], fleet: Fleet) -> list[ChunkCopy]:
-    """The files without a valid row that must be recorded: those back on a replaced disk, and copies of a chunk that
-    has too few."""
+    """Returns the files without a valid row that must be recorded: those back on a replaced disk, and copies of a chunk
+    that has too few."""
     rows = {copy.name: copy for copy in queries.held_rows(view, node_id, names)}
     chunks = queries.chunks(view, [rows[name].chunk if name in rows else name for name in names])
     needed = []
@@ -161,11 +171,11 @@ def _needed(view: View, node_id: str, names: Sequence[bytes], fleet: Fleet) -> l
         if row is None and planning.lacks_copies(chunk.copies, policy, fleet):
             needed.append(ChunkCopy(name, WHOLE, node_id, name, chunk.size))
         elif row is not None and not planning.valid(row, fleet):
-            needed.append(_named(row))
+            needed.append(_to_chunk_copy(row))
     return needed
 
 
-def _named(copy: Copy) -> ChunkCopy:
+def _to_chunk_copy(copy: Copy) -> ChunkCopy:
     return ChunkCopy(copy.chunk, copy.position, copy.node_id, copy.name, copy.size)
 
 

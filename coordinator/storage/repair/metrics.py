@@ -1,4 +1,4 @@
-"""The metrics of the object store's health. Every coordinator reports the leader's last survey."""
+"""Publishes the metrics of the object store's health. Every coordinator reports the leader's last survey."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ def publish(state: State, index: int) -> None:
         for condition in _CONDITIONS:
             CHUNKS.labels(condition).set(sum(getattr(bucket, condition) for bucket in health.buckets))
         for work in planning.WORK:
-            PENDING.labels(work).set(sum(each.chunks for each in health.work if each.name == work))
+            PENDING.labels(work).set(sum(count.chunks for count in health.work if count.name == work))
         SURVIVES.clear()
         for bucket in health.buckets:
             if bucket.chunks:

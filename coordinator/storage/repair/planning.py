@@ -1,4 +1,4 @@
-"""What one chunk survives, and what to do about it. Pure.
+"""Decides how many node losses one chunk survives, and what to do about it. It is pure.
 
 A plan makes copies or shards, has them verified, or drops rows; never two of these at once. Rows are dropped only when
 those that remain meet the bucket's policy and their own holders have just verified them, because a row may describe a
@@ -31,7 +31,7 @@ WORK: Final = (REPAIR, MOVE, RECODE, TRIM)
 
 
 class Copy(NamedTuple):
-    """A row of `COPIES`."""
+    """Holds a row of `COPIES`."""
 
     chunk: bytes
     position: int
@@ -52,29 +52,31 @@ class Plan:
 
 
 def valid(copy: Copy, fleet: Fleet) -> bool:
-    """Whether the row is of a holder's present disk."""
+    """Returns whether the row is of a holder's present disk."""
     member = fleet.members.get(copy.node_id)
     return member is not None and copy.written > member.disk_index
 
 
 def survives(copies: Sequence[Copy]) -> int:
-    """How many of their nodes may be lost; -1 if the chunk cannot be read from them."""
+    """Returns how many nodes of these copies may be lost; -1 if the chunk cannot be read from them."""
     readable = len({copy.position for copy in copies} - {WHOLE}) >= DATA_SHARDS
     by_shards = max(len(_shard_set(copies)) - DATA_SHARDS, 0) if readable else -1
     return max(len(_whole(copies)) - 1, by_shards)
 
 
 def promised(policy: Redundancy) -> int:
-    """The node losses that a chunk survives unless it is degraded."""
+    """Returns the node losses that a chunk survives unless it is degraded."""
     return policy.copies - 1
 
 
 def recoded(copies: Sequence[Copy]) -> bool:
+    """Returns whether the copies include a full set of shards."""
     return len(_shard_set(copies)) == SHARDS
 
 
 def lacks_copies(copies: Sequence[Copy], policy: Redundancy, fleet: Fleet) -> bool:
-    """Whether a further copy that turns up must be kept. Never true of a chunk that was just trimmed."""
+    """Returns whether a further copy that turns up must be kept. That is never true of a chunk that was just
+    trimmed."""
     rows = _Rows(copies, fleet)
     return survives(rows.staying) < promised(policy) or survives(rows.near) < min(1, promised(policy))
 
@@ -89,7 +91,8 @@ def plan(
     now_ms: int,
     failed: Collection[str] = (),
 ) -> Plan:
-    """`failed` are the nodes on which a task for this chunk has just failed."""
+    """Returns the next step for one chunk: copies to make or verify, rows to drop, or a reason to wait. `failed` are
+    the nodes on which a task for this chunk has just failed."""
     rows = _Rows(copies, fleet)
     if survives(rows.online) < 0:
         return Plan(waiting="NoSource")
@@ -101,7 +104,7 @@ def plan(
         return _for_keepers(chunk, rows, policy, fleet, now_ms, failed)
     # The last copy of a bucket that wants only one is no emergency, unless its node is leaving.
     urgent = survives(rows.near) < 1 and (policy.copies > 1 or not _whole(rows.staying))
-    free = [m for m in fleet.members.values() if m.takes_chunks]
+    free = [member for member in fleet.members.values() if member.takes_chunks]
     usable = free if urgent else [member for member in free if not member.holder.metered]
     shards = _shard_set(rows.staying)
     spare = _shard_targets(rows, shards, usable, fleet) if _codable(policy, size) else None
@@ -122,9 +125,14 @@ def plan(
             ensure = _place(chunk, [WHOLE] * (2 - len(_whole(rows.near))), usable, _whole(rows.valid), (), fleet)
     degraded = survives(rows.online) < promised(policy)
     if ensure:
-        if not urgent and survives([c for c in rows.online if not fleet.members[c.node_id].holder.metered]) < 0:
+        if (
+            not urgent
+            and survives([copy for copy in rows.online if not fleet.members[copy.node_id].holder.metered]) < 0
+        ):
             return Plan(waiting="Metered" if degraded else "")
-        short = survives([c for c in rows.valid if fleet.members[c.node_id].availability is not Availability.GONE])
+        short = survives(
+            [copy for copy in rows.valid if fleet.members[copy.node_id].availability is not Availability.GONE]
+        )
         leaving = any(fleet.members[copy.node_id].leaving for copy in rows.valid)
         work = REPAIR if short < promised(policy) or (urgent and not leaving) else MOVE if leaving else RECODE
         return Plan(work, ensure, urgent=urgent)
@@ -139,6 +147,7 @@ def plan(
 class _Rows:
     def __init__(self, copies: Sequence[Copy], fleet: Fleet) -> None:
         def where(condition: Callable[[Member], bool]) -> list[Copy]:
+            """Returns the valid copies whose holder meets the condition."""
             return [copy for copy in self.valid if condition(fleet.members[copy.node_id])]
 
         self.all = copies
@@ -154,10 +163,12 @@ def _for_keepers(
 ) -> Plan:
     """Gives each keeper a copy while it is present, and removes those of other nodes. No copy is urgent, so none
     crosses a metered link."""
-    holding, names = {copy.node_id for copy in rows.valid}, {each.node_id for each in policy.keepers}
-    lacking = (fleet.members.get(each.node_id) for each in policy.keepers if not each.full)
-    able = (each.holder for each in lacking if each is not None and each.takes_chunks and not each.holder.metered)
-    ensure = tuple((each.node_id, WHOLE) for each in able if each.node_id not in (*holding, *failed))
+    holding, names = {copy.node_id for copy in rows.valid}, {keeper.node_id for keeper in policy.keepers}
+    lacking = (fleet.members.get(keeper.node_id) for keeper in policy.keepers if not keeper.full)
+    able = (
+        member.holder for member in lacking if member is not None and member.takes_chunks and not member.holder.metered
+    )
+    ensure = tuple((holder.node_id, WHOLE) for holder in able if holder.node_id not in (*holding, *failed))
     if ensure and any(not fleet.members[copy.node_id].holder.metered for copy in rows.online):
         return Plan(REPAIR, ensure)
     keep = [copy for copy in rows.online if copy.node_id in names]
@@ -167,14 +178,15 @@ def _for_keepers(
 def _trim(
     chunk: bytes, rows: _Rows, keep: Sequence[Copy], count: int, fleet: Fleet, now_ms: int, failed: Collection[str]
 ) -> Plan | None:
-    """`keep` are enough rows of the wanted form on nodes that stay."""
+    """Returns a plan that verifies `count` rows of `keep` and then drops the surplus, or None if there is none. `keep`
+    are enough rows of the wanted form on nodes that stay."""
     members = fleet.members
     if invalid := tuple(copy for copy in rows.all if copy not in rows.valid):
         return Plan(TRIM, drop=invalid)
     able = {copy.node_id: copy for copy in keep if _works(members[copy.node_id]) and copy.node_id not in failed}
-    keepers = [able[each.node_id] for each in islice(ranked(chunk, [members[n].holder for n in able]), count)]
+    keepers = [able[holder.node_id] for holder in islice(ranked(chunk, [members[n].holder for n in able]), count)]
     # The copy of an absent node costs nothing, and may yet be needed.
-    surplus = [c for c in rows.valid if c not in keepers and (c in rows.online or members[c.node_id].leaving)]
+    surplus = [row for row in rows.valid if row not in keepers and (row in rows.online or members[row.node_id].leaving)]
     if len(keepers) < count or not surplus:
         return None
     work = MOVE if any(members[copy.node_id].leaving for copy in surplus) else TRIM
@@ -184,22 +196,24 @@ def _trim(
 
 
 def _fresh(copy: Copy, now_ms: int) -> bool:
+    """Returns whether the copy was verified within `VERIFIED_FOR_MS`."""
     return copy.verified_ms > 0 and abs(now_ms - copy.verified_ms) < VERIFIED_FOR_MS
 
 
 def _works(member: Member) -> bool:
-    """Whether its owner allows it to verify its copies now."""
+    """Returns whether the holder is online and its owner allows it to verify its copies now."""
     return member.online and member.holder.refusing in ("", "DiskFull")
 
 
 def _codable(policy: Redundancy, size: int) -> bool:
-    """Shards survive two losses, which is too few for a bucket that asks for more than three copies."""
+    """Returns whether the chunk may be erasure-coded. Shards survive two losses, which is too few for a bucket that
+    asks for more than three copies."""
     return policy.cold and size >= RECODE_BYTES_MIN and promised(policy) <= SHARDS - DATA_SHARDS
 
 
 def _shard_targets(rows: _Rows, shards: Sequence[Copy], usable: Sequence[Member], fleet: Fleet) -> list[Member] | None:
-    """The nodes that can take the missing shards; None if the chunk is to be kept as copies. Recoding begins only on
-    stable nodes, but any node may replace one of them."""
+    """Returns the nodes that can take the missing shards; None if the chunk is to be kept as copies. Recoding begins
+    only on stable nodes, but any node may replace one of them."""
     taken = {copy.node_id for copy in rows.valid if copy.position != WHOLE}
     spare = [member for member in usable if member.holder.node_id not in taken]
     stable = [member for member in spare if member.holder.stable]
@@ -219,6 +233,7 @@ def _place(
     beside: Sequence[Copy],
     fleet: Fleet,
 ) -> tuple[tuple[str, int], ...]:
+    """Chooses a candidate that is not `holding` for each position, preferring unmetered ones, as (node, position)."""
     if not positions:
         return ()
     taken = {copy.node_id for copy in holding}
@@ -230,11 +245,12 @@ def _place(
 
 
 def _whole(copies: Sequence[Copy]) -> list[Copy]:
+    """Returns the copies that are whole chunks rather than shards."""
     return [copy for copy in copies if copy.position == WHOLE]
 
 
 def _shard_set(copies: Sequence[Copy]) -> list[Copy]:
-    """Shards of different positions on different nodes. Earlier rows are preferred."""
+    """Returns shards of different positions on different nodes. Earlier rows are preferred."""
     chosen: dict[int, Copy] = {}
     for copy in copies:
         if copy.position != WHOLE and all(copy.node_id != other.node_id for other in chosen.values()):

@@ -26,7 +26,8 @@ class Chunk:
 
 
 def page(view: View, after: bytes) -> tuple[list[Chunk], bytes | None]:
-    """The next chunks that have a reference or a copy, and the `after` of the following page. Start with b""."""
+    """Returns the next chunks that have a reference or a copy, and the `after` of the following page. Start with
+    b""."""
     bounds = [
         row[0]
         for table in ("chunk_copies", "object_extents")
@@ -40,7 +41,7 @@ def page(view: View, after: bytes) -> tuple[list[Chunk], bytes | None]:
 
 
 def chunks(view: View, names: Sequence[bytes]) -> dict[bytes, Chunk]:
-    """The named chunks that have a reference or a copy."""
+    """Returns the named chunks that have a reference or a copy."""
     found: dict[bytes, Chunk] = {}
     for some, marks in _batches(names):
         found.update(_chunks(view, f"chunk IN ({marks})", some))
@@ -58,7 +59,7 @@ def live_references(view: View, first: bytes, last: bytes) -> set[tuple[bytes, i
 
 
 def held_names(view: View, node_id: str, first: bytes, last: bytes, *, disk_index: int, limit: int) -> list[bytes]:
-    """The first names in a range, in order, that the node should have on its present disk."""
+    """Returns the first names in a range, in order, that the node should have on its present disk."""
     statement = (
         "SELECT DISTINCT name FROM chunk_copies WHERE node_id = ? AND name >= ? AND name <= ? AND written > ? "
         "ORDER BY name LIMIT ?"
@@ -74,7 +75,7 @@ def all_held_names(view: View, node_id: str, prefix: int, *, disk_index: int) ->
 
 
 def held_rows(view: View, node_id: str, names: Sequence[bytes]) -> list[Copy]:
-    """The node's rows for these files, also those of an earlier disk."""
+    """Returns the node's rows for these files, also those of an earlier disk."""
     return [
         Copy(*row)
         for some, marks in _batches(names)
@@ -95,6 +96,7 @@ def _chunks(view: View, condition: str, parameters: Iterable[object]) -> dict[by
 
 
 def _batches(names: Sequence[bytes]) -> Iterator[tuple[Sequence[bytes], str]]:
+    """Yields the names in slices, each with its SQL placeholders."""
     for start in range(0, len(names), _NAMES_PER_QUERY):
         some = names[start : start + _NAMES_PER_QUERY]
         yield some, ",".join("?" * len(some))

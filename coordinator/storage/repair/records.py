@@ -1,4 +1,4 @@
-"""The replicated records of repair. Each class has the fields of its message in repair.proto."""
+"""Defines the replicated records of repair. Each class has the fields of its message in repair.proto."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The commands of repair and collection. They keep two rules (ADR 0047):
+"""Defines the commands of repair and collection. They keep two rules (ADR 0047):
 
 - A row of `COPIES` is added only under a ticket that is not below the horizon.
 - A row is removed only if it was not put again since the query on which its removal was decided.
@@ -162,8 +162,8 @@ def request_maintenance(t: Transition, command: RequestMaintenance) -> ApplyResu
 
 def record_scrub(t: Transition, command: RecordScrub) -> ApplyResult:
     result, before = replace(command.result, finished_at_ms=t.now_ms), maintenance_of(t.state)
-    others = [each for each in before.scrubs if each.node_id != result.node_id and each.node_id in t.state.nodes]
-    t.put(MAINTENANCE, replace(before, scrubs=tuple(sorted([*others, result], key=lambda each: each.node_id))))
+    others = [scrub for scrub in before.scrubs if scrub.node_id != result.node_id and scrub.node_id in t.state.nodes]
+    t.put(MAINTENANCE, replace(before, scrubs=tuple(sorted([*others, result], key=lambda scrub: scrub.node_id))))
     if result.damaged:
         text = f"a scrub found {result.damaged} of {result.chunks} chunks damaged"
         t.emit("storage.damage_found", f"node/{result.node_id}", text, severity=Severity.WARNING)
@@ -181,7 +181,8 @@ def record_storage_health(t: Transition, command: RecordStorageHealth) -> ApplyR
 
 
 def _add(t: Transition, copies: Iterable[ChunkCopy], *, ticket: int, verified_ms: int) -> None:
-    """Skips copies that a sweep may have discarded, or that were on a disk which has been replaced."""
+    """Adds rows for copies, except those that a sweep may have discarded, or that were on a disk which has been
+    replaced."""
     if ticket < horizon_of(t.state) or restored_since(ticket, t.index):
         return
     for copy in copies:
@@ -192,7 +193,10 @@ def _add(t: Transition, copies: Iterable[ChunkCopy], *, ticket: int, verified_ms
 
 
 def _remove(t: Transition, copies: Iterable[ChunkCopy], seen: int) -> None:
-    t.rows.extend(DeleteRowUnlessNewer(COPIES, (c.chunk, c.position, c.node_id), "written", seen) for c in copies)
+    """Deletes the rows of these copies, unless they were written again after the log index `seen`."""
+    t.rows.extend(
+        DeleteRowUnlessNewer(COPIES, (copy.chunk, copy.position, copy.node_id), "written", seen) for copy in copies
+    )
 
 
 def _refuse_if_suspended(t: Transition) -> None:

@@ -20,7 +20,7 @@ _GROUPS_MAX: Final = 5000
 
 @dataclass(slots=True)
 class _ChunkGroup:
-    """Chunks of the same buckets on the same nodes. There are few such groups, so each is planned once."""
+    """Holds chunks of the same buckets on the same nodes. There are few such groups, so each is planned once."""
 
     buckets: tuple[int, ...]
     policy: Redundancy
@@ -45,8 +45,9 @@ class Survey:
         self.chunks = 0
 
     def add(self, chunks: Iterable[Chunk], live: Callable[[bytes, bytes], Container[tuple[bytes, int]]]) -> list[Copy]:
-        """Returns the copies of the chunks to which nothing refers. `live` is `queries.live_references`: a chunk that
-        no node has is no loss to a bucket in which only deleted data uses it."""
+        """Adds a page of chunks to the survey, and returns the copies of those to which nothing refers. `live` is
+        `queries.live_references`: a chunk that no node has is no loss to a bucket in which only deleted data uses
+        it."""
         unreferenced: list[Copy] = []
         lost: list[Chunk] = []
         for chunk in chunks:
@@ -58,7 +59,7 @@ class Survey:
                     lost.append(chunk)
                 else:
                     self._join(group, chunk)
-        used = live(min(each.name for each in lost), max(each.name for each in lost)) if lost else ()
+        used = live(min(missing.name for missing in lost), max(missing.name for missing in lost)) if lost else ()
         for chunk in lost:
             buckets = [uid for uid in chunk.buckets if (chunk.name, uid) in used]
             if buckets and (group := self._group_of(replace(chunk, buckets=buckets))) is not None:
@@ -75,20 +76,22 @@ class Survey:
             self._pending.append((group.priority, chunk.name))
 
     def queue(self) -> list[bytes]:
-        """The chunks to work on, those with the fewest copies first."""
+        """Returns the chunks to work on, those with the fewest copies first."""
         return [name for _, name in sorted(self._pending)[:QUEUE_MAX]]
 
     def health(self, buckets: Iterable[Bucket], basis: bytes) -> StorageHealth:
         self._count()
         return StorageHealth(
             basis=basis,
-            buckets=tuple(self._of_bucket(each) for each in sorted(buckets, key=lambda each: each.metadata.name)),
+            buckets=tuple(
+                self._of_bucket(bucket) for bucket in sorted(buckets, key=lambda bucket: bucket.metadata.name)
+            ),
             holders=tuple(
                 HolderHealth(node_id, leaving=member.leaving, **self._holders[node_id])
                 for node_id, member in self._fleet.members.items()
             ),
             work=tuple(ChunkCount(name, self._work[name]) for name in planning.WORK if self._work[name]),
-            waiting=tuple(ChunkCount(*each) for each in sorted(self._waiting.items())),
+            waiting=tuple(ChunkCount(*pair) for pair in sorted(self._waiting.items())),
         )
 
     def _of_bucket(self, bucket: Bucket) -> BucketHealth:
@@ -105,7 +108,9 @@ class Survey:
 
     def _group_of(self, chunk: Chunk) -> _ChunkGroup | None:
         disks, fleet = self._disks, self._fleet
-        places = [(c.position, c.node_id, c.written > disks.get(c.node_id, c.written)) for c in chunk.copies]
+        places = [
+            (copy.position, copy.node_id, copy.written > disks.get(copy.node_id, copy.written)) for copy in chunk.copies
+        ]
         key = (chunk.size >= planning.RECODE_BYTES_MIN, *chunk.buckets, *places)
         group = self._groups.get(key)
         if group is None and (policy := fleet.policy(chunk.buckets)) is not None:
@@ -117,7 +122,8 @@ class Survey:
         return group
 
     def _count(self) -> None:
-        for group in (each for each in self._groups.values() if each.chunks):
+        """Adds the groups' chunks to the totals by bucket, holder and kind of work, and then clears the groups."""
+        for group in (known for known in self._groups.values() if known.chunks):
             count, plan, with_absent = group.chunks, group.plan, planning.survives(group.copies)
             facts = {
                 "chunks": True,
@@ -133,11 +139,15 @@ class Survey:
                 self._survives[uid] = min(least[0], group.survives), min(least[1], with_absent)
             for node_id in sorted({copy.node_id for copy in group.copies}):
                 # An absent node may be dead, so only online ones count.
-                others = [c for c in group.copies if c.node_id != node_id and self._fleet.members[c.node_id].online]
+                others = [
+                    copy
+                    for copy in group.copies
+                    if copy.node_id != node_id and self._fleet.members[copy.node_id].online
+                ]
                 # Local snapshots are left out, because `at_stake.snapshots_refusal` guards them by name.
                 is_sole = planning.survives(others) < 0 <= with_absent and not group.policy.keepers
                 moving = self._fleet.members[node_id].leaving and bool(plan.work)
-                self._holders[node_id].update(chunks=count, sole=count * is_sole, moving=count * moving)
+                self._holders[node_id].update(chunks=count, sole=count if is_sole else 0, moving=count if moving else 0)
             if plan.work:
                 self._work[plan.work] += count
             elif plan.waiting:

@@ -15,7 +15,7 @@ _POLL_INTERVAL_S: Final = 0.25  # bounds the cost under many writes
 
 
 async def until(store: Store[State], condition: Callable[[], bool], timeout_s: float) -> None:
-    """Returns when the condition holds or the time is up. Raises Unavailable if the store is closed."""
+    """Waits until the condition holds or the time is up. Raises Unavailable if the store is closed."""
     with suppress(TimeoutError):
         async with asyncio.timeout(timeout_s):
             while not condition():

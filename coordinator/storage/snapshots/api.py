@@ -1,4 +1,4 @@
-"""BucketSnapshotService."""
+"""Serves BucketSnapshotService."""
 
 from __future__ import annotations
 
@@ -40,6 +40,7 @@ class BucketSnapshots:
         namespace, name = namespace_or_default(request.namespace), request.name[:80]
 
         def prepare(state: State) -> Command:
+            """Returns the command that requests a snapshot of the bucket. Raises if none can be taken."""
             if (bucket := state.table(Bucket).get((namespace, name))) is None:
                 raise bucket_not_found(namespace, name)
             if (bucket := with_policy(state, bucket)).spec.snapshots is None:
@@ -93,6 +94,7 @@ class BucketSnapshots:
         backend, node_id = self._backend, current().caller.name
 
         def prepare(state: State) -> Command:
+            """Returns the command that records the node's report."""
             if (bucket := bucket_named(state, request.bucket)) is None:
                 raise rules.not_assigned(request.bucket)
             bucket = with_policy(state, bucket)

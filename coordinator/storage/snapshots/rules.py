@@ -33,23 +33,27 @@ _MESSAGE_MAX: Final = 1000
 
 @remembered
 def awaited(buckets: list[Bucket]) -> frozenset[str]:
-    """Those of `scheduled` for whose snapshot a user may be waiting. Nodes learn of them without a heartbeat."""
-    lasts = ((each.metadata.name, each.current_snapshots()) for each in buckets)
+    """Returns the names of the `scheduled` buckets whose snapshot a user may await. Nodes learn of them without a
+    heartbeat."""
+    lasts = ((bucket.metadata.name, bucket.current_snapshots()) for bucket in buckets)
     return frozenset(name for name, last in lasts if not last.node_id and (last.requested or not last.started_at_ms))
 
 
 def due_on(state: State, node_id: str, *, now_ms: int) -> list[str]:
-    return [each.metadata.name for each in scheduled(state) if is_due(state, each, node_id, now_ms=now_ms)][:_DUE_MAX]
+    """Returns the names of up to `_DUE_MAX` buckets whose snapshot this node may begin now."""
+    return [bucket.metadata.name for bucket in scheduled(state) if is_due(state, bucket, node_id, now_ms=now_ms)][
+        :_DUE_MAX
+    ]
 
 
 def has_outgrown(state: State, bucket: Bucket) -> bool:
-    """Whether its latest snapshot is empty although it has objects, as when it was taken right after its creation."""
+    """Returns whether the bucket has objects but an empty latest snapshot, as one taken right after its creation is."""
     last = bucket.current_snapshots()
     return bool(last.latest and not last.objects and not last.failures and usage_of(state, bucket).objects)
 
 
 def is_due(state: State, bucket: Bucket, node_id: str, *, now_ms: int) -> bool:
-    """Whether the node may begin a snapshot. It may replace its own, which it has lost in a restart."""
+    """Returns whether the node may begin a snapshot. It may replace its own, which it has lost in a restart."""
     policy, last = bucket.spec.snapshots, bucket.current_snapshots()
     # The snapshot of a half-restored bucket would pass for its newest state.
     if policy is None or RESTORING in bucket.metadata.labels or not serves(state, node_id, bucket):
@@ -67,15 +71,17 @@ def is_due(state: State, bucket: Bucket, node_id: str, *, now_ms: int) -> bool:
     due_ms = next_due_ms(policy, last.started_at_ms)
     if last.failures:
         delay_ms = exponential_delay(last.failures - 1, first=_RETRY_MS, limit=_RETRY_MS_MAX)
-        due_ms = min(due_ms, last.reported_at_ms + delay_ms) + _HEAD_START_MS * (node_id == last.failed_on)
+        due_ms = min(due_ms, last.reported_at_ms + delay_ms)
+        if node_id == last.failed_on:
+            due_ms += _HEAD_START_MS
     return now_ms >= due_ms
 
 
 def begun(
     bucket: Bucket, node_id: str, *, index: int, now_ms: int, fingerprint: str, new_repository: str
 ) -> BucketSnapshots:
-    """A new password needs a new repository. So does a restored fabric: the original may still be running, and each
-    would delete the other's snapshots."""
+    """Returns the bucket's snapshot status once the node has begun a snapshot. A new password needs a new repository.
+    So does a restored fabric: the original may still be running, and each would delete the other's snapshots."""
     last = bucket.current_snapshots()
     if fingerprint != last.fingerprint or restored_since(last.id, index):
         last = replace(last, repository=new_repository, fingerprint=fingerprint, floor_id=0)
@@ -92,26 +98,29 @@ def begun(
 
 
 def failed(last: BucketSnapshots, node_id: str, message: str, *, now_ms: int) -> BucketSnapshots:
+    """Returns the snapshot status after a failure on this node."""
     text = "".join(filter(str.isprintable, message[:_MESSAGE_MAX]))
     last = replace(last, failures=last.failures + 1, failed_on=node_id, message=text)
     return replace(last, node_id="", step="", done_bytes=0, reported_at_ms=now_ms)
 
 
 def password_changed(last: BucketSnapshots, secret: str) -> BucketSnapshots:
-    """The bucket counts as without a snapshot, and as failing, until it has one that the new password opens."""
+    """Returns a status in which the bucket has no snapshot, and is failing, until it has one that the new password
+    opens."""
     message = f"its snapshots up to {last.latest} need the PASSWORD that secret {secret} had before it was changed"
     return replace(last, latest="", taken_at_ms=0, requested=True, failures=last.failures + 1, message=message)
 
 
 def lost(last: BucketSnapshots, lacking: str) -> BucketSnapshots:
-    """The bucket counts as without a snapshot, and as failing, until it has a new one that reuses nothing."""
+    """Returns a status in which the bucket has no snapshot, and is failing, until it has a new one that reuses
+    nothing."""
     message = f"snapshot {last.latest} is lost: {lacking} is missing or was altered at its destination"
     last = replace(last, latest="", taken_at_ms=0, floor_id=last.id + 1, unread_since_ms=0)
     return replace(last, requested=True, failures=last.failures + 1, message=message)
 
 
 def reported(bucket: Bucket, node_id: str, report: pb.ReportBucketSnapshotRequest, *, now_ms: int) -> BucketSnapshots:
-    """Raises NotFound (TaskNotAssigned)."""
+    """Returns the bucket's snapshot status after the node's report. Raises NotFound (TaskNotAssigned)."""
     last, stage = bucket.current_snapshots(), report.stage
     if (last.node_id, last.id) != (node_id, report.id):
         raise not_assigned(bucket.metadata.name)
@@ -135,6 +144,7 @@ def reported(bucket: Bucket, node_id: str, report: pb.ReportBucketSnapshotReques
 
 
 def _stored(bucket: str, last: BucketSnapshots, report: pb.ReportBucketSnapshotRequest, now_ms: int) -> BucketSnapshots:
+    """Returns the status after a snapshot was stored: it is the latest, or a failure if objects were unreadable."""
     name, last = snapshot_name(bucket, last.started_at_ms), replace(last, floor_id=last.id, kept=last.kept + 1)
     if report.unreadable:
         message = f"snapshot {name} lacks {report.unreadable} unreadable objects, such as {report.message}"
@@ -153,6 +163,7 @@ def _stored(bucket: str, last: BucketSnapshots, report: pb.ReportBucketSnapshotR
 
 
 def record(bucket: Bucket, after: BucketSnapshots) -> RecordBucketSnapshots:
+    """Builds the command that replaces the bucket's snapshot status with `after`."""
     return RecordBucketSnapshots(bucket.metadata.namespace, bucket.metadata.name, bucket.uid, bucket.snapshots, after)
 
 

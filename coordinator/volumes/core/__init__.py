@@ -1,4 +1,4 @@
-"""Decisions about persistent volumes.
+"""Makes the decisions about persistent volumes.
 
 `table` stores them, and `inventory` lists those of a node and their users. `demand` tells the scheduler what a
 replica's volumes need. `fencing` and `attachments` are checked and applied when a replica is placed. `reports` turns

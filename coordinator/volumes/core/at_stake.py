@@ -35,7 +35,7 @@ class Effect(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Stake:
-    """The fields of `DataAtStake` in control.proto."""
+    """Describes the effect of a change on one piece of data, with the fields of `DataAtStake` in control.proto."""
 
     namespace: str
     kind: str
@@ -52,7 +52,8 @@ class Stake:
 
 @dataclass(frozen=True, slots=True)
 class NodeReports:
-    """The nodes' reports. A replica is missing from `image_volumes` if its node did not report them."""
+    """Holds what the nodes report on data. A replica is missing from `image_volumes` if its node did not report
+    them."""
 
     image_volumes: Mapping[str, Sequence[str]] = field(default_factory=dict)  # paths, by replica id
     unwritten: Collection[tuple[str, str]] = ()  # replica id and path of volumes without a file of the application
@@ -62,7 +63,8 @@ class NodeReports:
 def at_stake(
     before: State, after: State, reports: NodeReports, *, concerned: Collection[WorkloadKey], away: Collection[str]
 ) -> list[Stake]:
-    """`concerned`: the workloads whose replicas change. `away`: the nodes that are gone in `after`."""
+    """Returns the data that a change erases, creates, keeps or makes unavailable. `concerned`: the workloads whose
+    replicas change. `away`: the nodes that are gone in `after`."""
     objects = (
         Stake("", "objects", "object store", Effect.UNAVAILABLE, node_id, protected=True, chunks=chunks)
         for node_id in sorted(away)
@@ -76,8 +78,8 @@ def at_stake(
 
 
 def ended(before: State, after: State) -> list[Replica]:
-    """The replicas that have started in `before` and that the change ends, by id. That includes those whose end the
-    forecast does not reach, because a rollout or a drain waits for something."""
+    """Returns the replicas that have started in `before` and that the change ends, by id. That includes those whose end
+    the forecast does not reach, because a rollout or a drain waits for something."""
 
     def ends(replica: Replica) -> bool:
         later, key = after.replicas.get(replica.id), (replica.namespace, replica.workload)
@@ -97,8 +99,8 @@ def has_started(replica: Replica) -> bool:
 
 
 def erased_with(state: State, replicas: Iterable[Replica], reports: NodeReports) -> Iterator[Stake]:
-    """The volumes on disk that are deleted with these replicas. Volumes with application data are protected, unless a
-    manifest declared them disposable: as `ephemeral`, or by making the workload a job."""
+    """Yields the volumes on disk that are deleted with these replicas. Volumes with application data are protected,
+    unless a manifest declared them disposable: as `ephemeral`, or by making the workload a job."""
     for replica in replicas:
         spec = state.spec_of(replica)
         if spec is None:
@@ -118,19 +120,20 @@ def erased_with(state: State, replicas: Iterable[Replica], reports: NodeReports)
 
 def _ephemeral_paths(spec: WorkloadSpec) -> list[str]:
     on_disk = {volume.name for volume in spec.volumes if volume.ephemeral and not volume.ephemeral.memory}
-    mounts = [mount for each in all_containers(spec) for mount in each.volume_mounts]
+    mounts = [mount for container in all_containers(spec) for mount in container.volume_mounts]
     return sorted({mount.name: mount.mount_path for mount in reversed(mounts) if mount.name in on_disk}.values())
 
 
 def has_no_image_volumes(state: State, replica: Replica, spec: WorkloadSpec) -> bool:
-    """Its agent starts no container before each VOLUME has a persistent volume."""
+    """Returns whether the replica's agent starts no container before each VOLUME has a persistent volume."""
     return image_volumes.keeps(spec) and state.nodes[replica.node_id].device.spec_schema >= image_volumes.SCHEMA
 
 
 def _persistent(
     before: State, after: State, *, concerned: Collection[WorkloadKey], away: Collection[str]
 ) -> Iterator[Stake]:
-    """The volumes on the nodes that are `away`, those that get a node, and those that `concerned` workloads use."""
+    """Yields the volumes on the nodes that are `away`, those that get a node, and those that `concerned` workloads
+    use."""
     earlier = before.table(PersistentVolume)
     held: dict[str, set[str]] = {}  # by uid: the concerned workloads whose replicas were attached
     for key in concerned:
@@ -153,7 +156,7 @@ def _persistent(
 
 
 def warnings(stakes: Iterable[Stake]) -> dict[WorkloadKey, str]:
-    """For each workload that would lose data, a summary."""
+    """Returns a summary for each workload that would lose data."""
     paths: dict[WorkloadKey, dict[str, None]] = {}
     for stake in stakes:
         if stake.effect is Effect.ERASED:
@@ -166,15 +169,15 @@ def warnings(stakes: Iterable[Stake]) -> dict[WorkloadKey, str]:
 
 
 def refusal(stakes: Iterable[Stake], *, flag: str = "--erase-data") -> FailedPrecondition | None:
-    """Why a change is not made unless the caller gives `flag`; None if it erases no protected data."""
-    lost = [each for each in stakes if each.protected and each.effect is Effect.ERASED]
+    """Returns the error that refuses a change unless the caller gives `flag`; None if it erases no protected data."""
+    lost = [stake for stake in stakes if stake.protected and stake.effect is Effect.ERASED]
     if not lost:
         return None
     named = [
-        f"{each.name} of replica {each.replica_id}"
-        if each.name
-        else f"any image volumes of replica {each.replica_id}, which node {each.node_id} did not report"
-        for each in lost[:_NAMED_MAX]
+        f"{stake.name} of replica {stake.replica_id}"
+        if stake.name
+        else f"any image volumes of replica {stake.replica_id}, which node {stake.node_id} did not report"
+        for stake in lost[:_NAMED_MAX]
     ]
     more = f" and {len(lost) - _NAMED_MAX} more" if len(lost) > _NAMED_MAX else ""
     return FailedPrecondition(
@@ -190,6 +193,7 @@ def snapshots_refusal(state: State, node_id: str, *, abandons_volumes: bool = Fa
     The consent to delete or abandon a volume covers its default snapshots."""
 
     def goes_with_volume(snapshot: VolumeSnapshot) -> bool:
+        """Returns whether the consent to lose the snapshot's volume also covers this snapshot."""
         if not is_default(snapshot):
             return False
         volume = state.table(PersistentVolume).get((snapshot.metadata.namespace, snapshot.spec.volume))
@@ -203,8 +207,8 @@ def snapshots_refusal(state: State, node_id: str, *, abandons_volumes: bool = Fa
 
     names = [
         "/".join(key)
-        for key, each in sorted(state.table(VolumeSnapshot).items())
-        if is_usable(each) and node_id in (nodes := held_by(state, each)) and not goes_with_volume(each)
+        for key, snapshot in sorted(state.table(VolumeSnapshot).items())
+        if is_usable(snapshot) and node_id in (nodes := held_by(state, snapshot)) and not goes_with_volume(snapshot)
         if not any(state.is_ready(other) for other in nodes if other != node_id)
     ]
     what = f"node {node_id} has the only available copy of the snapshots {listed(names)}"
@@ -213,13 +217,13 @@ def snapshots_refusal(state: State, node_id: str, *, abandons_volumes: bool = Fa
 
 
 def objects_refusal(stakes: Iterable[Stake]) -> FailedPrecondition | None:
-    """Why a node is not removed unless the caller abandons objects."""
-    for each in stakes:
-        if each.chunks:
+    """Returns the error that refuses to remove a node without which objects cannot be read, or None."""
+    for stake in stakes:
+        if stake.chunks:
             return FailedPrecondition(
-                f"{each.chunks:,} chunks of the object store cannot be read without node {each.node_id}",
+                f"{stake.chunks:,} chunks of the object store cannot be read without node {stake.node_id}",
                 reason="NodeHoldsObjects",
-                remedy=f"`cloudlessctl drain {each.node_id}` moves them; "
+                remedy=f"`cloudlessctl drain {stake.node_id}` moves them; "
                 "`node remove --abandon-objects` accepts their loss",
             )
     return None

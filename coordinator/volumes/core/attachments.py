@@ -22,7 +22,7 @@ from cloudless.resources.volume.model import PersistentVolume, VolumeSpec
 
 
 def attach_obstacle(state: State, replica: Replica, spec: WorkloadSpec, node_id: str) -> str:
-    """Why the replica's volumes cannot be attached on this node now; empty if they can."""
+    """Returns why the replica's volumes cannot be attached on this node now; empty if they can."""
     demand = volume_demand(
         state, namespace=replica.namespace, workload=replica.workload, spec=spec, ordinal=replica.ordinal
     )
@@ -42,7 +42,8 @@ def attach_obstacle(state: State, replica: Replica, spec: WorkloadSpec, node_id:
 
 
 def attach(t: Transition, replica: Replica, spec: WorkloadSpec, node_id: str) -> Replica:
-    """The replica with its attachments. Creates and binds volumes as needed; `attach_obstacle` has found nothing."""
+    """Returns the replica with its attachments, and creates and binds volumes as needed. `attach_obstacle` must be
+    empty."""
     attachments, templates = [], {}
     for source, name in claims(replica.workload, spec, replica.ordinal):
         template = source.persistent.per_replica if source.persistent else None
@@ -53,7 +54,9 @@ def attach(t: Transition, replica: Replica, spec: WorkloadSpec, node_id: str) ->
         assert volume is not None, f"{replica.id} was placed without volume {name}"
         if not volume.status.node_id:
             volume = table.bound(t, volume, node_id)
-        elif locations.roams(volume.spec) and all(e.node_id != volume.status.node_id for e in holders(t.state, volume)):
+        elif locations.roams(volume.spec) and all(
+            user.node_id != volume.status.node_id for user in holders(t.state, volume)
+        ):
             volume = replace(volume, status=replace(volume.status, node_id=node_id))
         # The log index keeps rising when a backup is restored, so no epoch is issued twice.
         epoch = max(volume.status.epoch, t.index)
@@ -90,8 +93,9 @@ def _follow_template(t: Transition, volume: PersistentVolume, template: VolumeTe
 
 
 def current_attachments(state: State, replica: Replica) -> tuple[VolumeAttachment, ...]:
-    """The attachments for a replica's assignment: with each volume's present epoch, unless the replica is stopping."""
+    """Returns the attachments for a replica's assignment, with each volume's present epoch unless the replica is
+    stopping."""
     if replica.stopping or not replica.volumes:
         return replica.volumes
     epochs = {volume.status.uid: volume.status.epoch for volume in mounted_on(state, replica.node_id)}
-    return tuple(replace(each, epoch=epochs.get(each.uid, each.epoch)) for each in replica.volumes)
+    return tuple(replace(held, epoch=epochs.get(held.uid, held.epoch)) for held in replica.volumes)

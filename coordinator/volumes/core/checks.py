@@ -22,18 +22,21 @@ PARTS: Final = 4  # in which the weekly checks read a large repository
 
 @remembered
 def _by_checker(repositories: Map[Key, VolumeRepository]) -> Mapping[str, tuple[VolumeRepository, ...]]:
-    return grouped((r.check.node_id, r) for _, r in sorted(repositories.items()) if r.check and r.check.node_id)
+    return grouped(
+        (repo.check.node_id, repo) for _, repo in sorted(repositories.items()) if repo.check and repo.check.node_id
+    )
 
 
 def checks_on(state: State, node_id: str) -> Iterator[tuple[VolumeTask, Key]]:
-    """Each check that the node must run, with the key of its repository."""
+    """Yields each check that the node must run, with the key of its repository."""
     for repository in _by_checker(state.table(VolumeRepository)).get(node_id, ()):
         if (task := running_check(state, repository)) is not None:
             yield task, (repository.metadata.namespace, repository.metadata.name)
 
 
 def running_check(state: State, repository: VolumeRepository) -> VolumeTask | None:
-    """A check ends without a result if its snapshot is deleted, or if its volume leaves the node."""
+    """Returns the task of the repository's running check, or None. A check ends without a result if its snapshot is
+    deleted, or if its volume leaves the node."""
     namespace, check = repository.metadata.namespace, repository.check
     if check is None or not check.node_id:
         return None
@@ -47,20 +50,20 @@ def running_check(state: State, repository: VolumeRepository) -> VolumeTask | No
         return None
     sampled = RestoreTask(SnapshotRef(snapshot.status.id, snapshot.status.root))
     task_id = f"check-{check.volume_uid}-{check.id}-{snapshot.status.id}"
-    older = (each.status for each in stored_in(state, repository.metadata.name) if is_usable(each))
-    refs = tuple(SnapshotRef(each.id, each.root) for each in older if each.id < snapshot.status.id)
+    older = (stored.status for stored in stored_in(state, repository.metadata.name) if is_usable(stored))
+    refs = tuple(SnapshotRef(status.id, status.root) for status in older if status.id < snapshot.status.id)
     scope = CheckScope(refs, *((0, 1) if check.urgent else (check.count % PARTS, PARTS)), check.urgent)
     return VolumeTask(task_id, repository.metadata.name, check.volume_uid, check=sampled, scope=scope)
 
 
 def check_of(state: State, volume: PersistentVolume) -> SnapshotCheck | None:
-    """That of the repository with the volume's latest snapshot."""
+    """Returns the last check of the repository that has the volume's latest snapshot, or None."""
     latest = latest_snapshot(state, volume)
     key = (volume.metadata.namespace, latest.status.repository if latest else "")
     repository = state.table(VolumeRepository).get(key)
     if repository is None or repository.check is None or not repository.check.damaged_snapshots:
         return repository.check if repository else None
-    stored = {each.metadata.name for each in stored_in(state, key[1])}
+    stored = {snapshot.metadata.name for snapshot in stored_in(state, key[1])}
     return replace(
         repository.check, damaged_snapshots=tuple(filter(stored.__contains__, repository.check.damaged_snapshots))
     )

@@ -1,4 +1,4 @@
-"""What the persistent volumes of one replica require of its node."""
+"""Computes what the persistent volumes of one replica require of its node."""
 
 from __future__ import annotations
 
@@ -33,10 +33,10 @@ class VolumeDemand:
     external: tuple[VolumeSpec, ...] = ()  # the directories and shares that the node must mount
 
     def mount_obstacle(self, node: Node) -> str:
-        return next(filter(None, (locations.node_obstacle(node, each) for each in self.external)), "")
+        return next(filter(None, (locations.node_obstacle(node, spec) for spec in self.external)), "")
 
     def bytes_on(self, state: State, node: Node) -> int:
-        """How much of this node's lent space must be free."""
+        """Returns how much of this node's lent space must be free."""
         if not self.sizeless or not may_be_thin(state, node, self.namespace):
             return self.new_bytes
         return self.new_bytes - self.sizeless * (INITIAL_BYTES - thin.STEP_BYTES) + thin.ROOM_BYTES
@@ -45,7 +45,7 @@ class VolumeDemand:
 def volume_demand(
     state: State, *, namespace: str, workload: str, spec: WorkloadSpec, ordinal: int | None = None
 ) -> VolumeDemand:
-    """The demand of a replica that is not placed yet."""
+    """Returns what the volumes of a replica that is not placed yet require of its node."""
     volumes = state.table(PersistentVolume)
     pins: dict[str, str] = {}
     new: dict[str, int] = {}
@@ -103,22 +103,24 @@ def volume_demand(
 
 
 def _reunion(volumes: list[PersistentVolume]) -> tuple[str, str]:
-    """The node with the most data, and the command that moves the rest there. Volumes that share a node and a workload
-    move together, so one of each node is named."""
-    by_node = grouped((each.status.node_id, each) for each in volumes if each.status.node_id)
-    fixed = {each.status.node_id for each in volumes if each.spec.directory}
+    """Returns the node with the most data, and the command that moves the rest there. Volumes that share a node and a
+    workload move together, so one of each node is named."""
+    by_node = grouped((volume.status.node_id, volume) for volume in volumes if volume.status.node_id)
+    fixed = {volume.status.node_id for volume in volumes if volume.spec.directory}
     if len(by_node) < 2 or len(fixed) > 1:
         return "", ""
     to_node = max(
         sorted(fixed & by_node.keys() or by_node),
-        key=lambda node_id: sum(each.status.used_bytes for each in by_node[node_id]),
+        key=lambda node_id: sum(volume.status.used_bytes for volume in by_node[node_id]),
     )
     moved = (group[0].metadata for node_id, group in by_node.items() if node_id != to_node)
-    return to_node, " && ".join(f"cloudlessctl volume move {m.name} --to {to_node} -n {m.namespace}" for m in moved)
+    return to_node, " && ".join(
+        f"cloudlessctl volume move {meta.name} --to {to_node} -n {meta.namespace}" for meta in moved
+    )
 
 
 def sizes_to_create(state: State, workload: Metadata, spec: WorkloadSpec, ordinal: int) -> list[int]:
-    """Of the `perReplica` volumes that this replica does not have yet."""
+    """Returns the sizes of the `perReplica` volumes that this replica does not have yet."""
     volumes = state.table(PersistentVolume)
     return [
         source.persistent.per_replica.size_bytes or INITIAL_BYTES
@@ -128,7 +130,7 @@ def sizes_to_create(state: State, workload: Metadata, spec: WorkloadSpec, ordina
 
 
 def unusable(state: State, volume: PersistentVolume) -> str:
-    """Why no replica may be attached to the volume; empty if one may."""
+    """Returns why no replica may be attached to the volume; empty if one may."""
     name, status = volume.metadata.name, volume.status
     if volume.deleting:
         return f"volume {name} is being deleted"
@@ -168,12 +170,12 @@ def is_copied_thin(state: State, volume: PersistentVolume, node: Node) -> bool:
 
 
 def disk_on(volume: PersistentVolume, node: Node) -> str:
-    """The other disk for a copy on this node; empty: it takes lent space."""
+    """Returns the other disk for the volume's copy on this node, or "" if the copy takes lent space."""
     return volume.spec.disk if volume.spec.node == node.id else ""
 
 
 def copy_bytes(state: State, volume: PersistentVolume, node: Node) -> int:
-    """The lent space that a transfer's copy of the volume takes on the node."""
+    """Returns the lent space that a transfer's copy of the volume takes on the node."""
     if disk_on(volume, node):
         return 0
     status, transfer = volume.status, volume.status.transfer
@@ -191,7 +193,8 @@ def copy_bytes(state: State, volume: PersistentVolume, node: Node) -> int:
 
 
 def capacity_for(state: State, snapshot: VolumeSnapshot) -> int:
-    """The least size of a volume that takes the snapshot. That of its own volume counts only while a user states it."""
+    """Returns the least size of a volume that holds the snapshot. Its own volume's counts only while a user states
+    it."""
     status, mib = snapshot.status, 2**20
     origin = state.table(PersistentVolume).get((snapshot.metadata.namespace, snapshot.spec.volume))
     if level(state) < OUTCOMES_SCHEMA or (origin is not None and origin.spec.size_bytes >= status.volume_size_bytes):
@@ -201,5 +204,5 @@ def capacity_for(state: State, snapshot: VolumeSnapshot) -> int:
 
 
 def lacking_bytes(volume: PersistentVolume, copy: PersistentVolume) -> int:
-    """By how much the volume has outgrown its copy."""
+    """Returns by how much the volume has outgrown its copy."""
     return 0 if copy.status.thin else max(0, thin.full_size(volume.status) - copy.status.size_bytes)

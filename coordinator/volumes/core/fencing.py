@@ -1,4 +1,4 @@
-"""The fencing rule: a replica is not placed while a replica that it succeeds may still run.
+"""Enforces the fencing rule: a replica is not placed while a replica that it succeeds may still run.
 
 With ordinals, a replica succeeds the one that has its number. Otherwise it succeeds each replica of its workload that
 shares a volume with it and is stopping or of another generation, and any of them if the workload already has as many
@@ -19,7 +19,8 @@ FENCE: Final = "fence"  # the filter that the placement of a waiting replica nam
 
 
 def may_run(replica: Replica) -> bool:
-    """A node reports an evicted replica as failed while its containers still have their grace period."""
+    """Returns whether the replica's containers may still run, as those of an evicted one do during their grace
+    period."""
     if replica.status.phase not in ENDED:
         return bool(replica.node_id)
     states = {container.state for container in replica.status.containers}
@@ -28,7 +29,8 @@ def may_run(replica: Replica) -> bool:
 
 
 def predecessor(state: State, record: WorkloadRecord, replica: Replica, spec: WorkloadSpec) -> Replica | None:
-    """The replica that must be gone before `replica`, which is not placed yet and runs `spec`, may be placed."""
+    """Returns the replica that must be gone before `replica`, which is not placed yet and runs `spec`, may be
+    placed."""
     wanted = {name for _, name in claims(replica.workload, spec, replica.ordinal)}
     peers = []
     for other in filter(may_run, state.replicas_of(replica.namespace, replica.workload)):
@@ -45,7 +47,7 @@ def predecessor(state: State, record: WorkloadRecord, replica: Replica, spec: Wo
 
 
 def waiting_for(state: State, other: Replica, *, now_ms: int) -> PlacementDecision:
-    """The decision that leaves the successor of `other` pending."""
+    """Returns the decision that leaves the successor of `other` pending."""
     node = state.nodes[other.node_id]
     if node.state is NodeState.READY:
         why = f"waits for {other.id} to stop on {node.id}"
@@ -55,6 +57,6 @@ def waiting_for(state: State, other: Replica, *, now_ms: int) -> PlacementDecisi
 
 
 def is_ordinal_free(state: State, record: WorkloadRecord, ordinal: int) -> bool:
-    """Whether a new replica, placed or pending, may take this number."""
+    """Returns whether a new replica, placed or pending, may take this number."""
     replicas = state.replicas_of(record.metadata.namespace, record.metadata.name)
     return all(other.stopping or other.ordinal != ordinal for other in replicas)

@@ -26,21 +26,24 @@ _STEM_MAX: Final = 200  # leaves room for the suffix in a name
 
 
 def are_listed(state: State) -> bool:
-    """Until every coordinator supports this, a copy is recorded only if its name is free."""
+    """Returns whether every coordinator supports listing all found copies. Until then, a copy's name must be free."""
     return versions.level(state) >= RESTORE_SCHEMA
 
 
 def may_list(state: State, node_id: str, seen: VolumeObservation) -> bool:
+    """Returns whether a reported copy that no record knows can get one."""
     volumes = state.table(PersistentVolume)
-    if sum(each.status.phase is VolumePhase.UNCLAIMED for each in volumes_on(state, node_id)) >= UNCLAIMED_MAX:
+    if sum(volume.status.phase is VolumePhase.UNCLAIMED for volume in volumes_on(state, node_id)) >= UNCLAIMED_MAX:
         return False
     named = volumes.get((seen.namespace, seen.name))
     if named is not None and named.status.uid == seen.uid:  # the device has enrolled under another name
         return named.status.phase is VolumePhase.LOST and not named.deleting
-    aside = _aside(seen.namespace, seen.name, seen.uid)
+    aside = _kept_copy_metadata(seen.namespace, seen.name, seen.uid)
     fits = len(volumes) < VOLUMES_MAX or (named is not None and named.status.phase is VolumePhase.PENDING)
     return (
-        fits and (seen.namespace, aside.name) not in volumes and all(v.status.uid != seen.uid for v in volumes.values())
+        fits
+        and (seen.namespace, aside.name) not in volumes
+        and all(known.status.uid != seen.uid for known in volumes.values())
     )
 
 
@@ -54,7 +57,7 @@ def add(t: Transition, node_id: str, seen: VolumeObservation) -> None:
     if named is None or named.status.uid in ("", seen.uid):
         _offer(t, named or PersistentVolume(Metadata(seen.name, seen.namespace), created_at_ms=t.now_ms), status)
         return
-    metadata = _aside(seen.namespace, seen.name, seen.uid)
+    metadata = _kept_copy_metadata(seen.namespace, seen.name, seen.uid)
     copy = PersistentVolume(metadata, created_at_ms=t.now_ms, status=replace(status, kept_from=seen.name))
     t.put(TABLE, copy)
     if not prefer_if_newer(t, copy, epoch=seen.epoch):
@@ -68,7 +71,7 @@ def prefer_if_newer(t: Transition, copy: PersistentVolume, *, epoch: int) -> boo
     volume = volumes.get((copy.metadata.namespace, copy.status.kept_from))
     if volume is None or not _is_stale(t, volume, epoch):
         return False
-    old, metadata = volume.status, _aside(*TABLE.key(volume), volume.status.uid)
+    old, metadata = volume.status, _kept_copy_metadata(*TABLE.key(volume), volume.status.uid)
     if (metadata.namespace, metadata.name) in volumes:
         return False
     for replica in holders(t.state, volume):
@@ -96,11 +99,11 @@ def prefer_if_newer(t: Transition, copy: PersistentVolume, *, epoch: int) -> boo
 def newest_kept(state: State, volume: PersistentVolume) -> PersistentVolume | None:
     namespace, name = TABLE.key(volume)
     kept = (
-        each
-        for key, each in state.table(PersistentVolume).items()
-        if key[0] == namespace and each.status.kept_from == name and not each.deleting
+        copy
+        for key, copy in state.table(PersistentVolume).items()
+        if key[0] == namespace and copy.status.kept_from == name and not copy.deleting
     )
-    return max(kept, key=lambda each: (each.status.epoch, each.metadata.name), default=None)
+    return max(kept, key=lambda copy: (copy.status.epoch, copy.metadata.name), default=None)
 
 
 def _is_stale(t: Transition, volume: PersistentVolume, epoch: int) -> bool:
@@ -116,11 +119,12 @@ def _is_stale(t: Transition, volume: PersistentVolume, epoch: int) -> bool:
 
 
 def _offer(t: Transition, volume: PersistentVolume, status: VolumeStatus) -> None:
+    """Stores the volume with the status of a found copy, and emits the event that says how to claim it."""
     volume = replace(volume, status=replace(status, scheduled_until_ms=volume.status.scheduled_until_ms))
     t.put(TABLE, volume)
     text = f"found on {status.node_id} without a record; to use it, apply it with spec.node: {status.node_id}"
     table.emit(t, volume, "unknown", text, Severity.WARNING)
 
 
-def _aside(namespace: str, name: str, uid: str) -> Metadata:
+def _kept_copy_metadata(namespace: str, name: str, uid: str) -> Metadata:
     return Metadata(f"{name[:_STEM_MAX].rstrip('.-')}.kept-{uid[:8]}", namespace)

@@ -54,7 +54,7 @@ TABLE: Final = Table(
     record=NodeGeneration,
     field="node_generations",
     since=12,
-    metadata=lambda each: Metadata(each.node_id, ""),
+    metadata=lambda known: Metadata(known.node_id, ""),
 )
 
 
@@ -63,18 +63,19 @@ def generation_of(state: State, node_id: str) -> NodeGeneration:
 
 
 def is_older(known: NodeGeneration, generation: int, *, instance_id: str) -> bool:
-    """An agent that opens a second link may report its next generation on the first one, before its hello is read."""
+    """Returns whether a reported generation is behind the recorded one. For the same agent, the one before counts: it
+    may report its next generation on its first link before the hello of a second one is read."""
     return 0 <= generation < (known.previous if instance_id == known.instance_id else known.generation)
 
 
 def may_follow_former(state: State, node_id: str, *, index: int) -> bool:
-    """Whether the node has not connected since this log was restored or recovered. The former coordinators may then
-    still renew its leases, so that no wait proves that its replicas have stopped."""
+    """Returns whether the node has not connected since this log was restored or recovered. The former coordinators may
+    then still renew its leases, so that no wait proves that its replicas have stopped."""
     return node_id in state.nodes and restored_since(generation_of(state, node_id).connected_index, index)
 
 
 def is_news(known: RefusedDevice | None, refused: RefusedDevice, *, now_ms: int) -> bool:
-    """Whether a refusal is worth an entry."""
+    """Returns whether a device's refusal is worth a log entry."""
     if known is None or now_ms >= known.at_ms + REFUSAL_INTERVAL_MS:
         return True
     return known.older != refused.older or (refused.older and refused.generation > known.generation)

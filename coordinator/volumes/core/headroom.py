@@ -19,7 +19,8 @@ _RECORDED: Final = ("memory", "disk")
 
 
 def report_of(state: State, node_id: str, usage: NodeUsage) -> ReportVolumes | None:
-    """None if the record is close enough. Only default copies need the free space."""
+    """Returns the command that records the node's headroom, or None if the record is close enough. Only default copies
+    need the free space."""
     node = state.nodes.get(node_id)
     if node is None or versions.schema_of_all(state) < SCHEMA:
         return None
@@ -30,7 +31,7 @@ def report_of(state: State, node_id: str, usage: NodeUsage) -> ReportVolumes | N
         if known.disk_bytes is not None and abs(free_bytes - known.disk_bytes) < max(_STEP_BYTES, free_bytes // 8):
             free_bytes = known.disk_bytes
     # A condition is recorded with its explanation, which takes the node a while.
-    low = (each for each in _RECORDED if each in usage.pressure and (usage.pressure_detail or each in known.pressure))
+    low = (kind for kind in _RECORDED if kind in usage.pressure and (usage.pressure_detail or kind in known.pressure))
     headroom = NodeHeadroom(free_bytes, tuple(low))
     if headroom == known:
         return None
@@ -40,9 +41,9 @@ def report_of(state: State, node_id: str, usage: NodeUsage) -> ReportVolumes | N
 def record(t: Transition, node: Node, headroom: NodeHeadroom, detail: str) -> None:
     before, resource = node.headroom.pressure if node.headroom else (), f"node/{node.id}"
     t.put_node(replace(node, headroom=headroom))
-    if begun := [each for each in headroom.pressure if each not in before]:
+    if begun := [kind for kind in headroom.pressure if kind not in before]:
         t.emit("node.pressure", resource, f"is low on {' and '.join(begun)}: {detail}", severity=Severity.WARNING)
-    if ended := [each for each in before if each not in headroom.pressure]:
+    if ended := [kind for kind in before if kind not in headroom.pressure]:
         t.emit("node.pressure_ended", resource, f"is no longer low on {' and '.join(ended)}")
 
 

@@ -43,34 +43,35 @@ def grouped(pairs: Iterable[tuple[K, V]]) -> Mapping[K, tuple[V, ...]]:
 
 @remembered
 def _by_node(volumes: Map[Key, PersistentVolume]) -> Mapping[str, tuple[PersistentVolume, ...]]:
-    return grouped((each.status.node_id, each) for _, each in sorted(volumes.items()) if each.status.node_id)
+    return grouped((volume.status.node_id, volume) for _, volume in sorted(volumes.items()) if volume.status.node_id)
 
 
 def volumes_on(state: State, node_id: str) -> tuple[PersistentVolume, ...]:
-    """The volumes that are bound to a node, in any phase, by namespace and name."""
+    """Returns the volumes that are bound to a node, in any phase, by namespace and name."""
     return _by_node(state.table(PersistentVolume)).get(node_id, ())
 
 
 def holds_data(volume: PersistentVolume) -> bool:
-    """Whether removing the volume's node would lose data that nobody asked to delete."""
+    """Returns whether removing the volume's node would lose data that nobody asked to delete."""
     is_kept = not volume.deleting and volume.spec.share is None
     return volume.status.phase in (VolumePhase.READY, VolumePhase.UNCLAIMED) and is_kept
 
 
 def is_available(state: State, volume: PersistentVolume) -> bool:
-    """Whether its present copy can be used, so that a failover would lose data for nothing."""
+    """Returns whether the volume's present copy can be used, so that a failover would lose data for nothing."""
     status = volume.status
     is_whole = status.phase is VolumePhase.READY and not status.failed_at_ms
     return is_whole and state.nodes[status.node_id].state is NodeState.READY
 
 
 def follows_use(volume: PersistentVolume) -> bool:
-    """Whether, if it is thin, its size follows its use. Until its contents have arrived, it reserves space for them."""
+    """Returns whether a thin volume's size follows its use. Until its contents have arrived, it reserves space for
+    them."""
     return not is_unfilled(volume) or (volume.status.sync is not None and volume.status.sync.synced_round > 0)
 
 
 def is_unfilled(volume: PersistentVolume) -> bool:
-    """Whether it is a clone without its contents yet, or a copy that a transfer has not switched to."""
+    """Returns whether the volume is a clone without its contents yet, or a copy that a transfer has not switched to."""
     fill = volume.status.fill
     return fill is not None and (bool(volume.status.copy_of) or not fill.snapshot_id)
 
@@ -80,7 +81,8 @@ def takes_snapshots(node: Node) -> bool:
 
 
 def may_be_thin(state: State, node: Node, namespace: str) -> bool:
-    """Whether a new volume without a size is thin there. Only a file system of its own can enforce a quota."""
+    """Returns whether a new volume without a size is thin on this node. Only its own file system can enforce a
+    quota."""
     return (
         node.device.has_feature(thin.FEATURE)
         and versions.level(state) >= THIN_SCHEMA
@@ -93,28 +95,29 @@ def lent_bytes(node: Node) -> int:
 
 
 def free_bytes(state: State, node: Node) -> int:
-    """The space that a node's owner lends for volumes and that no volume reserves. Default standbys give way."""
-    held = (each for each in volumes_on(state, node.id) if each.status.phase is not VolumePhase.LOST)
+    """Returns the space that a node's owner lends for volumes and that no volume reserves. Default standbys give
+    way."""
+    held = (volume for volume in volumes_on(state, node.id) if volume.status.phase is not VolumePhase.LOST)
     return max(
         0,
         lent_bytes(node)
-        - sum(each.status.size_bytes for each in held if not (each.status.disk or can_give_way(state, each))),
+        - sum(volume.status.size_bytes for volume in held if not (volume.status.disk or can_give_way(state, volume))),
     )
 
 
 def unreserved_bytes(state: State, node: Node) -> int:
-    """As `free_bytes`, but default standbys reserve their space too. It may be negative."""
-    held = (each for each in volumes_on(state, node.id) if each.status.phase is not VolumePhase.LOST)
-    return lent_bytes(node) - sum(each.status.size_bytes for each in held if not each.status.disk)
+    """Returns the free space like `free_bytes`, but default standbys reserve theirs too. It may be negative."""
+    held = (volume for volume in volumes_on(state, node.id) if volume.status.phase is not VolumePhase.LOST)
+    return lent_bytes(node) - sum(volume.status.size_bytes for volume in held if not volume.status.disk)
 
 
 def disk_room_bytes(node: Node) -> int | None:
-    """What the node's disk can still spare, whatever is lent; None: not known."""
+    """Returns what the node's disk can still spare, whatever is lent, or None if that is unknown."""
     return None if node.headroom is None else node.headroom.disk_bytes
 
 
 def can_give_way(state: State, copy: PersistentVolume) -> bool:
-    """Whether it is a default standby that no failover, move or repair may need now."""
+    """Returns whether the copy is a default standby that no failover, move or repair may need now."""
     sync = copy.status.sync
     if sync is None or not sync.standby_for or copy.status.phase is VolumePhase.LOST:
         return False
@@ -126,21 +129,20 @@ def can_give_way(state: State, copy: PersistentVolume) -> bool:
 
 
 def giving_way(state: State, node: Node, lacking_bytes: int, *, keep: str = "") -> list[PersistentVolume]:
-    """The default standbys to delete for this much space, beside those being deleted. `keep` is a uid.
-
-    The smallest that suffices goes, or else the largest, so that few volumes lose theirs."""
-    held = [each for each in volumes_on(state, node.id) if each.status.uid != keep and can_give_way(state, each)]
-    lacking_bytes -= sum(each.status.size_bytes for each in held if each.deleting)
-    left, chosen = sorted((each for each in held if not each.deleting), key=lambda each: each.status.size_bytes), []
+    """Returns the default standbys to delete for this much space, beside those being deleted. `keep` is a uid. The
+    smallest that suffices goes, or else the largest, so that few volumes lose theirs."""
+    held = [copy for copy in volumes_on(state, node.id) if copy.status.uid != keep and can_give_way(state, copy)]
+    lacking_bytes -= sum(copy.status.size_bytes for copy in held if copy.deleting)
+    left, chosen = sorted((copy for copy in held if not copy.deleting), key=lambda copy: copy.status.size_bytes), []
     while left and lacking_bytes > 0:
-        chosen.append(next((each for each in left if each.status.size_bytes >= lacking_bytes), left[-1]))
+        chosen.append(next((copy for copy in left if copy.status.size_bytes >= lacking_bytes), left[-1]))
         left.remove(chosen[-1])
         lacking_bytes -= chosen[-1].status.size_bytes
     return chosen
 
 
 def growth_room_bytes(state: State, volume: PersistentVolume) -> int:
-    """By how much a bound volume may grow. Only its node knows the space on another disk."""
+    """Returns by how much a bound volume may grow. Only its node knows the space on another disk."""
     return VOLUME_BYTES_MAX if volume.status.disk else free_bytes(state, state.nodes[volume.status.node_id])
 
 
@@ -149,7 +151,7 @@ def has_volumes(spec: WorkloadSpec) -> bool:
 
 
 def claims(workload: str, spec: WorkloadSpec, ordinal: int | None) -> Iterator[tuple[Volume, str]]:
-    """Each persistent volume of a spec, with the name of the Volume that it means for one replica. Without an
+    """Yields each persistent volume of a spec, with the name of the Volume that it means for one replica. Without an
     ordinal, `perReplica` templates are left out."""
     for volume in spec.volumes:
         if volume.persistent is None:
@@ -161,17 +163,22 @@ def claims(workload: str, spec: WorkloadSpec, ordinal: int | None) -> Iterator[t
 
 
 def holders(state: State, volume: PersistentVolume) -> list[Replica]:
-    """The replicas that are attached to a volume, by id. A stopping one holds it until its node reports it gone."""
+    """Returns the replicas that are attached to a volume, by id. A stopping one holds it until its node reports it
+    gone."""
     uid = volume.status.uid
     on_node: Iterable[Replica] = state.replicas_on(volume.status.node_id)
     if volume.spec.share is not None:
         names = (key for key in state.workloads if key[0] == volume.metadata.namespace)
-        on_node = sorted((each for key in names for each in state.replicas_of(*key)), key=lambda each: each.id)
-    return [each for each in on_node if any(held.uid == uid for held in each.volumes) and not is_result(each)]
+        on_node = sorted(
+            (replica for key in names for replica in state.replicas_of(*key)), key=lambda replica: replica.id
+        )
+    return [
+        replica for replica in on_node if any(held.uid == uid for held in replica.volumes) and not is_result(replica)
+    ]
 
 
 def users(state: State, volume: PersistentVolume) -> list[str]:
-    """The names of the workloads whose spec asks for a replica with this volume, now or on a schedule."""
+    """Returns the names of the workloads whose spec asks for a replica with this volume, now or on a schedule."""
     namespace, name = volume.metadata.namespace, volume.metadata.name
     suffix = name.rpartition("-")[2]
     found = []
@@ -186,14 +193,14 @@ def users(state: State, volume: PersistentVolume) -> list[str]:
 
 
 def may_mount(workload: str, spec: WorkloadSpec, name: str) -> bool:
-    """Whether a replica of the spec would use this volume, at any number of replicas."""
+    """Returns whether a replica of the spec would use this volume, at any number of replicas."""
     suffix = name.rpartition("-")[2]
-    return any(each == name for _, each in claims(workload, spec, int(suffix) if suffix.isdecimal() else None))
+    return any(claimed == name for _, claimed in claims(workload, spec, int(suffix) if suffix.isdecimal() else None))
 
 
 def mounting(state: State, namespace: str, name: str) -> list[WorkloadRecord]:
-    """The workloads that use the volume, running or not, by name. If only the version that runs in place of a new one
-    does, the record has that version's spec."""
+    """Returns the workloads that use the volume, running or not, by name. If only the version that runs in place of a
+    new one does, the record has that version's spec."""
     found = []
     for record in _candidates(state, namespace, name):
         workload = record.metadata.name
@@ -201,11 +208,11 @@ def mounting(state: State, namespace: str, name: str) -> list[WorkloadRecord]:
             found.append(record)
         elif (serving := serving_revision(record)) and may_mount(workload, serving.spec, name):
             found.append(replace(record, spec=serving.spec))
-    return sorted(found, key=lambda each: each.metadata.name)
+    return sorted(found, key=lambda record: record.metadata.name)
 
 
 def linked_volumes(state: State, namespace: str, names: Collection[str]) -> list[str]:
-    """The volumes that must be on one node with these, because a chain of workloads uses them together."""
+    """Returns the volumes that must be on one node with these, because a chain of workloads uses them together."""
     found, unvisited = set(names), list(pinning(state, namespace, names))
     while unvisited:
         for record in naming(state, namespace, unvisited.pop()):
@@ -226,34 +233,40 @@ def naming(state: State, namespace: str, name: str) -> list[WorkloadRecord]:
 
 
 def pinning(state: State, namespace: str, names: Iterable[str]) -> set[str]:
-    """Without the shares that any node can mount."""
+    """Returns those of the volumes that pin a replica to a node: all except the shares that any node can mount."""
     volumes = state.table(PersistentVolume)
-    return {name for name in names if not ((each := volumes.get((namespace, name))) and locations.roams(each.spec))}
+    return {name for name in names if not ((volume := volumes.get((namespace, name))) and locations.roams(volume.spec))}
 
 
 def mounted_on(state: State, node_id: str) -> tuple[PersistentVolume, ...]:
-    """The volumes that are bound to the node, and the shares that its replicas use."""
+    """Returns the volumes that are bound to the node, and the shares that its replicas use."""
     volumes, bound = state.table(PersistentVolume), volumes_on(state, node_id)
     if not _has_shares(volumes):
         return bound
-    replicas = (each for each in state.replicas_on(node_id) if not is_result(each))
+    replicas = (replica for replica in state.replicas_on(node_id) if not is_result(replica))
     used = (
-        volumes[key] for key in sorted({(r.namespace, v.volume) for r in replicas for v in r.volumes}) if key in volumes
+        volumes[key]
+        for key in sorted({(user.namespace, held.volume) for user in replicas for held in user.volumes})
+        if key in volumes
     )
-    return (*bound, *(each for each in used if each.spec.share and each.status.node_id not in ("", node_id)))
+    return (*bound, *(volume for volume in used if volume.spec.share and volume.status.node_id not in ("", node_id)))
 
 
 def share_secrets(state: State, node_id: str) -> set[Key]:
-    return {(each.metadata.namespace, each.spec.share.secret) for each in mounted_on(state, node_id) if each.spec.share}
+    return {
+        (volume.metadata.namespace, volume.spec.share.secret)
+        for volume in mounted_on(state, node_id)
+        if volume.spec.share
+    }
 
 
 @remembered
 def _has_shares(volumes: Map[Key, PersistentVolume]) -> bool:
-    return any(each.spec.share for each in volumes.values())
+    return any(volume.spec.share for volume in volumes.values())
 
 
 def closure(names: Collection[str], groups: Iterable[set[str]]) -> list[str]:
-    """The names, and all that a chain of overlapping groups connects to them; sorted."""
+    """Returns the names, and all that a chain of overlapping groups connects to them, sorted."""
     by_name = grouped((name, group) for group in groups for name in group)
     found, unvisited = set(names), list(names)
     while unvisited:
@@ -272,7 +285,7 @@ def _candidates(state: State, namespace: str, name: str) -> Iterator[WorkloadRec
 
 
 def assigned_volumes(state: State, node_id: str) -> tuple[AssignedVolume, ...]:
-    """The volumes in a node's assignments. One is marked deleted once no replica holds it."""
+    """Returns the volumes in a node's assignments. One is marked deleted once no replica holds it."""
     return tuple(
         AssignedVolume(
             uid=volume.status.uid,
@@ -297,7 +310,8 @@ def assigned_volumes(state: State, node_id: str) -> tuple[AssignedVolume, ...]:
 
 
 def _is_withheld(state: State, volume: PersistentVolume, node_id: str) -> bool:
-    """An older agent would ignore the location, and create an empty volume in its data directory."""
+    """Returns whether the node's agent is too old for the volume's location, and would create an empty volume
+    instead."""
     if not (volume.status.disk or is_external(volume.spec)):
         return False
     return not state.nodes[node_id].device.has_feature(volume_locations.FEATURE)
@@ -306,5 +320,5 @@ def _is_withheld(state: State, volume: PersistentVolume, node_id: str) -> bool:
 def nodes_holding(state: State, keys: Iterable[Key]) -> set[str]:
     volumes = state.table(PersistentVolume)
     found = [volumes[key] for key in keys if key in volumes]
-    mounting_shares = {replica.node_id for each in found if each.spec.share for replica in holders(state, each)}
-    return {each.status.node_id for each in found} | mounting_shares
+    mounting_shares = {replica.node_id for volume in found if volume.spec.share for replica in holders(state, volume)}
+    return {volume.status.node_id for volume in found} | mounting_shares

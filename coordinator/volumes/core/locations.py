@@ -1,4 +1,4 @@
-"""The rules for volumes that are a directory, a share, or on another disk: who may create one, and on which node.
+"""Decides who may create a volume that is a directory, a share or on another disk, and on which node.
 
 A share without `spec.node` *roams*: every node with one of its replicas mounts it, and it pins none. Its `node_id` is
 then only the node that reports on it, takes its snapshots and serves `cp`.
@@ -38,17 +38,17 @@ def described(spec: VolumeSpec) -> str:
 
 
 def missing_feature(node: Node, spec: VolumeSpec) -> str:
-    """Why the node's agent must not be given the volume; empty if it may."""
+    """Returns why the node's agent must not be given the volume; empty if it may."""
     name = SHARE_FEATURES[spec.share.type] if spec.share else FEATURE
     if node.device.has_feature(name):
         return ""
-    cause = next((each.detail for each in node.device.features if each.name == name), "")
+    cause = next((feature.detail for feature in node.device.features if feature.name == name), "")
     what = f"{spec.share.type.upper()} shares" if spec.share else "directories or other disks as volumes"
     return f"it cannot mount {what}: {cause or 'that needs containerd, and an agent of release 0.3 or later'}"
 
 
 def node_obstacle(node: Node, spec: VolumeSpec) -> str:
-    """Why the node cannot mount this directory or share now; empty if it can. Its agent decides again."""
+    """Returns why the node cannot mount this directory or share now; empty if it can. Its agent decides again."""
     if (why := missing_feature(node, spec)) or node.device.has_feature(DEDICATED_FEATURE):
         return why
     if spec.directory is None:
@@ -56,12 +56,12 @@ def node_obstacle(node: Node, spec: VolumeSpec) -> str:
     else:
         listed, wanted = node.device.owner.host_paths if node.device.owner else (), spec.directory
         agreed = not path_refusal(wanted.path, listed, writes=not wanted.read_only)
-        command = listing_command(listed, wanted.path + READ_ONLY_SUFFIX * wanted.read_only)
+        command = listing_command(listed, wanted.path + (READ_ONLY_SUFFIX if wanted.read_only else ""))
     return "" if agreed else f"it is a lent device, and its owner can agree there to {described(spec)}: `{command}`"
 
 
 def is_granted(stored: VolumeSpec, wanted: VolumeSpec) -> bool:
-    """Whether the put opens nothing on a node that the stored volume does not."""
+    """Returns whether the put opens nothing on a node that the stored volume does not."""
     return _reach(stored) == _reach(wanted)
 
 
@@ -70,8 +70,8 @@ def _reach(spec: VolumeSpec) -> tuple[object, ...]:
 
 
 def granted(state: State, metadata: Metadata, spec: VolumeSpec, *, is_admin: bool, of_app: bool) -> VolumeSpec:
-    """The spec of a put that needs a grant, with its node. `of_app`: it comes from an app's source, which cannot grant
-    itself a directory. Raises PermissionDenied, NotFound, FailedPrecondition."""
+    """Checks a put that needs a grant, and returns its spec with its node. `of_app`: it comes from an app's source,
+    which cannot grant itself a directory. Raises PermissionDenied, NotFound, FailedPrecondition."""
     resource = f"volume {metadata.namespace}/{metadata.name}"
     fitting = [] if spec.node or spec.share else _fitting_nodes(state, spec)
     spec = replace(spec, node=fitting[0]) if len(fitting) == 1 else spec
@@ -104,26 +104,34 @@ def _fitting_nodes(state: State, spec: VolumeSpec) -> list[str]:
 
 
 def _overlaps(state: State, spec: VolumeSpec) -> Iterator[tuple[str, str, str]]:
-    """A path that containers get, its user, and a directory of volume images that it would reach."""
-    others = [each for _, each in sorted(state.table(PersistentVolume).items()) if each.status.node_id == spec.node]
+    """Yields each path that containers get, with its user and a directory of volume images that it would expose."""
+    others = [
+        volume for _, volume in sorted(state.table(PersistentVolume).items()) if volume.status.node_id == spec.node
+    ]
     homes, paths = [spec.disk] if spec.disk else [], []
     if spec.directory:
-        homes, paths = [each.status.disk for each in others if each.status.disk], [(spec.directory.path, "the volume")]
+        homes, paths = (
+            [other.status.disk for other in others if other.status.disk],
+            [(spec.directory.path, "the volume")],
+        )
     elif spec.disk:
-        paths = [(e.spec.directory.path, f"volume {e.metadata.name}") for e in others if e.spec.directory]
+        paths = [
+            (other.spec.directory.path, f"volume {other.metadata.name}") for other in others if other.spec.directory
+        ]
         for replica in state.replicas_on(spec.node):
             volumes = used.volumes if (used := state.spec_of(replica)) else ()
-            paths += [(each.host_path.path, f"workload {replica.workload}") for each in volumes if each.host_path]
+            paths += [(volume.host_path.path, f"workload {replica.workload}") for volume in volumes if volume.host_path]
     for home in (f"{disk}/{DISK_DIRECTORY}" for disk in homes):
         yield from ((path, user, home) for path, user in paths if is_within(home, path) or is_within(path, home))
 
 
 def require_same_files(volume: PersistentVolume, earlier: VolumeSpec) -> None:
-    """A bound volume may change how it is mounted, and a share's address. Raises FailedPrecondition."""
+    """Raises FailedPrecondition if a bound volume would get other files. Its mount options and a share's address may
+    change."""
     spec, name = volume.spec, volume.metadata.name
 
-    def files(each: VolumeSpec) -> tuple[object, ...]:
-        return each.directory and each.directory.path, each.share and each.share.type, each.disk
+    def files(volume: VolumeSpec) -> tuple[object, ...]:
+        return volume.directory and volume.directory.path, volume.share and volume.share.type, volume.disk
 
     if files(spec) != files(earlier):
         remedy = "delete the volume, which keeps the files, and create it again"

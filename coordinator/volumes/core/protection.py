@@ -1,4 +1,4 @@
-"""The fabric's default protection, and the volumes that it covers."""
+"""Defines the fabric's default protection, and decides which volumes it covers."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ class OffsiteTarget:
 
 @quick_frozen
 class SavedCopy:
-    """The copy of an image or of the control plane at the off-site target."""
+    """Records the copy of an image or of the control plane at the off-site target."""
 
     kind: str = ""
     name: str = ""
@@ -41,13 +41,13 @@ class SavedCopy:
 
     @property
     def wanted(self) -> SavedCopy:
-        """The record without its results."""
+        """Returns the record without its results."""
         return SavedCopy(self.kind, self.name, self.digest)
 
 
 @quick_frozen
 class SavedApp:
-    """The latest copy of an app at the off-site target."""
+    """Records the latest copy of an app at the off-site target."""
 
     namespace: str = ""
     name: str = ""
@@ -64,7 +64,8 @@ class SavedApp:
 
 @quick_frozen
 class FabricProtection:
-    """A fabric that an earlier release created has no record, until an administrator decides."""
+    """Holds the fabric's settings for default copies and its off-site target. A fabric that an earlier release created
+    has no record, until an administrator decides."""
 
     metadata: Metadata = Metadata("fabric", "")
     revision: int = 0
@@ -88,23 +89,23 @@ def protection_of(state: State) -> FabricProtection:
 
 
 def takes_defaults(volume: PersistentVolume) -> bool:
-    """Whether the fabric's defaults apply to the volume, if there are any."""
+    """Returns whether the fabric's defaults apply to the volume, if there are any."""
     return volume.spec.protection != NO_PROTECTION and not (volume.status.copy_of or volume.status.kept_from)
 
 
 def is_covered(state: State, volume: PersistentVolume) -> bool:
-    """Whether it gets default copies, where a node can keep them."""
+    """Returns whether the volume gets default copies, where a node can keep them."""
     return bool(protection_of(state).copies) and takes_defaults(volume) and not is_external(volume.spec)
 
 
 def offsite_for(state: State, volume: PersistentVolume) -> OffsiteTarget | None:
-    """The fabric's off-site target, unless the volume has opted out."""
+    """Returns the fabric's off-site target, or None if there is none or the volume has opted out."""
     is_exempt = not takes_defaults(volume) or volume.metadata.labels.get(EXEMPT) == "true"
     return None if is_exempt else protection_of(state).offsite
 
 
 def has_default_standby(state: State, volume: PersistentVolume) -> bool:
-    """Whether its standby, if a node can keep one, is one that nobody has asked for."""
+    """Returns whether the volume's standby, if a node can keep one, is one that nobody has asked for."""
     return volume.spec.standby is None and is_covered(state, volume)
 
 

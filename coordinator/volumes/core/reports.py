@@ -42,21 +42,21 @@ def is_well_formed(seen: VolumeObservation) -> bool:
 
 
 def may_record(state: State, node_id: str, seen: VolumeObservation) -> bool:
-    """Whether a volume that no record knows can be recorded as Unclaimed."""
+    """Returns whether a volume that no record knows can be recorded as Unclaimed."""
     volumes = state.table(PersistentVolume)
     named = volumes.get((seen.namespace, seen.name))
-    unclaimed = sum(each.status.phase is VolumePhase.UNCLAIMED for each in volumes_on(state, node_id))
+    unclaimed = sum(volume.status.phase is VolumePhase.UNCLAIMED for volume in volumes_on(state, node_id))
     return (
         (len(volumes) < VOLUMES_MAX if named is None else named.status.phase is VolumePhase.PENDING)
         and unclaimed < UNCLAIMED_MAX
-        and all(each.status.uid != seen.uid for each in volumes.values())
+        and all(volume.status.uid != seen.uid for volume in volumes.values())
     )
 
 
 def report_of(
     state: State, node_id: str, observations: Iterable[VolumeObservation], *, with_use: bool, told: Collection[str] = ()
 ) -> ReportVolumes | None:
-    """The entry that brings the records up to a node's report; None if they are. Changes of use count only
+    """Returns the entry that brings the records up to a node's report; None if they are. Changes of use count only
     `with_use`. `told` are the uids of unknown volumes that an event has named already."""
     node = state.nodes.get(node_id)
     if node is None:
@@ -110,19 +110,22 @@ def _paths(reported: tuple[str, ...], count: int) -> tuple[str, ...]:
 
 
 def is_failed(state: State, volume: PersistentVolume, seen: VolumeObservation) -> bool:
-    """Whether the node has the volume and cannot use it. A directory or a share only waits for its disk or server."""
+    """Returns whether the node has the volume and cannot use it. A directory or a share only waits for its disk or
+    server."""
     has_data = volume.status.phase in (VolumePhase.READY, VolumePhase.RESTORING, VolumePhase.UNCLAIMED)
     is_own = has_data and not volume.deleting and not is_external(volume.spec)
     return is_own and seen.presence is VolumePresence.FAILED and versions.level(state) >= protection.SCHEMA
 
 
 def is_thin(volume: PersistentVolume, seen: VolumeObservation) -> bool:
-    """A volume that was given a size reserves it at once, although it leaves its node's pool only later."""
+    """Returns whether the volume is thin and has no size. One that gets a size reserves it at once, while still in the
+    pool."""
     return seen.thin and not volume.spec.size_bytes
 
 
 def _more_bytes(volume: PersistentVolume, seen: VolumeObservation) -> int:
-    """A volume without a size keeps a quarter free, and at least 512 MiB: seconds of writing at a disk's full speed."""
+    """Returns by how much a volume without a size should grow. It keeps a quarter free, and at least 512 MiB: seconds
+    of writing at a disk's full speed."""
     size = volume.status.size_bytes
     if is_external(volume.spec):
         return 0

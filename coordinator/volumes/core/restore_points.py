@@ -1,4 +1,4 @@
-"""The table of restore points, and which snapshots their retention keeps (ADR 0110)."""
+"""Defines the table of restore points, and decides which snapshots their retention keeps (ADR 0110)."""
 
 from __future__ import annotations
 
@@ -52,7 +52,7 @@ def copy_place(to: SnapshotDestination, app: AppKey) -> tuple[str, str]:
 
 
 def snapshot_of(state: State, namespace: str, part: RestorePointVolume) -> VolumeSnapshot | None:
-    """Returns None if the snapshot was deleted, also if another one has its name now."""
+    """Returns the snapshot of a point's volume, or None if it was deleted, also if another one has its name now."""
     found = state.table(VolumeSnapshot).get((namespace, part.snapshot))
     return found if found is not None and found.status.id == part.snapshot_id and is_usable(found) else None
 

@@ -31,30 +31,31 @@ SCHEDULES: Final = Table(kind="snapshotschedule", record=SnapshotSchedule, field
 
 @remembered
 def _by_namespace(schedules: Map[Key, SnapshotSchedule]) -> Mapping[str, tuple[SnapshotSchedule, ...]]:
-    ordered = sorted(schedules.values(), key=lambda each: (not each.spec.app, each.metadata.name))
-    return grouped((each.metadata.namespace, each) for each in ordered)
+    ordered = sorted(schedules.values(), key=lambda schedule: (not schedule.spec.app, schedule.metadata.name))
+    return grouped((schedule.metadata.namespace, schedule) for schedule in ordered)
 
 
 def schedules_in(state: State, namespace: str) -> tuple[SnapshotSchedule, ...]:
-    """In the order of precedence: those of apps first, then by name."""
+    """Returns the namespace's snapshot schedules in the order of precedence: those of apps first, then by name."""
     return _by_namespace(state.table(SnapshotSchedule)).get(namespace, ())
 
 
 def followed_by(state: State, volume: PersistentVolume) -> SnapshotSchedule | None:
-    """None if the volume has a schedule of its own, or none at all."""
+    """Returns the schedule that the volume follows, or None if it has one of its own, or none at all."""
     own, schedules = volume.spec.snapshots, schedules_in(state, volume.metadata.namespace)
     if (own and own.schedule) or volume.metadata.labels.get(EXEMPT) == "true":
         return None
     if volume.status.copy_of or volume.status.kept_from:
         return None
     apps = _apps_of(state, volume) if schedules and schedules[0].spec.app else set()
-    found = next((each for each in schedules if not each.spec.app or each.spec.app in apps), None)
+    found = next((schedule for schedule in schedules if not schedule.spec.app or schedule.spec.app in apps), None)
     return found or _fabric_default(state, volume)
 
 
 def _fabric_default(state: State, volume: PersistentVolume) -> SnapshotSchedule | None:
-    """Hourly. Each app has a minute of its own, so that a node's snapshots do not all begin at once, and yet those
-    of a restore point are of nearly one moment."""
+    """Returns the fabric's default schedule for the volume, or None. It is hourly unless the off-site target has
+    another. Each app has a minute of its own, so that a node's snapshots do not all begin at once, and yet those of a
+    restore point are of nearly one moment."""
     target = None if is_external(volume.spec) else offsite_for(state, volume)
     if target is None and not is_covered(state, volume):
         return None
@@ -67,13 +68,15 @@ def _fabric_default(state: State, volume: PersistentVolume) -> SnapshotSchedule 
 
 
 def is_default_local(state: State, volume: PersistentVolume) -> bool:
-    """Whether its scheduled snapshots are the fabric's default ones, and go into the fabric's own object store."""
+    """Returns whether the volume's scheduled snapshots are the fabric's default ones, and go into its own object
+    store."""
     followed = followed_by(state, volume)
     return followed is not None and followed.metadata.name == DEFAULT and policy_of(state, volume).destination is None
 
 
 def policy_of(state: State, volume: PersistentVolume) -> SnapshotPolicy:
-    """Without a destination, its snapshots go to the fabric's off-site target, if there is one."""
+    """Returns the volume's effective snapshot policy. Without a destination, it gets the off-site target, if there is
+    one."""
     policy, target = _stated_policy(state, volume), offsite_for(state, volume)
     if target is None or policy.destination is not None or not (policy.schedule or level(state) >= COVER_SCHEMA):
         return policy
@@ -81,7 +84,8 @@ def policy_of(state: State, volume: PersistentVolume) -> SnapshotPolicy:
 
 
 def _stated_policy(state: State, volume: PersistentVolume) -> SnapshotPolicy:
-    """A volume that follows a schedule keeps the hook, the pause limit and the destination that it sets itself."""
+    """Returns the volume's own policy, or else its schedule's with the hook, pause limit and destination that it
+    sets."""
     own, followed = volume.spec.snapshots or SnapshotPolicy(), followed_by(state, volume)
     if followed is None or (default := followed.spec.snapshots) is None:
         return own
@@ -94,13 +98,15 @@ def _stated_policy(state: State, volume: PersistentVolume) -> SnapshotPolicy:
 
 
 def followers(state: State, schedule: SnapshotSchedule) -> tuple[str, ...]:
-    held = (each for key, each in state.table(PersistentVolume).items() if key[0] == schedule.metadata.namespace)
-    following = ((each, followed_by(state, each)) for each in held if not each.deleting)
-    return tuple(sorted(each.metadata.name for each, by in following if by and by.metadata == schedule.metadata))
+    """Returns the sorted names of the volumes that follow the schedule."""
+    held = (volume for key, volume in state.table(PersistentVolume).items() if key[0] == schedule.metadata.namespace)
+    following = ((volume, followed_by(state, volume)) for volume in held if not volume.deleting)
+    return tuple(sorted(volume.metadata.name for volume, by in following if by and by.metadata == schedule.metadata))
 
 
 def _apps_of(state: State, volume: PersistentVolume) -> set[str | None]:
-    """Those that own or mount it: a volume from a template, or an external one of Compose, has no label."""
+    """Returns the apps that own or mount the volume. One from a template, or an external one of Compose, has no
+    label."""
     users = mounting(state, volume.metadata.namespace, volume.metadata.name)
-    labels = (volume.metadata.labels, *(each.metadata.labels for each in users))
-    return {each.get(APP) or each.get(COMPOSE_PROJECT) for each in labels}
+    labels = (volume.metadata.labels, *(user.metadata.labels for user in users))
+    return {label_set.get(APP) or label_set.get(COMPOSE_PROJECT) for label_set in labels}

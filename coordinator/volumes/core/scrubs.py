@@ -19,8 +19,8 @@ def takes_scrubs(state: State, node: Node | None) -> bool:
 
 
 def is_scrubbable(copy: PersistentVolume) -> bool:
-    """A volume in service, or a standby that has had a whole round. The inodes and times of a directory or share need
-    not prove that a file is unchanged."""
+    """Returns whether the copy is a volume in service, or a standby that has had a whole round. A directory or share is
+    not: its inodes and times need not prove that a file is unchanged."""
     status = copy.status
     if copy.deleting or status.failed_at_ms or is_external(copy.spec):
         return False
@@ -35,7 +35,8 @@ def running_scrub(copy: PersistentVolume) -> VolumeScrub | None:
 
 
 def scrub_task(state: State, copy: PersistentVolume) -> VolumeTask | None:
-    """None also for a repair from a standby, which is part of a round."""
+    """Returns the task of the copy's running scrub or repair, or None. A repair from a standby is part of a round
+    instead."""
     if (scrub := running_scrub(copy)) is None or not is_scrubbable(copy):
         return None
     uid, repository, source = copy.status.uid, "", None
@@ -54,7 +55,8 @@ def is_repaired_from(volume: PersistentVolume, standby: PersistentVolume) -> boo
 
 
 def damage_id(state: State, volume: PersistentVolume) -> str:
-    """For `SendTask.damage`."""
+    """Returns the value of `SendTask.damage`: the id of the volume's damage report, INTACT, or "" in an older
+    fabric."""
     if versions.level(state) < REVISIONS_SCHEMA:
         return ""
     return volume.status.damage.report.id if volume.status.damage else INTACT

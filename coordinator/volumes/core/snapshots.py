@@ -1,4 +1,4 @@
-"""The tables of volume snapshots and their repositories, and lookups in them."""
+"""Defines the tables of volume snapshots and their repositories, and lookups in them."""
 
 from __future__ import annotations
 
@@ -34,74 +34,83 @@ _NO_REPOSITORY: Final = VolumeRepository()
 @remembered
 def _by_volume(snapshots: Map[Key, VolumeSnapshot]) -> Mapping[Key, tuple[VolumeSnapshot, ...]]:
     ordered = sorted(snapshots.values(), key=lambda s: (s.status.id, s.created_at_ms, s.metadata.name))
-    return grouped(((each.metadata.namespace, each.spec.volume), each) for each in ordered)
+    return grouped(((snapshot.metadata.namespace, snapshot.spec.volume), snapshot) for snapshot in ordered)
 
 
 def snapshots_of(state: State, namespace: str, volume: str) -> tuple[VolumeSnapshot, ...]:
-    """The snapshots of every volume that has had this name: pending first, then oldest first."""
+    """Returns the snapshots of every volume that has had this name: pending first, then oldest first."""
     return _by_volume(state.table(VolumeSnapshot)).get((namespace, volume), ())
 
 
 @remembered
 def _by_repository(snapshots: Map[Key, VolumeSnapshot]) -> Mapping[str, tuple[VolumeSnapshot, ...]]:
-    ordered = (each for listed in _by_volume(snapshots).values() for each in listed)
+    ordered = (snapshot for listed in _by_volume(snapshots).values() for snapshot in listed)
     stored = (SnapshotPhase.CAPTURING, SnapshotPhase.READY)
-    return grouped((each.status.repository, each) for each in ordered if each.status.phase in stored)
+    return grouped((snapshot.status.repository, snapshot) for snapshot in ordered if snapshot.status.phase in stored)
 
 
 def stored_in(state: State, repository: str) -> tuple[VolumeSnapshot, ...]:
-    """The snapshots that are ready or being captured there, from the oldest."""
+    """Returns the snapshots that are ready or being captured in the repository, from the oldest."""
     return _by_repository(state.table(VolumeSnapshot)).get(repository, ())
 
 
 def is_sealed(repository: VolumeRepository, index: int) -> bool:
-    """Whether, at this log index, an external repository may hold snapshots that a restored backup does not know.
-
-    They share packs with the known ones, and a second restore can reuse their ids, so such a repository is only read.
-    One in the fabric's store needs no seal: its objects were restored too, and `Maintenance` protects the chunks."""
+    """Returns whether, at this log index, an external repository may hold snapshots that a restored backup does not
+    know. They share packs with the known ones, and a second restore can reuse their ids, so such a repository is only
+    read. One in the fabric's store needs no seal: its objects were restored too, and `Maintenance` protects the
+    chunks."""
     is_own = repository.destination is not None and not repository.imported_from
     return is_own and restored_since(repository.known_at, index)
 
 
 def sealed_repositories(state: State, index: int) -> list[VolumeRepository]:
-    return [each for _, each in sorted(state.table(VolumeRepository).items()) if is_sealed(each, index)]
+    return [
+        repository for _, repository in sorted(state.table(VolumeRepository).items()) if is_sealed(repository, index)
+    ]
 
 
 def unseal_repositories(t: Transition) -> int:
     """Gives up the snapshots that no record knows, so that prunes delete them. Returns how many were sealed."""
     sealed = sealed_repositories(t.state, t.index)
-    for each in sealed:
-        t.put(REPOSITORIES, replace(each, known_at=t.index, horizon=t.index))
+    for repository in sealed:
+        t.put(REPOSITORIES, replace(repository, known_at=t.index, horizon=t.index))
     return len(sealed)
 
 
 def own_snapshots(state: State, volume: PersistentVolume) -> list[VolumeSnapshot]:
-    """The snapshots of this volume, not of an earlier one with its name, oldest first."""
+    """Returns the snapshots of this volume, not of an earlier one with its name, oldest first."""
     named = snapshots_of(state, volume.metadata.namespace, volume.metadata.name)
-    return [each for each in named if each.status.id and each.status.volume_created_at_ms == volume.created_at_ms]
+    return [
+        snapshot
+        for snapshot in named
+        if snapshot.status.id and snapshot.status.volume_created_at_ms == volume.created_at_ms
+    ]
 
 
 def is_usable(snapshot: VolumeSnapshot) -> bool:
-    """Whether it can be restored. A move's snapshots are temporary and may be inconsistent."""
+    """Returns whether the snapshot can be restored. Those of a move cannot: they are temporary and may be
+    inconsistent."""
     status = snapshot.status
     return status.phase is SnapshotPhase.READY and not snapshot.deleting and status.trigger is not SnapshotTrigger.MOVE
 
 
 def repository_of(state: State, snapshot: VolumeSnapshot) -> VolumeRepository:
-    """Returns an empty record for a snapshot that has no repository."""
+    """Returns the snapshot's repository, or an empty record if it has none."""
     return state.table(VolumeRepository).get((snapshot.metadata.namespace, snapshot.status.repository), _NO_REPOSITORY)
 
 
 def loss_of(state: State, snapshot: VolumeSnapshot) -> SnapshotLoss | None:
     losses = repository_of(state, snapshot).losses
-    return next((each for each in losses if each.snapshot_id == snapshot.status.id), None)
+    return next((loss for loss in losses if loss.snapshot_id == snapshot.status.id), None)
 
 
 def held_by(state: State, snapshot: VolumeSnapshot) -> tuple[str, ...]:
     """Returns the keepers of its repository that have all of its chunks. Its own node has them from the start."""
     status, keepers = snapshot.status, repository_of(state, snapshot).keepers
-    whole = (each.node_id for each in keepers if each.snapshot_id >= status.id or each.node_id == status.node_id)
-    return tuple(each for each in whole if each in state.nodes)
+    whole = (
+        keeper.node_id for keeper in keepers if keeper.snapshot_id >= status.id or keeper.node_id == status.node_id
+    )
+    return tuple(node_id for node_id in whole if node_id in state.nodes)
 
 
 def flaw_of(state: State, snapshot: VolumeSnapshot) -> str:
@@ -128,10 +137,10 @@ def restored_at_ms(state: State, snapshot: VolumeSnapshot) -> int:
 
 
 def _is_at_hand(state: State, snapshot: VolumeSnapshot) -> bool:
-    """Returns False if its bucket has lost it, or if only the node that took it has it, and that node is away."""
+    """Returns whether the snapshot can be read now: not if its bucket has lost it, or only its absent node has it."""
     if not repository_of(state, snapshot).keepers:
         return loss_of(state, snapshot) is None
-    return any(each != snapshot.status.node_id or state.is_ready(each) for each in held_by(state, snapshot))
+    return any(node_id != snapshot.status.node_id or state.is_ready(node_id) for node_id in held_by(state, snapshot))
 
 
 def history_of(volume: PersistentVolume) -> str:
@@ -139,12 +148,12 @@ def history_of(volume: PersistentVolume) -> str:
 
 
 def latest_snapshot(state: State, volume: PersistentVolume, *, before: int = 2**63) -> VolumeSnapshot | None:
-    """The newest snapshot that the volume's present contents descend from. A restore leaves later ones behind.
+    """Returns the newest snapshot that the volume's present contents descend from. A restore leaves later ones behind.
     Lost ones are skipped. `before` is a log index at which it must have been ready."""
-    for each in reversed(own_snapshots(state, volume)):
-        descends = each.status.history == history_of(volume)
-        if is_usable(each) and descends and each.revision < before and _is_at_hand(state, each):
-            return each
+    for snapshot in reversed(own_snapshots(state, volume)):
+        descends = snapshot.status.history == history_of(volume)
+        if is_usable(snapshot) and descends and snapshot.revision < before and _is_at_hand(state, snapshot):
+            return snapshot
     fill = volume.status.fill
     base = fill and state.table(VolumeSnapshot).get((volume.metadata.namespace, fill.snapshot))
     is_base = fill and base and is_usable(base) and base.status.id == fill.snapshot_id
@@ -152,13 +161,14 @@ def latest_snapshot(state: State, volume: PersistentVolume, *, before: int = 2**
 
 
 def origin_of(state: State, namespace: str, snapshot: str) -> str:
-    """The name of the volume that a snapshot is of; empty if there is no such snapshot."""
+    """Returns the name of the volume that a snapshot is of; empty if there is no such snapshot."""
     found = state.table(VolumeSnapshot).get((namespace, snapshot))
     return found.spec.volume if found else ""
 
 
 def ready_snapshot(state: State, namespace: str, name: str) -> VolumeSnapshot:
-    """Raises NotFound (SnapshotNotFound), FailedPrecondition (SnapshotNotReady)."""
+    """Returns the snapshot if it can be restored. Raises NotFound (SnapshotNotFound), FailedPrecondition
+    (SnapshotNotReady)."""
     snapshot = state.table(VolumeSnapshot).get((namespace, name))
     if snapshot is None:
         raise NotFound(
@@ -177,7 +187,7 @@ def ready_snapshot(state: State, namespace: str, name: str) -> VolumeSnapshot:
 
 
 def require_snapshots(node: Node) -> None:
-    """Raises FailedPrecondition (SnapshotsUnsupported)."""
+    """Raises FailedPrecondition (SnapshotsUnsupported) unless the node's agent can take and restore snapshots."""
     if not takes_snapshots(node):
         raise FailedPrecondition(
             f"the agent of node {node.id} cannot take or restore snapshots",
@@ -187,7 +197,7 @@ def require_snapshots(node: Node) -> None:
 
 
 def capture_obstacle(state: State, namespace: str, name: str) -> str:
-    """Why a pending snapshot of this volume cannot begin now; empty if it can."""
+    """Returns why a pending snapshot of this volume cannot begin now; empty if it can."""
     volume = state.table(PersistentVolume).get((namespace, name))
     if volume is None or volume.deleting:
         return f"volume {name} does not exist"
@@ -203,8 +213,8 @@ def capture_obstacle(state: State, namespace: str, name: str) -> str:
         return f"the agent of node {node.id} cannot take snapshots; upgrade it, or see `cloudless-agent doctor` there"
     if status.transfer is not None and status.transfer.phase in PAUSED:
         return f"waits for the {str(status.transfer.kind).lower()} of volume {name}"
-    running = (s for s in snapshots_of(state, namespace, name) if s.status.phase is SnapshotPhase.CAPTURING)
-    return next((f"waits for snapshot {each.metadata.name}" for each in running), "")
+    running = (other for other in snapshots_of(state, namespace, name) if other.status.phase is SnapshotPhase.CAPTURING)
+    return next((f"waits for snapshot {other.metadata.name}" for other in running), "")
 
 
 @remembered
@@ -222,14 +232,14 @@ def _wanted(volumes: Map[Key, PersistentVolume]) -> frozenset[Key]:
 
 
 def wanted_snapshots(state: State) -> frozenset[Key]:
-    """The keys of the snapshots that a clone or a transfer still has to read."""
+    """Returns the keys of the snapshots that a clone or a transfer still has to read."""
     return _wanted(state.table(PersistentVolume))
 
 
 def is_needed(state: State, snapshot: VolumeSnapshot) -> bool:
-    """Whether a task may read the snapshot, now or later, so that its data must not be pruned."""
+    """Returns whether a task may read the snapshot, now or later, so that its data must not be pruned."""
     if snapshot.status.phase is not SnapshotPhase.READY:
         return False
     siblings = stored_in(state, snapshot.status.repository)
-    is_parent = any(each.status.parent == snapshot.metadata.name for each in siblings)
+    is_parent = any(sibling.status.parent == snapshot.metadata.name for sibling in siblings)
     return is_parent or SNAPSHOTS.key(snapshot) in wanted_snapshots(state)

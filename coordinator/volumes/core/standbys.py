@@ -41,58 +41,60 @@ def is_standby(copy: PersistentVolume) -> bool:
 
 @remembered
 def _by_volume(volumes: Map[Key, PersistentVolume]) -> Mapping[Key, tuple[PersistentVolume, ...]]:
-    copies = sorted((each for each in volumes.values() if each.status.sync and not each.deleting), key=_age)
-    return grouped(((each.metadata.namespace, each.status.copy_of), each) for each in copies)
+    copies = sorted(
+        (volume for volume in volumes.values() if volume.status.sync and not volume.deleting), key=_creation_order
+    )
+    return grouped(((copy.metadata.namespace, copy.status.copy_of), copy) for copy in copies)
 
 
-def _age(copy: PersistentVolume) -> tuple[int, str]:
+def _creation_order(copy: PersistentVolume) -> tuple[int, str]:
     return copy.created_at_ms, copy.metadata.name
 
 
 def synced_copies(state: State, key: Key) -> tuple[PersistentVolume, ...]:
-    """The copies that rounds fill for any volume of this name, oldest first."""
+    """Returns the copies that rounds fill for any volume of this name, oldest first."""
     return _by_volume(state.table(PersistentVolume)).get(key, ())
 
 
 def standbys_of(state: State, volume: PersistentVolume) -> list[PersistentVolume]:
     copies = synced_copies(state, (volume.metadata.namespace, volume.metadata.name))
-    return [each for each in copies if is_standby(each) and sync_of(each).standby_for == volume.created_at_ms]
+    return [copy for copy in copies if is_standby(copy) and sync_of(copy).standby_for == volume.created_at_ms]
 
 
 def owner_of(state: State, copy: PersistentVolume) -> PersistentVolume | None:
-    """None: it is being deleted, or has been."""
+    """Returns the volume that the copy is of, or None if that is being deleted or has been."""
     volume = state.table(PersistentVolume).get((copy.metadata.namespace, copy.status.copy_of))
     is_own = volume is not None and sync_of(copy).standby_for in (0, volume.created_at_ms)
     return volume if volume is not None and is_own and not volume.deleting else None
 
 
 def is_usable(volume: PersistentVolume, standby: PersistentVolume) -> bool:
-    """Whether the volume's present contents descend from the standby's. A restore leaves the standby behind."""
+    """Returns whether the volume's present contents descend from the standby's. A restore leaves the standby behind."""
     is_whole = standby.status.phase is VolumePhase.RESTORING and not standby.status.failed_at_ms
     return is_whole and sync_of(standby).history == history_of(volume)
 
 
 def is_current(volume: PersistentVolume, standby: PersistentVolume) -> bool:
-    """Whether the volume's node has reported no change since the standby's last whole round began."""
+    """Returns whether the volume's node has reported no change since the standby's last whole round began."""
     sync, status = sync_of(standby), volume.status
     is_unchanged = bool(status.fingerprint) and sync.synced_round > status.unchanged_since
     return is_unchanged and sync.source_uid == status.uid and is_usable(volume, standby)
 
 
 def latest_standby(state: State, volume: PersistentVolume) -> PersistentVolume | None:
-    """The usable standby with the newest contents."""
-    usable = (each for each in standbys_of(state, volume) if is_usable(volume, each))
-    return max(usable, key=lambda each: sync_of(each).synced_round, default=None)
+    """Returns the usable standby with the newest contents, or None."""
+    usable = (standby for standby in standbys_of(state, volume) if is_usable(volume, standby))
+    return max(usable, key=lambda standby: sync_of(standby).synced_round, default=None)
 
 
 def standby_on(state: State, volume: PersistentVolume, node_id: str) -> PersistentVolume | None:
-    """The standby that a move to this node would continue."""
-    there = (each for each in reversed(standbys_of(state, volume)) if each.status.node_id == node_id)
-    return next((each for each in there if not mismatch(volume, each)), None)
+    """Returns the standby that a move to this node would continue, or None."""
+    there = (standby for standby in reversed(standbys_of(state, volume)) if standby.status.node_id == node_id)
+    return next((standby for standby in there if not mismatch(volume, standby)), None)
 
 
 def mismatch(volume: PersistentVolume, standby: PersistentVolume) -> str:
-    """Why the standby cannot be kept for the volume, whatever its node does; empty if it can."""
+    """Returns why the standby cannot be kept for the volume, whatever its node does; empty if it can."""
     if standby.status.phase is VolumePhase.LOST:
         return standby.status.message or "it was lost"
     if standby.status.failed_at_ms:
@@ -101,13 +103,13 @@ def mismatch(volume: PersistentVolume, standby: PersistentVolume) -> str:
 
 
 def room_bytes(state: State, volume: PersistentVolume, node: Node) -> int:
-    """The lent space that a standby of the volume may take. A default one displaces no other."""
+    """Returns the lent space that a standby of the volume may take on the node. A default one displaces no other."""
     return unreserved_bytes(state, node) if has_default_standby(state, volume) else free_bytes(state, node)
 
 
 def is_last_resort(state: State, copy: PersistentVolume) -> bool:
-    """Whether it is the standby that a failover would use, while the volume itself is unreachable or lost, or one that
-    a repair would."""
+    """Returns whether the copy is the standby that a repair needs, or that a failover of its unavailable volume would
+    use."""
     if (volume := owner_of(state, copy) if is_standby(copy) else None) is None:
         return False
     return has_good_versions(volume, copy) or (
@@ -116,7 +118,7 @@ def is_last_resort(state: State, copy: PersistentVolume) -> bool:
 
 
 def has_good_versions(volume: PersistentVolume, standby: PersistentVolume) -> bool:
-    """Whether it predates the volume's damage, so that it must stay until that is repaired."""
+    """Returns whether the standby predates the volume's damage, so that it must stay until that is repaired."""
     damage = volume.status.damage
     return damage is not None and standby.metadata.name in damage.standbys and is_usable(volume, standby)
 
@@ -126,7 +128,7 @@ def is_in_round(copy: PersistentVolume) -> bool:
 
 
 def has_tasks(volume: PersistentVolume, copy: PersistentVolume) -> bool:
-    """Whether the nodes work on the copy's round. Not while it is Creating: see `tasks.tasks_on`."""
+    """Returns whether the nodes work on the copy's round. They do not while it is Creating: see `tasks.tasks_on`."""
     sync, status = sync_of(copy), volume.status
     has_source = status.phase is VolumePhase.READY and not status.failed_at_ms and status.uid == sync.source_uid
     running = is_in_round(copy) and copy.status.phase is VolumePhase.RESTORING and not copy.deleting

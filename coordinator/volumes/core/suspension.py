@@ -18,7 +18,7 @@ class SuspendOffsiteTarget(Command):
 
 
 def suspend(t: Transition, command: SuspendOffsiteTarget) -> ApplyResult:
-    """The original fabric may still run, so this one writes nothing to the target until an administrator decides. The
+    """Suspends the off-site target until an administrator decides, because the original fabric may still run. The
     buckets' objects are on the lost nodes, so each bucket is marked as awaiting its restore."""
     state = t.state
     before = protection_of(state)

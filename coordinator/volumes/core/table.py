@@ -1,4 +1,4 @@
-"""The table of volumes, and the writes that several commands share."""
+"""Defines the table of volumes, and the writes that several commands share."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ UNCLAIMED_MAX: Final = 100  # on one node, so that no node can fill the table
 
 @quick_frozen
 class DeleteVolume(Command):
-    """The record of a volume that is on a node stays, as `deleting`, until the node confirms."""
+    """Deletes a volume. The record of one that is on a node stays, as `deleting`, until the node confirms."""
 
     namespace: str = ""
     name: str = ""
@@ -52,7 +52,7 @@ def _invariants(volumes: Map[Key, PersistentVolume], epoch: int) -> None:
 
 
 def is_plain(spec: VolumeSpec) -> bool:
-    """Whether it has only the fields that software without snapshots knows."""
+    """Returns whether the spec has only the fields that software without snapshots knows."""
     return spec == VolumeSpec(spec.size_bytes, spec.node)
 
 
@@ -72,7 +72,7 @@ def pending_status(spec: VolumeSpec) -> VolumeStatus:
 
 
 def bound(t: Transition, volume: PersistentVolume, node_id: str) -> PersistentVolume:
-    """The pending volume with a node and a new uid. The caller has checked the space, and stores the record."""
+    """Returns the pending volume with a node and a new uid. The caller has checked the space, and stores the record."""
     seed = "/".join((t.state.trust_domain, str(t.index), str(t.now_ms), *TABLE.key(volume)))
     uid = hashlib.sha256(seed.encode()).hexdigest()[:32]
     volume = replace(volume, status=replace(volume.status, phase=VolumePhase.CREATING, node_id=node_id, uid=uid))
@@ -98,7 +98,7 @@ def bound(t: Transition, volume: PersistentVolume, node_id: str) -> PersistentVo
 
 
 def grown(t: Transition, volume: PersistentVolume, size_bytes: int) -> PersistentVolume:
-    """The volume with a larger reservation. The caller has checked the space, and stores the record."""
+    """Returns the volume with a larger reservation. The caller has checked the space, and stores the record."""
     if volume.status.thin:
         size_bytes = size_for(size_bytes, volume.status.size_bytes)
     emit(t, volume, "grown", f"from {format_bytes(volume.status.size_bytes)} to {format_bytes(size_bytes)}")
@@ -107,7 +107,7 @@ def grown(t: Transition, volume: PersistentVolume, size_bytes: int) -> Persisten
 
 
 def _make_room(t: Transition, volume: PersistentVolume, more_bytes: int) -> None:
-    """In the same entry, so that the node never refuses a volume for the sake of a default standby."""
+    """Deletes default standbys to free space for the volume, in the same entry, so that its node never refuses it."""
     node = t.state.nodes.get(volume.status.node_id)
     if node is None or volume.status.disk or not more_bytes or not protection_of(t.state).copies:
         return

@@ -39,7 +39,7 @@ BUCKET_PREFIX: Final = "volume-"  # with the id of a repository in the fabric's 
 
 
 class BoundTask(NamedTuple):
-    """A task, and the key of the record that it reports to: a snapshot, a volume, a copy or a repository."""
+    """Pairs a task with the key of the record that it reports to: a snapshot, a volume, a copy or a repository."""
 
     task: VolumeTask
     key: Key
@@ -52,14 +52,14 @@ def tasks_of(state: State, node_id: str) -> list[BoundTask]:
     found = [assigned for volume in volumes_on(state, node_id) for assigned in tasks_on(state, volume)]
     if standbys.takes_sync(node):
         found += (assigned for volume in volumes_on(state, node_id) for assigned in _rounds_on(state, volume))
-    scrubs = ((scrub_task(state, each), TABLE.key(each)) for each in volumes_on(state, node_id))
+    scrubs = ((scrub_task(state, volume), TABLE.key(volume)) for volume in volumes_on(state, node_id))
     found += (BoundTask(task, key) for task, key in scrubs if task is not None)
     for repository in _by_pruner(state.table(VolumeRepository)).get(node_id, ()):
         name = repository.metadata.name
         prune = PruneTask(repository.horizon, tuple(map(_ref, stored_in(state, name))))
         task_id = f"prune-{name}-{repository.horizon}-{repository.prune_id}"
         found.append(BoundTask(VolumeTask(task_id, name, prune=prune), REPOSITORIES.key(repository)))
-    return [*found, *(BoundTask(*each) for each in checks_on(state, node_id))]
+    return [*found, *(BoundTask(*check) for check in checks_on(state, node_id))]
 
 
 def assigned_tasks(state: State, node_id: str) -> tuple[VolumeTask, ...]:
@@ -67,15 +67,16 @@ def assigned_tasks(state: State, node_id: str) -> tuple[VolumeTask, ...]:
 
 
 def is_withheld(state: State, assigned: BoundTask) -> bool:
-    """Whether it is a prune that the node had before a restore, and that now reaches snapshots without a record."""
+    """Returns whether the task is a prune from before a restore that would now reach snapshots without a record."""
     prune = assigned.task.prune
     return prune is not None and is_sealed(state.table(VolumeRepository)[assigned.key], prune.horizon)
 
 
 def bucket_grants(state: State, node_id: str) -> Mapping[str, bool]:
-    """The buckets of the node's tasks and leases, by name, and whether it may write them. They may not exist yet."""
+    """Returns the buckets of the node's tasks and leases by name, and whether it may write each. They may not exist
+    yet."""
     leased = _by_reader(state.table(VolumeRepository)).get(node_id, ())
-    grants = {BUCKET_PREFIX + each.metadata.name: False for each in leased}
+    grants = {BUCKET_PREFIX + repository.metadata.name: False for repository in leased}
     mends = takes_scrubs(state, state.nodes.get(node_id))
     for task, key in tasks_of(state, node_id):
         if task.repository and state.table(VolumeRepository)[key[0], task.repository].destination is None:
@@ -85,15 +86,17 @@ def bucket_grants(state: State, node_id: str) -> Mapping[str, bool]:
 
 
 def tasks_on(state: State, volume: PersistentVolume) -> Iterator[BoundTask]:
-    """The captures of a volume, or the restore that fills it."""
+    """Yields the capture tasks of a volume, or the restore task that fills it."""
     namespace, name, status = volume.metadata.namespace, volume.metadata.name, volume.status
     if volume.deleting or status.failed_at_ms:
         return
     if status.phase is VolumePhase.READY:
-        for each in snapshots_of(state, namespace, name):
-            if each.status.phase is SnapshotPhase.CAPTURING and each.status.volume_uid == status.uid:
-                capture, task_id = _capture(state, volume, each), f"capture-{status.uid}-{each.status.id}"
-                yield BoundTask(VolumeTask(task_id, each.status.repository, status.uid, capture), SNAPSHOTS.key(each))
+        for snapshot in snapshots_of(state, namespace, name):
+            if snapshot.status.phase is SnapshotPhase.CAPTURING and snapshot.status.volume_uid == status.uid:
+                capture, task_id = _capture(state, volume, snapshot), f"capture-{status.uid}-{snapshot.status.id}"
+                yield BoundTask(
+                    VolumeTask(task_id, snapshot.status.repository, status.uid, capture), SNAPSHOTS.key(snapshot)
+                )
     # Not while it is Creating: the node could then replace a filled copy that it has lost with an empty one.
     elif status.phase is VolumePhase.RESTORING and status.fill is not None and not status.fill.finished_at_ms:
         source = state.table(VolumeSnapshot).get((namespace, status.fill.snapshot))
@@ -107,7 +110,7 @@ def tasks_on(state: State, volume: PersistentVolume) -> Iterator[BoundTask]:
 
 
 def _rounds_on(state: State, held: PersistentVolume) -> Iterator[BoundTask]:
-    """The rounds that a volume sends, or the one that a copy receives. Both report to the copy's record."""
+    """Yields the rounds that a volume sends, or the one that a copy receives. Both report to the copy's record."""
     is_copy = held.status.sync is not None
     volume = standbys.owner_of(state, held) if is_copy else held
     for copy in (held,) if is_copy else standbys.synced_copies(state, TABLE.key(held)):
@@ -152,18 +155,20 @@ def _ref(snapshot: VolumeSnapshot) -> SnapshotRef:
 
 @remembered
 def _by_pruner(repositories: Map[Key, VolumeRepository]) -> Mapping[str, tuple[VolumeRepository, ...]]:
-    return grouped((each.pruner, each) for _, each in sorted(repositories.items()) if each.pruner)
+    return grouped(
+        (repository.pruner, repository) for _, repository in sorted(repositories.items()) if repository.pruner
+    )
 
 
 @remembered
 def _by_reader(repositories: Map[Key, VolumeRepository]) -> Mapping[str, tuple[VolumeRepository, ...]]:
-    return grouped((each.reader, each) for each in repositories.values() if each.reader)
+    return grouped((repository.reader, repository) for repository in repositories.values() if repository.reader)
 
 
 def nodes_with_new_tasks(before: State, after: State, changes: Iterable[Change]) -> set[str]:
-    """The nodes whose tasks may differ, beside those that hold a changed volume."""
+    """Returns the nodes whose tasks may differ after these changes, beside those that hold a changed volume."""
     nodes: set[str] = set()
-    if not any(each.table(VolumeRepository) or each.table(PersistentVolume) for each in (before, after)):
+    if not any(state.table(VolumeRepository) or state.table(PersistentVolume) for state in (before, after)):
         return nodes
     for change in changes:
         key = (change.namespace, change.key)
@@ -178,7 +183,7 @@ def nodes_with_new_tasks(before: State, after: State, changes: Iterable[Change])
                 nodes.add(volume.status.transfer.to_node if volume and volume.status.transfer else "")
             elif change.kind == TABLE.kind and (volume := state.table(PersistentVolume).get(key)):
                 owner = standbys.owner_of(state, volume) if volume.status.sync else None
-                nodes.update(each.status.node_id for each in (owner, *standbys.synced_copies(state, key)) if each)
+                nodes.update(copy.status.node_id for copy in (owner, *standbys.synced_copies(state, key)) if copy)
             elif change.kind == "node" and len(tasks_of(before, change.key)) != len(tasks_of(after, change.key)):
                 nodes.add(change.key)
     return nodes

@@ -22,7 +22,7 @@ DIRECTORY: Final = "container directory"
 
 @quick_frozen
 class UnmanagedData:
-    """The fields of its message in protection.proto."""
+    """Describes data that nothing copies, with the fields of its message in protection.proto."""
 
     kind: str = ""
     namespace: str = ""
@@ -33,19 +33,19 @@ class UnmanagedData:
 
 
 def host_paths(state: State) -> Iterator[UnmanagedData]:
-    """One that lies in a directory volume with snapshots has a copy."""
+    """Yields the host paths that workloads write, except those within a directory volume that has snapshots."""
     for record in _records(state):
         if record.spec.volumes and (paths := written_host_paths(record.spec)):
             namespace, name = record.metadata.namespace, record.metadata.name
-            for node_id in sorted({each.node_id for each in state.replicas_of(namespace, name)} - {""}) or ("",):
+            for node_id in sorted({replica.node_id for replica in state.replicas_of(namespace, name)} - {""}) or ("",):
                 for path in paths:
                     if not _has_snapshots(state, node_id, path):
                         yield UnmanagedData(HOST_PATH, namespace, name, path, node_id, record.created_at_ms)
 
 
 def replicas_to_ask(state: State) -> list[Replica]:
-    """Those whose image may declare a `VOLUME` that has no persistent volume. Only their nodes know."""
-    services = (each for each in _records(state) if each.spec.type not in RUN_TYPES)
+    """Returns the replicas whose image may declare a `VOLUME` that has no persistent volume. Only their nodes know."""
+    services = (record for record in _records(state) if record.spec.type not in RUN_TYPES)
     return [
         replica
         for record in services
@@ -58,21 +58,21 @@ def replicas_to_ask(state: State) -> list[Replica]:
 
 
 def directories(state: State, replicas: Iterable[Replica], reports: at_stake.NodeReports) -> list[UnmanagedData]:
-    """The directories of these replicas that have files of the application, and are erased with them."""
-    stakes = (each for each in at_stake.erased_with(state, replicas, reports) if each.protected and each.name)
-    found = sorted({(each.namespace, each.workloads[0], each.name, each.node_id) for each in stakes})
-    return [UnmanagedData(DIRECTORY, *each, state.workloads[each[0], each[1]].created_at_ms) for each in found]
+    """Returns the directories of these replicas that have files of the application, and are erased with them."""
+    stakes = (stake for stake in at_stake.erased_with(state, replicas, reports) if stake.protected and stake.name)
+    found = sorted({(stake.namespace, stake.workloads[0], stake.name, stake.node_id) for stake in stakes})
+    return [UnmanagedData(DIRECTORY, *place, state.workloads[place[0], place[1]].created_at_ms) for place in found]
 
 
 def _records(state: State) -> Iterator[WorkloadRecord]:
     kept = (state.workloads[key] for key in sorted(state.workloads))
-    return (each for each in kept if not each.deleting and each.metadata.labels.get(EXEMPT) != "true")
+    return (record for record in kept if not record.deleting and record.metadata.labels.get(EXEMPT) != "true")
 
 
 def _has_snapshots(state: State, node_id: str, path: str) -> bool:
     return any(
-        each.spec.directory is not None
-        and is_within(path, each.spec.directory.path)
-        and policy_of(state, each).schedule
-        for each in volumes_on(state, node_id)
+        volume.spec.directory is not None
+        and is_within(path, volume.spec.directory.path)
+        and policy_of(state, volume).schedule
+        for volume in volumes_on(state, node_id)
     )

@@ -1,1 +1,1 @@
-"""Nodes and volumes that return with older contents: their records, and their acceptance by a user."""
+"""Records nodes and volumes that return with older contents, and lets a user accept them."""

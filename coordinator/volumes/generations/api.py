@@ -1,4 +1,4 @@
-"""GenerationService."""
+"""Implements GenerationService."""
 
 from __future__ import annotations
 
@@ -31,9 +31,9 @@ class Generations(BaseHandlers):
                     "`cloudlessctl machine add HOST --name NAME --new-identity`",
                 )
         await backend.write_or_dry_run(AcceptOlderState(request.id), dry_run=request.dry_run)
-        held = (each for each in volumes_on(backend.state, request.id) if holds_data(each))
-        used = (each.metadata for each in held if not (each.status.kept_from or is_external(each.spec)))
-        return pb.AcceptOlderNodeResponse(volumes=[f"{each.namespace}/{each.name}" for each in used])
+        held = (volume for volume in volumes_on(backend.state, request.id) if holds_data(volume))
+        used = (volume.metadata for volume in held if not (volume.status.kept_from or is_external(volume.spec)))
+        return pb.AcceptOlderNodeResponse(volumes=[f"{meta.namespace}/{meta.name}" for meta in used])
 
     async def AcceptOlderVolume(
         self, request: pb.AcceptOlderVolumeRequest, context: object

@@ -24,7 +24,7 @@ TABLE: Final = generations.TABLE
 
 @quick_frozen
 class AcceptOlderState(Command):
-    """Of a node, or else of a volume."""
+    """Accepts the older disk of a node, or else the older files of a volume."""
 
     node_id: str = ""
     namespace: str = ""

@@ -1,1 +1,1 @@
-"""The Volume kind: storage and API."""
+"""Defines the Volume kind: its storage and its API."""

@@ -1,4 +1,4 @@
-"""VolumeService."""
+"""Implements VolumeService."""
 
 from __future__ import annotations
 
@@ -57,8 +57,9 @@ class Volumes(KindHandlers[PersistentVolume, VolumeSpec]):
             raise FailedPrecondition(error.message, reason=error.reason, remedy=remedy) from None
 
     def deletion(self, request: access.Named) -> Command:
-        """The tasks of DAGs hold the workspace only while they run, but none could start without it. The files of a
-        volume that is not ready may be gone, and then it must be replaced."""
+        """Returns the delete command, but refuses it for Airflow's ready workspace while DAGs use that. Their tasks
+        hold it only while they run, but none could start without it. The files of a volume that is not ready may be
+        gone, and then it must be replaced."""
         state, (namespace, name) = self._backend.state, self.key(request)
         volume = state.table(PersistentVolume).get((namespace, name))
         is_ready = volume is not None and volume.status.phase is VolumePhase.READY and not volume.deleting

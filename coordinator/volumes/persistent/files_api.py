@@ -1,4 +1,4 @@
-"""VolumeFilesService."""
+"""Implements VolumeFilesService."""
 
 from __future__ import annotations
 
@@ -25,14 +25,14 @@ ANSWER_S: Final = 4.0  # a deployment waits for it
 
 
 def has_copies(volume: PersistentVolume) -> bool:
-    """Whether files may have been copied into it."""
+    """Returns whether files may have been copied into the volume."""
     return volume.status.phase is VolumePhase.READY and not (volume.deleting or is_external(volume.spec))
 
 
 async def compare(
     hub: SessionHub, volume: PersistentVolume, files: session_pb2.FileComparison, *, timeout_s: float = ANSWER_S
 ) -> session_pb2.ComparedFiles:
-    """Asks the volume's node. Raises CloudlessError."""
+    """Asks the volume's node to compare these files with its own, and returns its report. Raises CloudlessError."""
     node_id = volume.status.node_id
     # An agent that cannot compare sends this path instead, so it names one file.
     path = f"/{min(files.digests, default='none')}"
@@ -52,7 +52,8 @@ async def compare(
 
 
 def stored_files(state: State, envelope: Envelope, namespace: str, kind: str, name: str) -> object:
-    """Implements `deploy.mounted_files.Lookup`. Raises CloudlessError."""
+    """Returns a secret's values or a config map's spec, or None, as `deploy.mounted_files.Lookup`. Raises
+    CloudlessError."""
     if kind == "Secret":
         sealed = state.table(SecretRecord).get((namespace, name))
         return sealed and envelope.open(sealed)

@@ -66,9 +66,8 @@ def put_volume(t: Transition, command: PutVolume) -> ApplyResult:
             node = t.state.nodes.get(spec.node)
             is_lent = not (spec.disk or is_external(spec))
             sizeless = is_lent and not spec.size_bytes and spec.source is None
-            demand = VolumeDemand(
-                new_bytes=volume.status.size_bytes * is_lent, namespace=metadata.namespace, sizeless=sizeless
-            )
+            new_bytes = volume.status.size_bytes if is_lent else 0
+            demand = VolumeDemand(new_bytes=new_bytes, namespace=metadata.namespace, sizeless=sizeless)
             _check_space(t, spec.node, demand.bytes_on(t.state, node) if node else 0, resource)
             if spec.source is not None:
                 require_snapshots(t.state.nodes[spec.node])
@@ -97,7 +96,8 @@ def _pending_status(t: Transition, volume: PersistentVolume, resource: str) -> V
 
 
 def _updated(t: Transition, volume: PersistentVolume, earlier: VolumeSpec, resource: str) -> PersistentVolume:
-    """A bound volume with the status that its new spec leads to."""
+    """Returns a bound volume with the status that its new spec leads to. Raises FailedPrecondition if it cannot change
+    so."""
     spec, status = volume.spec, volume.status
     if status.copy_of:
         raise FailedPrecondition(
@@ -191,7 +191,8 @@ def delete_volume(t: Transition, command: DeleteVolume) -> ApplyResult:
 
 
 def _needs_no_node(t: Transition, volume: PersistentVolume) -> bool:
-    """A node that is away has nothing to delete of a directory or share, and may never return."""
+    """Returns whether the record can go at once: an absent node has nothing to delete of an unused directory or
+    share."""
     is_away = t.state.nodes[volume.status.node_id].state is not NodeState.READY
     return is_external(volume.spec) and is_away and not holders(t.state, volume)
 

@@ -1,1 +1,1 @@
-"""The fabric's default protection: its command and its RPC."""
+"""Defines the command and the RPCs of the fabric's default protection."""

@@ -1,4 +1,4 @@
-"""ProtectionService."""
+"""Implements ProtectionService."""
 
 from __future__ import annotations
 

@@ -35,11 +35,12 @@ class UnmanagedData(BaseHandlers):
             replicas = (await asyncio.to_thread(unmanaged.replicas_to_ask, state))[:REPLICAS_MAX]
             found += unmanaged.directories(state, replicas, await _reports(self._backend, replicas))
         only = None if request.all_namespaces else namespace_or_default(request.namespace)
-        shown = [each for each in found if only in (None, each.namespace) and caller.may(Role.VIEWER, each.namespace)]
-        return pb.ListUnmanagedDataResponse(data=[to_proto(each, pb.UnmanagedData) for each in shown[:DATA_MAX]])
+        shown = [data for data in found if only in (None, data.namespace) and caller.may(Role.VIEWER, data.namespace)]
+        return pb.ListUnmanagedDataResponse(data=[to_proto(data, pb.UnmanagedData) for data in shown[:DATA_MAX]])
 
 
 async def _reports(backend: Backend, replicas: list[Replica]) -> NodeReports:
+    """Returns the nodes' reports on these replicas, cached for 30 s; the earlier ones if the nodes answer too late."""
     now_ms = backend.clock.monotonic_ms()
     expires_at_ms, reports = _answers.get(backend.hub, (0, NodeReports()))
     if replicas and now_ms >= expires_at_ms:

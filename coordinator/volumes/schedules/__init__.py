@@ -1,1 +1,1 @@
-"""The SnapshotSchedule kind."""
+"""Defines the SnapshotSchedule kind."""

@@ -1,4 +1,4 @@
-"""SnapshotScheduleService."""
+"""Implements SnapshotScheduleService."""
 
 from __future__ import annotations
 

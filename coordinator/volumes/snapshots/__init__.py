@@ -1,4 +1,4 @@
-"""The VolumeSnapshot kind, standbys, and transfers: moves, restores and failovers (ADRs 0048 and 0070).
+"""Manages the VolumeSnapshot kind, standbys, and transfers: moves, restores and failovers (ADRs 0048 and 0070).
 
 `commands` declares the log entries. `state` registers them; `captures`, `results`, `rounds` and `transfers` apply them.
 `plan_snapshots`, `plan_standbys` and `plan_transfers` decide the next entry, by `rules` and `targets`, and `controller`

@@ -1,4 +1,4 @@
-"""VolumeSnapshotService."""
+"""Implements VolumeSnapshotService."""
 
 from __future__ import annotations
 

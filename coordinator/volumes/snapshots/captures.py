@@ -132,8 +132,10 @@ def schedule_snapshot(t: Transition, command: c.ScheduleVolumeSnapshot) -> Apply
 
 
 def failed_schedule(state: State, volume: PersistentVolume) -> VolumeSnapshot | None:
-    """The volume's latest scheduled snapshot, if it has failed."""
-    scheduled = [each for each in own_snapshots(state, volume) if each.status.trigger is SnapshotTrigger.SCHEDULE]
+    """Returns the volume's latest scheduled snapshot if it has failed, or else None."""
+    scheduled = [
+        snapshot for snapshot in own_snapshots(state, volume) if snapshot.status.trigger is SnapshotTrigger.SCHEDULE
+    ]
     return scheduled[-1] if scheduled and scheduled[-1].status.phase is SnapshotPhase.FAILED else None
 
 
@@ -167,7 +169,9 @@ def begin(t: Transition, snapshot: VolumeSnapshot, volume: PersistentVolume) -> 
     """Stores the snapshot as being captured by the volume's node."""
     repository = _repository(t, volume, is_local=keepers.begins_locally(t.state, volume, snapshot))
     t.put(REPOSITORIES, replace(repository, writer=volume.status.node_id))
-    ready = [s for s in stored_in(t.state, repository.metadata.name) if s.status.phase is SnapshotPhase.READY]
+    ready = [
+        other for other in stored_in(t.state, repository.metadata.name) if other.status.phase is SnapshotPhase.READY
+    ]
     status = replace(
         snapshot.status,
         phase=SnapshotPhase.CAPTURING,
@@ -197,7 +201,7 @@ def fail(t: Transition, snapshot: VolumeSnapshot, message: str, *, reason: str =
 
 
 def emit(t: Transition, snapshot: VolumeSnapshot, word: str, text: str, severity: Severity = Severity.INFO) -> None:
-    """An event of the snapshot's volume. A move has its own events."""
+    """Emits an event of the snapshot's volume, unless the snapshot is part of a move, which has its own events."""
     namespace = snapshot.metadata.namespace
     if snapshot.status.trigger is not SnapshotTrigger.MOVE:
         resource, metadata = f"volume/{namespace}/{snapshot.spec.volume}", {"snapshot": snapshot.metadata.name}
@@ -210,14 +214,15 @@ def note_volume(t: Transition, volume: PersistentVolume) -> None:
 
 
 def free_name(taken: Container[Key], volume: Key, suffix: str) -> Metadata:
-    """VOLUME.SUFFIX, with a number if that name is taken."""
+    """Returns metadata with the name VOLUME.SUFFIX, and a number after it if that name is taken."""
     namespace, stem = volume[0], f"{volume[1][:_STEM_MAX].rstrip('.-')}.{suffix}"
     names = (f"{stem}-{number}" if number > 1 else stem for number in count(1))
     return Metadata(next(name for name in names if (namespace, name) not in taken), namespace)
 
 
 def _repository(t: Transition, volume: PersistentVolume, *, is_local: bool) -> VolumeRepository:
-    """The repository of earlier snapshots at the volume's current destination; a new one if there is none to use."""
+    """Returns the repository of earlier snapshots at the volume's current destination; a new one if there is none to
+    use."""
     namespace, name = table.TABLE.key(volume)
     destination = policy_of(t.state, volume).destination
     seals = destination is not None and versions.level(t.state) >= table.RESTORE_SCHEMA
@@ -225,7 +230,7 @@ def _repository(t: Transition, volume: PersistentVolume, *, is_local: bool) -> V
         repository = t.state.table(VolumeRepository).get((namespace, earlier.status.repository))
         if repository is None or is_damaged(repository) or (seals and is_sealed(repository, t.index)):
             continue
-        if any(each.altered or each.object.startswith(ROOTS) for each in repository.losses):
+        if any(loss.altered or loss.object.startswith(ROOTS) for loss in repository.losses):
             continue  # a capture would reuse an altered pack, and a prune needs every root
         if repository.destination == destination and not repository.stranded and bool(repository.keepers) == is_local:
             return repository
@@ -236,6 +241,7 @@ def _repository(t: Transition, volume: PersistentVolume, *, is_local: bool) -> V
 
 
 def _release_data(t: Transition, snapshot: VolumeSnapshot) -> None:
+    """Lets the next prune delete the snapshot's data, or forgets an imported repository."""
     repository = t.state.table(VolumeRepository).get((snapshot.metadata.namespace, snapshot.status.repository))
     if repository is not None and repository.imported_from:  # its data belongs to the fabric that wrote it
         t.remove(REPOSITORIES, REPOSITORIES.key(repository))
@@ -246,16 +252,17 @@ def _release_data(t: Transition, snapshot: VolumeSnapshot) -> None:
 
 
 def limit_reached(state: State, namespace: str, volume: str) -> str:
+    """Returns which limit on the number of snapshots a new one would exceed, or ""."""
     if len(state.table(VolumeSnapshot)) >= SNAPSHOTS_MAX:
         return f"the limit of {SNAPSHOTS_MAX} volume snapshots is reached"
     if len(snapshots_of(state, namespace, volume)) >= PER_VOLUME_MAX:
         return f"volume {volume} has reached the limit of {PER_VOLUME_MAX} snapshots"
-    held = ((key[0], 1) for key, each in state.table(VolumeSnapshot).items() if not is_default(each))
+    held = ((key[0], 1) for key, snapshot in state.table(VolumeSnapshot).items() if not is_default(snapshot))
     return share_excess(state, namespace, held, pool=SNAPSHOTS_MAX, what=f"{SNAPSHOTS_MAX} volume snapshots")
 
 
 def _quota_used_up(state: State, namespace: str, name: str) -> str:
-    """A snapshot's size is known only after its capture, so `results` checks the quota again."""
+    """Returns why the quota has no space for a snapshot, or "". `results` checks again once its size is known."""
     volume = state.table(PersistentVolume).get((namespace, name))
     if volume is not None and policy_of(state, volume).destination:
         return ""

@@ -45,7 +45,8 @@ class BeginSnapshotCheck(Command):
 
 
 def plan_check(state: State, volume: PersistentVolume, deadlines: Deadlines) -> Iterator[Command]:
-    """A repository is checked after its first snapshot, and then weekly. A damaged one is not used again."""
+    """Yields the command that begins a restore check, if one is due: after a repository's first snapshot, and then
+    weekly. A damaged repository is not used again."""
     if schema_of_all(state) < CHECK_SCHEMA or not policy_of(state, volume).schedule:
         return
     latest = latest_snapshot(state, volume)
@@ -70,7 +71,7 @@ def begin_check(t: Transition, command: BeginSnapshotCheck) -> ApplyResult:
 
 
 def begin(t: Transition, snapshot: VolumeSnapshot, *, urgent: bool) -> bool:
-    """Returns whether a node can check it now."""
+    """Begins a restore check of the snapshot, and returns whether a node can run it now."""
     if (volume := checker_of(t.state, snapshot)) is None:
         return False
     repository = t.state.table(VolumeRepository)[snapshot.metadata.namespace, snapshot.status.repository]
@@ -105,9 +106,9 @@ def record_check(t: Transition, repository: VolumeRepository, status: VolumeTask
         stored = stored_in(t.state, repository.metadata.name)
         hurt = {*check.damaged_snapshots} if not check.urgent else set()  # a scheduled check may not read their part
         names = [
-            one.metadata.name
-            for one in stored
-            if one.status.id in status.damaged_snapshots or one.metadata.name in hurt
+            other.metadata.name
+            for other in stored
+            if other.status.id in status.damaged_snapshots or other.metadata.name in hurt
         ]
         check = replace(
             check, count=check.count + (not failed), repaired=status.repaired, damaged_snapshots=tuple(names)
@@ -121,7 +122,7 @@ def record_check(t: Transition, repository: VolumeRepository, status: VolumeTask
     t.put(REPOSITORIES, replace(repository, check=check))
     if failed:
         captures.emit(t, snapshot, "check_failed", check.failure, Severity.WARNING)
-    elif new := [each for each in check.damaged_snapshots if each not in repository.check.damaged_snapshots]:
+    elif new := [damaged for damaged in check.damaged_snapshots if damaged not in repository.check.damaged_snapshots]:
         text = f"snapshot {new[-1]}{f' and {len(new) - 1} others have' if new[1:] else ' has'} damaged files"
         captures.emit(t, snapshot, "check_failed", f"{text}; the latest snapshot is whole", Severity.WARNING)
     if check.repaired:
@@ -130,7 +131,8 @@ def record_check(t: Transition, repository: VolumeRepository, status: VolumeTask
 
 
 def checker_of(state: State, snapshot: VolumeSnapshot) -> PersistentVolume | None:
-    """The snapshot's own volume, if its node can check now. That node has the data already, so it may have the key."""
+    """Returns the snapshot's own volume if its node can check it now. That node has the data, so it may have the
+    key."""
     volume = state.table(PersistentVolume).get((snapshot.metadata.namespace, snapshot.spec.volume))
     if volume is None or volume.deleting or volume.status.phase is not VolumePhase.READY or not is_usable(snapshot):
         return None

@@ -1,4 +1,4 @@
-"""The log entries about snapshots and transfers. volumesnapshot.proto describes each."""
+"""Defines the log entries about snapshots and transfers. volumesnapshot.proto describes each."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ class PutVolumeSnapshot(Command):
 
 @quick_frozen
 class DeleteVolumeSnapshot(Command):
-    """A snapshot that a task may read stays, as `deleting`, until the controller repeats the command."""
+    """Deletes a snapshot. One that a task may read stays, as `deleting`, until the controller repeats the command."""
 
     namespace: str = ""
     name: str = ""
@@ -104,7 +104,7 @@ class TransferStep(StrEnum):
 
 @quick_frozen
 class AdvanceVolumeTransfer(Command):
-    """Changes nothing unless the volume's transfer has this id and is in this phase."""
+    """Takes a step of a transfer. Changes nothing unless the volume's transfer has this id and is in this phase."""
 
     namespace: str = ""
     name: str = ""
@@ -126,7 +126,7 @@ class StandbyStep(StrEnum):
 
 @quick_frozen
 class AdvanceVolumeStandby(Command):
-    """Changes nothing if the step no longer applies."""
+    """Takes a step of a standby. Changes nothing if the step no longer applies."""
 
     namespace: str = ""
     name: str = ""

@@ -50,13 +50,14 @@ def reconcile(state: State, subject: Subject, *, index: int, now_ms: int, clock_
 
 def all_subjects(state: State) -> list[Subject]:
     found = {subject for key in state.table(PersistentVolume) for subject in _of_volume(state, key)}
-    found.update((_SNAPSHOTS, key[0], each.spec.volume) for key, each in state.table(VolumeSnapshot).items())
+    found.update((_SNAPSHOTS, key[0], snapshot.spec.volume) for key, snapshot in state.table(VolumeSnapshot).items())
     found.update((_REPOSITORY, *key) for key in state.table(VolumeRepository))
     return sorted(found)
 
 
 def dirty_subjects(changes: Iterable[Change], state: State) -> list[Subject]:
-    """Transfers are few, so each one that runs is marked by any change that may concern it."""
+    """Returns the subjects to reconcile after these changes. Running transfers are few, so any related change marks
+    them."""
     if not len(state.table(PersistentVolume)) + len(state.table(VolumeSnapshot)) + len(state.table(VolumeRepository)):
         return []
     found: set[Subject] = set()
@@ -76,15 +77,15 @@ def dirty_subjects(changes: Iterable[Change], state: State) -> list[Subject]:
         elif change.kind == SNAPSHOTS.kind and (snapshot := state.table(VolumeSnapshot).get(key)) is not None:
             found.update(_of_volume(state, (key[0], snapshot.spec.volume)))
         elif change.kind == SNAPSHOTS.kind:  # deleted, and the change does not name its volume
-            waiting = (each for each in state.table(VolumeSnapshot).values() if not each.status.id)
-            found.update((_SNAPSHOTS, each.metadata.namespace, each.spec.volume) for each in waiting)
+            waiting = (other for other in state.table(VolumeSnapshot).values() if not other.status.id)
+            found.update((_SNAPSHOTS, other.metadata.namespace, other.spec.volume) for other in waiting)
         elif change.kind == REPOSITORIES.kind:
             found.add((_REPOSITORY, *key))
         elif change.kind == "node":
             keys = map(TABLE.key, volumes_on(state, change.key))
-            found.update(subject for each in keys for subject in _of_volume(state, each))
+            found.update(subject for held in keys for subject in _of_volume(state, held))
         if change.kind in (TABLE.kind, SNAPSHOTS.kind, "node", "replica", "workload"):
-            found.update((_TRANSFERS, *each) for each in running if change.namespace in ("", each[0]))
+            found.update((_TRANSFERS, *moving) for moving in running if change.namespace in ("", moving[0]))
     if reconsidered:
         lacking = _with_standby_problem(state.table(PersistentVolume))
         found.update((_STANDBYS, *key) for key in lacking if not reconsidered.isdisjoint(("", key[0])))
@@ -94,10 +95,11 @@ def dirty_subjects(changes: Iterable[Change], state: State) -> list[Subject]:
 
 
 def _has_app_schedule(state: State, namespace: str) -> bool:
-    return any(each.spec.app for each in schedules_in(state, namespace))
+    return any(schedule.spec.app for schedule in schedules_in(state, namespace))
 
 
 def _of_volume(state: State, key: Key) -> Iterator[Subject]:
+    """Yields the subjects that a change of this volume marks."""
     yield _SNAPSHOTS, *key
     yield _TRANSFERS, *key
     volume = state.table(PersistentVolume).get(key)
@@ -105,25 +107,27 @@ def _of_volume(state: State, key: Key) -> Iterator[Subject]:
     if (
         volume is not None and has_failed_over(volume) and state.is_ready(transfer_of(volume).from_node)
     ):  # its companions follow it
-        yield from ((_TRANSFERS, *TABLE.key(each)) for each in volumes_on(state, transfer_of(volume).from_node))
+        yield from ((_TRANSFERS, *TABLE.key(other)) for other in volumes_on(state, transfer_of(volume).from_node))
     if volume is not None and is_standby(volume):  # default snapshots wait for it
         yield _SNAPSHOTS, key[0], volume.status.copy_of
 
 
 @remembered
 def _with_standby_problem(volumes: Map[Key, PersistentVolume]) -> list[Key]:
-    return [key for key, each in volumes.items() if each.status.standby is not None]
+    return [key for key, volume in volumes.items() if volume.status.standby is not None]
 
 
 @remembered
 def _in_transfer(volumes: Map[Key, PersistentVolume]) -> list[Key]:
     return [
-        key for key, each in volumes.items() if (each.status.copy_of and not is_standby(each)) or has_transfer(each)
+        key
+        for key, volume in volumes.items()
+        if (volume.status.copy_of and not is_standby(volume)) or has_transfer(volume)
     ]
 
 
 def volume_loop(store: Store[State], *, rng: random.Random) -> ReconcileLoop[State, Subject]:
-    """Takes and prunes snapshots, keeps standbys, and moves, restores and fails over volumes."""
+    """Returns the loop that takes and prunes snapshots, keeps standbys, and moves, restores and fails over volumes."""
     return ReconcileLoop(
         store,
         name="volumes",

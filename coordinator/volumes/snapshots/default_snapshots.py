@@ -1,4 +1,4 @@
-"""The snapshots that the fabric's default protection keeps in its own object store: when they are taken and deleted."""
+"""Decides when the default snapshots in the fabric's own object store are taken and deleted."""
 
 from __future__ import annotations
 
@@ -32,10 +32,11 @@ _NO_SPACE: Final = "the object store is running out of space"
 
 
 def obstacle(state: State, volume: PersistentVolume) -> str:
-    """Why no default snapshot of the volume is taken now; empty if one may be.
+    """Returns why no default snapshot of the volume is taken now; empty if one may be.
 
     The standby shows that the data may leave its node. Any holder can get chunks, so all must be permitted. Local
-    snapshots need neither, because only their keepers get them."""
+    snapshots need neither, because only their keepers get them.
+    """
     is_local = keepers.is_alone(state, volume)
     if not is_local and latest_standby(state, volume) is None:
         return keepers.own_obstacle(state, volume) or AWAITS_STANDBY
@@ -44,7 +45,7 @@ def obstacle(state: State, volume: PersistentVolume) -> str:
     namespace, members = volume.metadata.namespace, _members(state, volume)
     if why := "" if is_local else _spreading_obstacle(state, volume, members):
         return why
-    if sum(each.takes_chunks or each.refusing == STARTING for each in members) < write_quorum(_COPIES, members):
+    if sum(holder.takes_chunks or holder.refusing == STARTING for holder in members) < write_quorum(_COPIES, members):
         return "too few holders of the object store take new data"
     volumes = state.table(PersistentVolume)
     first = {*_first_captures(state.table(VolumeSnapshot))} & set(volumes)
@@ -60,7 +61,7 @@ def _spreading_obstacle(state: State, volume: PersistentVolume, members: Sequenc
         return "fewer than two nodes lend disk space for objects"
     namespace = volume.metadata.namespace
     users = mounts.governing(state, namespace, volume.metadata.name)
-    for node_id in dict.fromkeys((volume.status.node_id, *(each.node_id for each in members))):
+    for node_id in dict.fromkeys((volume.status.node_id, *(holder.node_id for holder in members))):
         node = state.nodes.get(node_id)
         if node is not None and node.device.metered:
             return f"node {node_id} is on a metered link"
@@ -70,17 +71,21 @@ def _spreading_obstacle(state: State, volume: PersistentVolume, members: Sequenc
 
 
 def unwanted(state: State, key: Key, deadlines: Deadlines) -> Iterator[tuple[VolumeSnapshot, str]]:
-    """Those to delete beside the retention of the schedule, each with the notice to give, if any."""
+    """Yields the default snapshots to delete beside the schedule's retention, each with the notice to give, if any."""
     volume, repositories = state.table(PersistentVolume).get(key), state.table(VolumeRepository)
     own = []
-    for each in filter(is_default, snapshots_of(state, *key)):
-        repository = repositories.get((key[0], each.status.repository))
-        if each.deleting or not each.status.id or (repository is not None and repository.destination is not None):
+    for snapshot in filter(is_default, snapshots_of(state, *key)):
+        repository = repositories.get((key[0], snapshot.status.repository))
+        if (
+            snapshot.deleting
+            or not snapshot.status.id
+            or (repository is not None and repository.destination is not None)
+        ):
             continue
-        if volume is None or volume.deleting or each.status.volume_created_at_ms != volume.created_at_ms:
-            yield each, ""
+        if volume is None or volume.deleting or snapshot.status.volume_created_at_ms != volume.created_at_ms:
+            yield snapshot, ""
         else:
-            own.append(each)
+            own.append(snapshot)
     if volume is None or not own or not is_available(state, volume):
         return  # they may be all that is left
     deadlines.passed(deadlines.now_ms + RECHECK_MS)
@@ -89,23 +94,31 @@ def unwanted(state: State, key: Key, deadlines: Deadlines) -> Iterator[tuple[Vol
     elif not _has_room(state, volume, keepers.KEEPING_ONE):
         doomed, why = own, _NO_SPACE
     elif not _has_room(state, volume, keepers.KEEPING_ALL):
-        ready = [each for each in own if each.status.phase is SnapshotPhase.READY]
-        doomed, why = [each for each in ready[:-1] if each not in keepers.newest_held(state, ready)], _NO_SPACE
+        ready = [snapshot for snapshot in own if snapshot.status.phase is SnapshotPhase.READY]
+        doomed, why = (
+            [snapshot for snapshot in ready[:-1] if snapshot not in keepers.newest_held(state, ready)],
+            _NO_SPACE,
+        )
     elif not is_default_local(state, volume):  # another schedule has taken over
         latest, oldest_ms = latest_snapshot(state, volume), deadlines.now_ms - DEFAULT_DAYS * _DAY_MS
-        doomed, why = [each for each in own if each != latest and each.status.started_at_ms < oldest_ms], ""
+        doomed, why = (
+            [snapshot for snapshot in own if snapshot != latest and snapshot.status.started_at_ms < oldest_ms],
+            "",
+        )
     else:
         return
     notice = why and f"{len(doomed)} of its default snapshots are deleted: {why}"
-    yield from ((each, "" if at else notice) for at, each in enumerate(doomed))
+    yield from ((snapshot, "" if at else notice) for at, snapshot in enumerate(doomed))
 
 
 def daily(state: State, volume: PersistentVolume, ready: Sequence[VolumeSnapshot]) -> list[VolumeSnapshot]:
-    """Those of a default schedule that stay beside the newest: one of each of the last days that have one, another
-    if that is lost, and the newest that each keeper has."""
+    """Returns the default snapshots that stay beside the newest: one of each of the last days that have one, another if
+    that is lost, and the newest that each keeper has."""
     kept = keepers.newest_held(state, ready)
-    for candidates in (ready, [each for each in ready if is_restorable(state, each)]):
-        days = grouped((each.status.started_at_ms // _DAY_MS, each) for each in candidates if is_default(each))
+    for candidates in (ready, [snapshot for snapshot in ready if is_restorable(state, snapshot)]):
+        days = grouped(
+            (snapshot.status.started_at_ms // _DAY_MS, snapshot) for snapshot in candidates if is_default(snapshot)
+        )
         kept += [kept_of_day(state, of_day) for of_day in list(days.values())[-kept_days(state, volume) :]]
     return kept
 
@@ -117,19 +130,25 @@ def kept_days(state: State, volume: PersistentVolume) -> int:
 
 def _members(state: State, volume: PersistentVolume) -> list[Holder]:
     """Returns the holders to which the volume's snapshots are written."""
-    members = [each for each in holders(state).values() if each.capacity_bytes and not each.gone and not each.draining]
+    members = [
+        holder
+        for holder in holders(state).values()
+        if holder.capacity_bytes and not holder.gone and not holder.draining
+    ]
     is_local = keepers.is_alone(state, volume)
-    return [each for each in members if each.node_id == volume.status.node_id or not is_local]
+    return [holder for holder in members if holder.node_id == volume.status.node_id or not is_local]
 
 
 def _has_room(state: State, volume: PersistentVolume, limit: keepers.Limit, *, more_bytes: int = 0) -> bool:
     """Returns whether enough holders for all copies stay below the limit."""
     members = _members(state, volume)
-    return sum(keepers.has_room(state, each, limit, more_bytes) for each in members) >= min(_COPIES, len(members))
+    return sum(keepers.has_room(state, holder, limit, more_bytes) for holder in members) >= min(_COPIES, len(members))
 
 
 @remembered
 def _first_captures(snapshots: Map[Key, VolumeSnapshot]) -> list[Key]:
-    """The volumes whose whole contents are on their way into the object store."""
-    running = (each for each in snapshots.values() if is_default(each) and not each.status.finished_at_ms)
-    return [(each.metadata.namespace, each.spec.volume) for each in running if not each.status.parent]
+    """Returns the volumes whose whole contents are on their way into the object store."""
+    running = (
+        snapshot for snapshot in snapshots.values() if is_default(snapshot) and not snapshot.status.finished_at_ms
+    )
+    return [(snapshot.metadata.namespace, snapshot.spec.volume) for snapshot in running if not snapshot.status.parent]

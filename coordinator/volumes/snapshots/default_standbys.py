@@ -1,4 +1,4 @@
-"""The further conditions for a standby that nobody has asked for: where it may go, and when it gives way."""
+"""Decides where a standby that nobody has asked for may go, and when it gives way."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ _RECORDS_MAX: Final = VOLUMES_MAX * 3 // 4  # the rest is for the volumes of use
 
 
 def volume_obstacle(state: State, volume: PersistentVolume) -> str:
-    """Why the volume gets no new default standby on any node; empty if it may."""
+    """Returns why the volume gets no new default standby on any node; empty if it may."""
     if len(state.nodes) < 2:
         return "there is no other node"
     if volume.spec.node:
@@ -41,21 +41,22 @@ def volume_obstacle(state: State, volume: PersistentVolume) -> str:
 
 
 def node_flaw(node: Node) -> str:
-    """Why a default standby should not be on this node; empty if it may."""
+    """Returns why a default standby should not be on this node; empty if it may."""
     if node.device.metered:
         return "it is on a metered link"
     return "it is portable, on battery or often offline" if instability(node) else ""
 
 
 def node_obstacle(state: State, volume: PersistentVolume, node: Node) -> str:
-    """Why the node gets no new default standby of the volume. It must keep twice the margin at which one gives way."""
+    """Returns why the node gets no new default standby of the volume, or "". It must keep twice the margin at which one
+    gives way."""
     if _is_unused(state, volume) and node.id != volume.status.vacated_node:
         return "no workload uses the volume, and this node has not had its data"
     if why := node_flaw(node):
         return why
     if node.device.owner is not None and not node.device.owner.accepting:
         return "its owner accepts no work now"
-    if any(each.status.failed_at_ms and not is_located(each.spec) for each in volumes_on(state, node.id)):
+    if any(other.status.failed_at_ms and not is_located(other.spec) for other in volumes_on(state, node.id)):
         return "a file system of it has failed"
     size_bytes, room_bytes = copy_bytes(state, volume, node), disk_room_bytes(node)
     if unreserved_bytes(state, node) < size_bytes + 2 * _lent_margin_bytes(node):
@@ -86,10 +87,10 @@ def _lent_margin_bytes(node: Node) -> int:
 
 
 def _arriving_bytes(state: State, node: Node) -> int:
-    """Of the volumes that do not take their space on the disk yet."""
-    held = (each for each in volumes_on(state, node.id) if not each.deleting)
+    """Returns the total size of the node's volumes that do not take their space on the disk yet."""
+    held = (volume for volume in volumes_on(state, node.id) if not volume.deleting)
     return sum(
-        each.status.size_bytes
-        for each in held
-        if each.status.phase is VolumePhase.CREATING or (each.status.thin and not follows_use(each))
+        volume.status.size_bytes
+        for volume in held
+        if volume.status.phase is VolumePhase.CREATING or (volume.status.thin and not follows_use(volume))
     )

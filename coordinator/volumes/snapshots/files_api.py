@@ -1,5 +1,5 @@
-"""SnapshotFileService. A node reads the repository, so that no coordinator calls a user's endpoint, or holds a file
-list in memory."""
+"""Implements SnapshotFileService. A node reads the repository, so that no coordinator calls a user's endpoint, or holds
+a file list in memory."""
 
 from __future__ import annotations
 
@@ -35,11 +35,11 @@ _LIST_S: Final = 120  # the list of the largest volume takes a while
 
 
 def reader_of(state: State, snapshot: VolumeSnapshot) -> str:
-    """The node that reads it. Raises FailedPrecondition (NoReader)."""
+    """Returns the id of a node that can read the snapshot. Raises FailedPrecondition (NoReader)."""
     namespace, name = snapshot.metadata.namespace, snapshot.metadata.name
     repository = state.table(VolumeRepository)[namespace, snapshot.status.repository]
     trusted = key_holders.readers(state, repository, snapshot.spec.volume)
-    for node in (state.nodes[each] for each in trusted):
+    for node in (state.nodes[node_id] for node_id in trusted):
         if node.state is NodeState.READY and node.device.has_feature(FILES_FEATURE):
             return node.id
     raise FailedPrecondition(
@@ -51,6 +51,7 @@ def reader_of(state: State, snapshot: VolumeSnapshot) -> str:
 
 
 async def data_of(channel: Channel) -> AsyncIterator[bytes]:
+    """Yields the data of the channel's frames, and acknowledges it to the node."""
     receipts = Receipts()
     async for frame in frames(channel):
         if frame.data:
@@ -117,6 +118,7 @@ class SnapshotFiles(BaseHandlers):
             raise
 
     async def _lease(self, key: tuple[str, str], node_id: str) -> None:
+        """Takes or renews the node's lease to read a repository in the fabric's store."""
         repository, now_ms = self._backend.state.table(VolumeRepository).get(key), self._backend.store.now_ms()
         if repository is None or repository.destination is not None:
             return

@@ -1,4 +1,4 @@
-"""The leader's loop that chooses the keepers of local snapshots, and records which snapshots each has whole."""
+"""Chooses, on the leader, the keepers of local snapshots, and records which snapshots each has whole."""
 
 from __future__ import annotations
 
@@ -42,8 +42,8 @@ def newest_whole(state: State, repository: VolumeRepository, node_id: str, view:
     if bucket is None or record is None:
         return 0
     [(first,)] = view.query(_FIRST_INCOMPLETE, (bucket.uid, node_id, record.disk_index))
-    ids = (each.status.id for each in stored_in(state, name) if is_usable(each))
-    return max((each for each in ids if first is None or each < first), default=0)
+    ids = (snapshot.status.id for snapshot in stored_in(state, name) if is_usable(snapshot))
+    return max((number for number in ids if first is None or number < first), default=0)
 
 
 class KeeperWatch(LeaderLoop):
@@ -62,8 +62,10 @@ class KeeperWatch(LeaderLoop):
             seen[name] = (wanted, stored_in(state, name), health_of(state).revision)
             if seen[name] == self._seen.get(name):
                 continue
-            reads = (self._store.tables.read(partial(newest_whole, state, repository, each.node_id)) for each in wanted)
-            found = [replace(each, snapshot_id=await read) for each, read in zip(wanted, reads, strict=True)]
+            reads = (
+                self._store.tables.read(partial(newest_whole, state, repository, keeper.node_id)) for keeper in wanted
+            )
+            found = [replace(keeper, snapshot_id=await read) for keeper, read in zip(wanted, reads, strict=True)]
             if tuple(found) != repository.keepers:
                 command = keepers.SetRepositoryKeepers(namespace, name, tuple(found))
                 await self._store.propose(command, actor="system/volumes", term=term)

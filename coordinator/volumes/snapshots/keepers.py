@@ -87,7 +87,7 @@ def is_alone(state: State, volume: PersistentVolume) -> bool:
 def own_obstacle(state: State, volume: PersistentVolume) -> str:
     """Returns the reason that the volume's only stable node gives for keeping no snapshots, or an empty string."""
     own = state.nodes.get(volume.status.node_id)
-    feature = next((each for each in own.device.features if each.name == LOCAL_FEATURE), None) if own else None
+    feature = next((offered for offered in own.device.features if offered.name == LOCAL_FEATURE), None) if own else None
     if feature is None or feature.available or _has_second_node(state, volume):
         return ""
     return f"node {volume.status.node_id} cannot keep them without a second stable node: {feature.detail}"
@@ -96,8 +96,8 @@ def own_obstacle(state: State, volume: PersistentVolume) -> str:
 def _has_second_node(state: State, volume: PersistentVolume) -> bool:
     namespace = volume.metadata.namespace
     users = mounts.governing(state, namespace, volume.metadata.name)
-    others = (each for each in state.nodes.values() if each.id != volume.status.node_id)
-    return any(lent_bytes(each) and not node_flaw(each) and not broken_rule(each, namespace, users) for each in others)
+    others = (node for node in state.nodes.values() if node.id != volume.status.node_id)
+    return any(lent_bytes(node) and not node_flaw(node) and not broken_rule(node, namespace, users) for node in others)
 
 
 def begins_locally(state: State, volume: PersistentVolume, snapshot: VolumeSnapshot) -> bool:
@@ -121,7 +121,7 @@ def wanted(state: State, repository: VolumeRepository) -> list[RepositoryKeeper]
     """Returns the keepers that a repository should have, with the volume's node first. A keeper stays while it is away,
     and none is removed while the volume is unavailable, or before another that is present has its snapshots."""
     namespace, stored = repository.metadata.namespace, stored_in(state, repository.metadata.name)
-    name, known = stored[-1].spec.volume if stored else "", {each.node_id: each for each in repository.keepers}
+    name, known = stored[-1].spec.volume if stored else "", {keeper.node_id: keeper for keeper in repository.keepers}
     volume = state.table(PersistentVolume).get((namespace, name))
     if volume is not None and volume.created_at_ms != stored[-1].status.volume_created_at_ms:
         volume = None
@@ -130,17 +130,20 @@ def wanted(state: State, repository: VolumeRepository) -> list[RepositoryKeeper]
     own = volume.status.node_id if volume else repository.keepers[0].node_id
     users, travels = mounts.governing(state, namespace, name), volume is not None and _may_travel(state, volume)
     is_leaving = volume is None and (own not in state.nodes or state.nodes[own].draining)
-    found, places = [RepositoryKeeper(own)] * (not is_leaving), _OTHERS_MAX
-    others = (each for each in holders(state).values() if each.node_id != own and not each.draining)
-    for each in sorted(others, key=lambda each: (each.node_id not in known, instability(state.nodes[each.node_id]))):
-        if broken_rule(state.nodes[each.node_id], namespace, users) or not has_room(state, each, KEEPING_ONE):
+    found, places = [] if is_leaving else [RepositoryKeeper(own)], _OTHERS_MAX
+    others = (holder for holder in holders(state).values() if holder.node_id != own and not holder.draining)
+    for holder in sorted(
+        others, key=lambda other: (other.node_id not in known, instability(state.nodes[other.node_id]))
+    ):
+        if broken_rule(state.nodes[holder.node_id], namespace, users) or not has_room(state, holder, KEEPING_ONE):
             continue
-        takes = has_room(state, each, TAKING)
-        if each.node_id in known or (travels and takes and places > 0 and each.takes_chunks and not each.metered):
-            found.append(RepositoryKeeper(each.node_id, full=not takes))
-            places -= not each.gone
-    staying = {each.node_id for each in found}
-    held = (held_by(state, each) for each in stored if is_usable(each))
+        takes = has_room(state, holder, TAKING)
+        if holder.node_id in known or (travels and takes and places > 0 and holder.takes_chunks and not holder.metered):
+            found.append(RepositoryKeeper(holder.node_id, full=not takes))
+            if not holder.gone:
+                places -= 1
+    staying = {keeper.node_id for keeper in found}
+    held = (held_by(state, snapshot) for snapshot in stored if is_usable(snapshot))
     needed = {node_id for nodes in held if not any(map(state.is_ready, staying & set(nodes))) for node_id in nodes}
     # These count as full, so that they get nothing new.
     found += [RepositoryKeeper(node_id, full=True) for node_id in known if node_id in needed - staying]
@@ -151,9 +154,9 @@ def others(state: State, volume: PersistentVolume) -> tuple[RepositoryKeeper, ..
     """Returns the keepers of the volume's latest snapshot, without the volume's own node."""
     latest = latest_snapshot(state, volume)
     keepers = repository_of(state, latest).keepers if latest else ()
-    return tuple(each for each in keepers if each.node_id != volume.status.node_id)
+    return tuple(keeper for keeper in keepers if keeper.node_id != volume.status.node_id)
 
 
 def newest_held(state: State, ready: Sequence[VolumeSnapshot]) -> list[VolumeSnapshot]:
     """Returns for each keeper the newest of these snapshots that it has whole. `ready` begins with the oldest."""
-    return list({node_id: each for each in ready for node_id in held_by(state, each)}.values())
+    return list({node_id: snapshot for snapshot in ready for node_id in held_by(state, snapshot)}.values())

@@ -15,7 +15,7 @@ from cloudless.resources.volumesnapshot.model import VolumeRepository
 
 
 def obstacle(state: State, node: Node, namespace: str, name: str) -> str:
-    """Why the node may not read the data of this volume; empty if it may, or has the volume already."""
+    """Returns why the node may not read the data of this volume; empty if it may, or has the volume already."""
     volume = state.table(PersistentVolume).get((namespace, name))
     if volume is not None and volume.status.node_id == node.id:
         return ""
@@ -23,7 +23,7 @@ def obstacle(state: State, node: Node, namespace: str, name: str) -> str:
 
 
 def pruners(state: State, repository: VolumeRepository) -> list[str]:
-    """The nodes that may prune it, Ready or not, the best first.
+    """Returns the nodes that may prune the repository, Ready or not, the best first.
 
     A node that has had the data is awaited. Without one, any node will do that could run the volume's users. Without
     users, no node is known to be trusted, and the data stays.
@@ -43,19 +43,19 @@ def pruners(state: State, repository: VolumeRepository) -> list[str]:
 
 
 def readers(state: State, repository: VolumeRepository, name: str) -> list[str]:
-    """The nodes that may read a snapshot of this volume for a user, Ready or not, the best first. Without users of the
-    volume, only those that have had its data are known to be trusted."""
+    """Returns the nodes that may read a snapshot of this volume for a user, Ready or not, the best first. Without users
+    of the volume, only those that have had its data are known to be trusted."""
     namespace = repository.metadata.namespace
     volume = state.table(PersistentVolume).get((namespace, name))
     known = (repository.reader, volume.status.node_id if volume else "", repository.writer)
     others = sorted(state.nodes) if mounts.users(state, namespace, name) else []
-    nodes = (state.nodes[each] for each in (*known, *others) if each in state.nodes)
+    nodes = (state.nodes[node_id] for node_id in (*known, *others) if node_id in state.nodes)
     return [node.id for node in nodes if not obstacle(state, node, namespace, name)]
 
 
 def require_trusted(state: State, node_id: str, assigned: BoundTask) -> None:
-    """Rules may have changed since the task was assigned, and a user may name any node for a clone. Raises
-    FailedPrecondition (NodeNotPermitted)."""
+    """Raises FailedPrecondition (NodeNotPermitted) if the node may not read the snapshots of its prune or restore task.
+    Rules may have changed since the task was assigned, and a user may name any node for a clone."""
     namespace, why = assigned.key[0], ""
     if assigned.task.prune is not None:
         if is_withheld(state, assigned) or node_id not in pruners(state, state.table(VolumeRepository)[assigned.key]):

@@ -33,5 +33,6 @@ def lease_repository(t: Transition, command: LeaseVolumeRepository) -> ApplyResu
 
 
 def plan_lease(repository: VolumeRepository, deadlines: Deadlines) -> Iterator[Command]:
+    """Yields the command that ends the repository's read lease once it has expired."""
     if repository.reader and deadlines.passed(deadlines.since(repository.leased_at_ms) + LEASE_MS):
         yield LeaseVolumeRepository(*REPOSITORIES.key(repository))

@@ -44,6 +44,7 @@ class RecordReadBack(Command):
 
 
 def after(repository: VolumeRepository, command: RecordReadBack, *, now_ms: int) -> VolumeRepository:
+    """Returns the repository as it is after this read-back."""
     if not command.failure:
         return replace(repository, losses=command.losses, unread=None)
     since_ms = repository.unread.since_ms if repository.unread else now_ms
@@ -54,13 +55,15 @@ def record_read_back(t: Transition, command: RecordReadBack) -> ApplyResult:
     if (before := t.state.table(VolumeRepository).get((command.namespace, command.name))) is None:
         return t.accepted("unchanged")
     t.put(REPOSITORIES, after(before, command, now_ms=t.now_ms))
-    new = {each.snapshot_id for each in command.losses} - {each.snapshot_id for each in before.losses}
+    new = {loss.snapshot_id for loss in command.losses} - {loss.snapshot_id for loss in before.losses}
     stored = stored_in(t.state, command.name)
-    if lost := [each for each in stored if each.status.id in new]:
-        names = [each.metadata.name for each in lost]
+    if lost := [snapshot for snapshot in stored if snapshot.status.id in new]:
+        names = [snapshot.metadata.name for snapshot in lost]
         text = f"snapshot {listed(names, 3)}: {flaw_of(t.state, lost[-1])}"
         captures.emit(t, lost[-1], "snapshots_lost", text, Severity.ERROR)
-        for running in (each for each in stored if each.status.parent in names):  # it may count on the lost packs
+        for running in (
+            snapshot for snapshot in stored if snapshot.status.parent in names
+        ):  # it may count on the lost packs
             if running.status.trigger is SnapshotTrigger.SCHEDULE:
                 t.remove(SNAPSHOTS, SNAPSHOTS.key(running))
             else:
@@ -70,17 +73,17 @@ def record_read_back(t: Transition, command: RecordReadBack) -> ApplyResult:
 
 def lacks_root(state: State, repository: VolumeRepository) -> bool:
     """Returns whether the bucket has lost the root of a snapshot that still has a record."""
-    rootless = {each.snapshot_id for each in repository.losses if each.object.startswith(ROOTS)}
-    return any(each.status.id in rootless for each in stored_in(state, repository.metadata.name))
+    rootless = {loss.snapshot_id for loss in repository.losses if loss.object.startswith(ROOTS)}
+    return any(snapshot.status.id in rootless for snapshot in stored_in(state, repository.metadata.name))
 
 
 def replacements(state: State, *, now_ms: int) -> Iterator[Command]:
     """Asks for a snapshot of each volume with a schedule whose newest one is lost or damaged, unless one is on its way
     or waits for a retry. Call it once for each read-back, so that a bucket that loses everything costs little."""
     for key, volume in sorted(state.table(PersistentVolume).items()):
-        usable = [each for each in own_snapshots(state, volume) if is_usable(each)]
+        usable = [snapshot for snapshot in own_snapshots(state, volume) if is_usable(snapshot)]
         if not usable or not flaw_of(state, usable[-1]) or volume.deleting or captures.failed_schedule(state, volume):
             continue
-        policy, phases = policy_of(state, volume), {each.status.phase for each in snapshots_of(state, *key)}
+        policy, phases = policy_of(state, volume), {snapshot.status.phase for snapshot in snapshots_of(state, *key)}
         if policy.schedule and policy.destination and not phases & {SnapshotPhase.PENDING, SnapshotPhase.CAPTURING}:
             yield ScheduleVolumeSnapshot(*key, now_ms)

@@ -20,14 +20,14 @@ from cloudless.workflow import step_jobs
 
 
 def users(state: State, namespace: str, volume: str) -> list[WorkloadRecord]:
-    """A step is given as the job that it would create."""
-    steps = (each for each in _steps(state, namespace) if may_mount(each.metadata.name, each.spec, volume))
+    """Returns the workloads and workflow steps that use the volume. A step is given as the job that it would create."""
+    steps = (step for step in _steps(state, namespace) if may_mount(step.metadata.name, step.spec, volume))
     return [*mounting(state, namespace, volume), *steps]
 
 
 def governing(state: State, namespace: str, name: str) -> list[WorkloadRecord]:
-    """Those whose placement rules say where the volume's files may go: its users, or while it has none, those that
-    govern the volume that the files came from."""
+    """Returns the workloads whose placement rules say where the volume's files may go: its users, or while it has none,
+    those that govern the volume that the files came from."""
     seen: set[str] = set()  # two volumes may have been restored from each other
     while name and name not in seen:
         if found := users(state, namespace, name):
@@ -38,6 +38,7 @@ def governing(state: State, namespace: str, name: str) -> list[WorkloadRecord]:
 
 
 def _source(state: State, namespace: str, name: str) -> str:
+    """Returns the name of the volume that this one's files came from, or ""."""
     volume = state.table(PersistentVolume).get((namespace, name))
     if volume is None:
         return ""
@@ -52,13 +53,13 @@ def title(user: WorkloadRecord) -> str:
 
 
 def companions(state: State, volume: PersistentVolume) -> list[PersistentVolume]:
-    """The bound volumes that must stay on one node with this one, and itself; by name."""
+    """Returns this volume and the bound ones that must stay on one node with it, by name."""
     steps = _steps(state, volume.metadata.namespace)
-    return transfers.companions(state, volume, ({name for _, name in claims("", each.spec, None)} for each in steps))
+    return transfers.companions(state, volume, ({name for _, name in claims("", step.spec, None)} for step in steps))
 
 
 def _steps(state: State, namespace: str) -> Iterator[WorkloadRecord]:
-    """The job steps of each version that can still start a job."""
+    """Yields the job steps with volumes of each workflow version that can still start a job."""
     versions = state.table(WorkflowVersion)
     for key in sorted(key for key in versions if key[0] == namespace):
         version = versions[key]

@@ -56,30 +56,33 @@ _POLL_MS: Final = 2_000  # for a change of another volume, which does not mark t
 
 
 def plan_snapshots(state: State, key: Key, deadlines: Deadlines) -> Iterator[Command]:
-    """The volume may not exist: its snapshots outlive it, and may be asked for before it."""
+    """Yields the next commands for a volume's snapshots, checks and scrubs. The volume may not exist: its snapshots
+    outlive it, and may be asked for before it."""
     volume, snapshots = state.table(PersistentVolume).get(key), snapshots_of(state, *key)
-    unwanted = {each.metadata.name for each in _expired(state, volume, deadlines)} if volume else set()
-    notices = {each.metadata.name: notice for each, notice in default_snapshots.unwanted(state, key, deadlines)}
+    unwanted = {snapshot.metadata.name for snapshot in _expired(state, volume, deadlines)} if volume else set()
+    notices = {snapshot.metadata.name: notice for snapshot, notice in default_snapshots.unwanted(state, key, deadlines)}
     unwanted = (unwanted | notices.keys()) - _spared(state, volume)
-    for each in snapshots:
-        temporary = each.status.trigger is SnapshotTrigger.MOVE and SNAPSHOTS.key(each) not in wanted_snapshots(state)
-        orphan = each.status.trigger is SnapshotTrigger.SCHEDULE and not each.status.id and volume is None
-        if each.deleting or temporary or orphan or each.metadata.name in unwanted:
-            if is_needed(state, each):
+    for snapshot in snapshots:
+        temporary = snapshot.status.trigger is SnapshotTrigger.MOVE and SNAPSHOTS.key(snapshot) not in wanted_snapshots(
+            state
+        )
+        orphan = snapshot.status.trigger is SnapshotTrigger.SCHEDULE and not snapshot.status.id and volume is None
+        if snapshot.deleting or temporary or orphan or snapshot.metadata.name in unwanted:
+            if is_needed(state, snapshot):
                 deadlines.passed(deadlines.now_ms + _POLL_MS)
             else:
                 yield c.DeleteVolumeSnapshot(
-                    key[0], each.metadata.name, each.revision, notices.get(each.metadata.name, "")
+                    key[0], snapshot.metadata.name, snapshot.revision, notices.get(snapshot.metadata.name, "")
                 )
-    running = next((each for each in snapshots if each.status.phase is SnapshotPhase.CAPTURING), None)
+    running = next((snapshot for snapshot in snapshots if snapshot.status.phase is SnapshotPhase.CAPTURING), None)
     if running is not None and (why := _capture_failure(state, running, volume, deadlines)):
         yield c.FailVolumeSnapshot(key[0], running.metadata.name, running.status.id, why)
-    waiting = [each for each in snapshots if each.status.phase is SnapshotPhase.PENDING]
+    waiting = [snapshot for snapshot in snapshots if snapshot.status.phase is SnapshotPhase.PENDING]
     if waiting and not capture_obstacle(state, *key):
         yield c.BeginVolumeSnapshot(key[0], waiting[0].metadata.name)
     if volume is None or volume.deleting:
         return
-    if not any(each.status.trigger is SnapshotTrigger.SCHEDULE for each in waiting):
+    if not any(snapshot.status.trigger is SnapshotTrigger.SCHEDULE for snapshot in waiting):
         yield from _scheduled(state, volume, deadlines)
     yield from plan_check(state, volume, deadlines)
     yield from plan_scrub(state, volume, deadlines)
@@ -89,13 +92,14 @@ def plan_snapshots(state: State, key: Key, deadlines: Deadlines) -> Iterator[Com
 
 
 def _spared(state: State, volume: PersistentVolume | None) -> set[str]:
-    """Those that may have the good version of a damaged file, and the one that a check is reading."""
+    """Returns the snapshots that must stay: those with a damaged file's good version, and one that a check is
+    reading."""
     if volume is None or volume.deleting:
         return set()
-    damaged = (each.status.damage for each in (volume, *standbys_of(state, volume)))
+    damaged = (copy.status.damage for copy in (volume, *standbys_of(state, volume)))
     check = check_of(state, volume)
     is_long = check is not None and takes_scrubs(state, state.nodes.get(check.node_id))
-    return {name for each in damaged if each for name in each.snapshots} | (
+    return {name for damage in damaged if damage for name in damage.snapshots} | (
         {check.snapshot} if check and is_long else set()
     )
 
@@ -105,14 +109,17 @@ def schedule_of(policy: SnapshotPolicy | None) -> Schedule | None:
 
 
 def _scheduled(state: State, volume: PersistentVolume, deadlines: Deadlines) -> Iterator[Command]:
-    """The first one is due at once. Several that were missed become one. One that failed is retried with backoff."""
+    """Yields the command for a scheduled snapshot that is due. The first is due at once, several missed ones become
+    one, and a failed one is retried with backoff."""
     schedule, now_ms = schedule_of(policy_of(state, volume)), deadlines.now_ms
     if schedule is None or volume.status.phase is not VolumePhase.READY:
         return
     begun = (
-        s.status.started_at_ms for s in own_snapshots(state, volume) if s.status.trigger is SnapshotTrigger.SCHEDULE
+        snapshot.status.started_at_ms
+        for snapshot in own_snapshots(state, volume)
+        if snapshot.status.trigger is SnapshotTrigger.SCHEDULE
     )
-    until_ms = max((volume.status.scheduled_until_ms, *(each for each in begun if each <= now_ms)))
+    until_ms = max((volume.status.scheduled_until_ms, *(at_ms for at_ms in begun if at_ms <= now_ms)))
     due_ms = cron.next_due(schedule, until_ms) if 0 < until_ms <= now_ms + AHEAD_MS else now_ms
     if _needs_new_start(state, volume, now_ms) or _has_gone_back(state, volume, now_ms):
         due_ms = now_ms
@@ -132,7 +139,7 @@ def _scheduled(state: State, volume: PersistentVolume, deadlines: Deadlines) -> 
 
 
 def _needs_new_start(state: State, volume: PersistentVolume, now_ms: int) -> bool:
-    """Whether the off-site target or the password has changed since a snapshot was last due."""
+    """Returns whether the off-site target or the password has changed since a snapshot was last due."""
     target, until_ms = protection_of(state).offsite, volume.status.scheduled_until_ms
     if target is not None and policy_of(state, volume).destination == target.destination:
         return until_ms < target.since_ms <= now_ms
@@ -147,8 +154,8 @@ def _has_gone_back(state: State, volume: PersistentVolume, now_ms: int) -> bool:
     fill = volume.status.fill
     if fill is None or not fill.snapshot_id or not volume.status.scheduled_until_ms < fill.finished_at_ms <= now_ms:
         return False
-    newest = [each.status for each in own_snapshots(state, volume) if is_usable(each)][-1:]
-    is_left = any(each.history != history_of(volume) and each.id != fill.snapshot_id for each in newest)
+    newest = [snapshot.status for snapshot in own_snapshots(state, volume) if is_usable(snapshot)][-1:]
+    is_left = any(status.history != history_of(volume) and status.id != fill.snapshot_id for status in newest)
     return is_left and policy_of(state, volume).destination is not None
 
 
@@ -158,26 +165,26 @@ def _latest_repository(state: State, volume: PersistentVolume) -> Key:
 
 
 def _expired(state: State, volume: PersistentVolume, deadlines: Deadlines) -> Iterator[VolumeSnapshot]:
-    """Retention covers only the snapshots of the present schedule, because a volume may come to follow a shorter one
-    without any edit of it. One that a failover needs stays."""
+    """Yields the snapshots that retention deletes. It covers only those of the present schedule, because a volume may
+    come to follow a shorter one without any edit of it. One that a failover needs stays."""
     policy, followed = policy_of(state, volume), followed_by(state, volume)
     if not policy.schedule:
         return
     scheduled = [
-        each
-        for each in own_snapshots(state, volume)
-        if each.status.trigger is SnapshotTrigger.SCHEDULE
-        if each.metadata.labels.get(TAKEN_BY) == (followed.metadata.name if followed else None)
+        snapshot
+        for snapshot in own_snapshots(state, volume)
+        if snapshot.status.trigger is SnapshotTrigger.SCHEDULE
+        if snapshot.metadata.labels.get(TAKEN_BY) == (followed.metadata.name if followed else None)
     ]
-    ended = [each for each in scheduled if each.status.phase is not SnapshotPhase.CAPTURING]
-    yield from (each for each in ended[:-1] if each.status.phase is SnapshotPhase.FAILED)
-    ready = [each for each in ended if each.status.phase is SnapshotPhase.READY and not each.deleting]
+    ended = [snapshot for snapshot in scheduled if snapshot.status.phase is not SnapshotPhase.CAPTURING]
+    yield from (snapshot for snapshot in ended[:-1] if snapshot.status.phase is SnapshotPhase.FAILED)
+    ready = [snapshot for snapshot in ended if snapshot.status.phase is SnapshotPhase.READY and not snapshot.deleting]
     latest, daily = latest_snapshot(state, volume), default_snapshots.daily(state, volume, ready)
-    for newer, each in enumerate(reversed(ready)):
-        taken_at_ms = deadlines.since(each.status.started_at_ms, unknown_ms=deadlines.now_ms)
+    for newer, snapshot in enumerate(reversed(ready)):
+        taken_at_ms = deadlines.since(snapshot.status.started_at_ms, unknown_ms=deadlines.now_ms)
         too_old = newer and policy.keep_for_ms and deadlines.passed(taken_at_ms + policy.keep_for_ms)
-        if each != latest and each not in daily and (too_old or newer >= (policy.keep or KEEP)):
-            yield each
+        if snapshot != latest and snapshot not in daily and (too_old or newer >= (policy.keep or KEEP)):
+            yield snapshot
 
 
 def _capture_failure(
@@ -195,15 +202,16 @@ def _capture_failure(
     if not stalled(status.progress, status.started_at_ms, status.node_id, deadlines):
         return ""
     # A node runs few captures at a time, so this one may be waiting for others that advance.
-    others = (each.status for held in volumes_on(state, status.node_id) for each in own_snapshots(state, held))
+    others = (other.status for held in volumes_on(state, status.node_id) for other in own_snapshots(state, held))
     moments = (
-        each.progress.advanced_at_ms if each.progress else each.finished_at_ms * bool(each.root) for each in others
+        other.progress.advanced_at_ms if other.progress else (other.finished_at_ms if other.root else 0)
+        for other in others
     )
     return stalled(status.progress, max(status.started_at_ms, *moments), status.node_id, deadlines)
 
 
 def stalled(progress: TaskProgress | None, since_ms: int, node_id: str, deadlines: Deadlines) -> str:
-    """Why a task that could run from `since_ms` has failed; empty while it advances."""
+    """Returns why a task that could run from `since_ms` has failed; empty while it advances."""
     if not deadlines.passed(deadlines.since(max(since_ms, progress.advanced_at_ms if progress else 0)) + STALL_MS):
         return ""
     cause = f": {progress.message}" if progress and progress.message else ""
@@ -221,7 +229,7 @@ def plan_repository(state: State, key: Key, deadlines: Deadlines) -> Iterator[Co
     if lacks_root(state, repository) or (repository.stranded and stored_in(state, key[1])):
         return  # no node can read which data they need
     trusted = key_holders.pruners(state, repository)
-    ready = [each for each in trusted if state.nodes[each].state is NodeState.READY]
+    ready = [node_id for node_id in trusted if state.nodes[node_id].state is NodeState.READY]
     if repository.pruner in ready:
         deadlines.passed(deadlines.now_ms + _RETRY_MS)
         return

@@ -54,7 +54,7 @@ _ROOT: Final = re.compile(r"[!-~]{1,128}")
 
 
 def assigned_task(state: State, node_id: str, task_id: str) -> BoundTask:
-    """Raises NotFound (TaskNotAssigned)."""
+    """Returns the node's task with this id. Raises NotFound (TaskNotAssigned)."""
     assigned = next((assigned for assigned in tasks_of(state, node_id) if assigned.task.id == task_id), None)
     if assigned is None:
         raise NotFound(f"node {node_id} has no volume task {task_id[:128]!r}", reason="TaskNotAssigned")
@@ -62,10 +62,14 @@ def assigned_task(state: State, node_id: str, task_id: str) -> BoundTask:
 
 
 def check_status(assigned: BoundTask, status: VolumeTaskStatus) -> None:
-    """Raises InvalidArgument (BadTaskStatus)."""
+    """Raises InvalidArgument (BadTaskStatus) unless the reported status is valid for the task."""
     amounts = (status.done_bytes, status.total_bytes, status.transferred_bytes, status.size_bytes, status.files)
     rootless = assigned.task.capture and status.state is VolumeTaskState.DONE and not _ROOT.fullmatch(status.root)
-    if status.state is None or rootless or not all(0 <= each <= _AMOUNT_MAX for each in (*amounts, status.pause_ms)):
+    if (
+        status.state is None
+        or rootless
+        or not all(0 <= amount <= _AMOUNT_MAX for amount in (*amounts, status.pause_ms))
+    ):
         what = "a state, amounts that are not negative, and the root of a finished capture are required"
         raise InvalidArgument(what, reason="BadTaskStatus")
     if assigned.task.send is not None and status.state is VolumeTaskState.DONE:
@@ -73,7 +77,7 @@ def check_status(assigned: BoundTask, status: VolumeTaskStatus) -> None:
 
 
 def is_fenced(capture: CaptureTask | None, status: VolumeTaskStatus) -> bool:
-    """A snapshot commits only under its volume's present epoch."""
+    """Returns whether a finished capture has another epoch than its volume's present one, and so must not commit."""
     return capture is not None and status.state is VolumeTaskState.DONE and status.epoch != capture.epoch
 
 
@@ -95,19 +99,19 @@ def record_task(t: Transition, command: c.RecordVolumeTask) -> ApplyResult:
     if assigned.task.scrub is not None:
         scrubs.record_scrub(t, t.state.table(PersistentVolume)[assigned.key], status, _cause(status))
     elif assigned.task.restore is not None:
-        _restored(t, assigned, status, snapshot_id=assigned.task.restore.snapshot.id)
+        _record_restore(t, assigned, status, snapshot_id=assigned.task.restore.snapshot.id)
     elif assigned.task.send is not None or assigned.task.receive is not None:
-        _synced(t, assigned, status, node_id=command.node_id)
+        _record_round(t, assigned, status, node_id=command.node_id)
     elif assigned.task.prune is not None:
-        _pruned(t, t.state.table(VolumeRepository)[assigned.key], status)
+        _record_prune(t, t.state.table(VolumeRepository)[assigned.key], status)
     elif assigned.task.check is not None:
         checks.record_check(t, t.state.table(VolumeRepository)[assigned.key], status, _cause(status))
     elif not is_fenced(assigned.task.capture, status):
-        _captured(t, assigned, status)
+        _record_capture(t, assigned, status)
     return t.accepted("unchanged" if t.state is before else "updated")
 
 
-def _captured(t: Transition, assigned: BoundTask, status: VolumeTaskStatus) -> None:
+def _record_capture(t: Transition, assigned: BoundTask, status: VolumeTaskStatus) -> None:
     snapshot = t.state.table(VolumeSnapshot)[assigned.key]
     if status.state is VolumeTaskState.FAILED:
         captures.fail(t, snapshot, _cause(status), reason=status.reason[:LABEL_MAX])
@@ -146,7 +150,7 @@ def _captured(t: Transition, assigned: BoundTask, status: VolumeTaskStatus) -> N
             captures.emit(t, snapshot, "snapshot_ready", text)
 
 
-def _restored(t: Transition, assigned: BoundTask, status: VolumeTaskStatus, *, snapshot_id: int) -> None:
+def _record_restore(t: Transition, assigned: BoundTask, status: VolumeTaskStatus, *, snapshot_id: int) -> None:
     volume = t.state.table(PersistentVolume)[assigned.key]
     fill, phase, is_clone = volume.status.fill, volume.status.phase, not volume.status.copy_of
     assert fill is not None, "a restore task has a fill"
@@ -178,12 +182,12 @@ def _older(state: State, key: Key, status: VolumeTaskStatus) -> str:
     failed = state.table(VolumeSnapshot)[key]
     if status.reason != "SnapshotCorrupt" or versions.level(state) < REVISIONS_SCHEMA:
         return ""
-    same = (each for each in snapshots_of(state, key[0], failed.spec.volume) if is_usable(each))
-    older = [each.metadata.name for each in same if each.status.id < failed.status.id]
+    same = (snapshot for snapshot in snapshots_of(state, key[0], failed.spec.volume) if is_usable(snapshot))
+    older = [snapshot.metadata.name for snapshot in same if snapshot.status.id < failed.status.id]
     return f"; the one before it is {older[-1]}" if older else ""
 
 
-def _synced(t: Transition, assigned: BoundTask, status: VolumeTaskStatus, *, node_id: str) -> None:
+def _record_round(t: Transition, assigned: BoundTask, status: VolumeTaskStatus, *, node_id: str) -> None:
     copy = t.state.table(PersistentVolume)[assigned.key]
     volume = t.state.table(PersistentVolume)[assigned.key[0], copy.status.copy_of]
     if status.state is VolumeTaskState.RUNNING:
@@ -213,7 +217,7 @@ def _is_only_ahead(state: State, copy: PersistentVolume) -> bool:
     return sync_of(copy).round is SyncRound.CONSISTENT and versions.level(state) >= REVISIONS_SCHEMA
 
 
-def _pruned(t: Transition, repository: VolumeRepository, status: VolumeTaskStatus) -> None:
+def _record_prune(t: Transition, repository: VolumeRepository, status: VolumeTaskStatus) -> None:
     namespace, name = key = REPOSITORIES.key(repository)
     empty = not stored_in(t.state, name)
     is_news = status.state is VolumeTaskState.DONE and status.message not in ("", repository.warning)

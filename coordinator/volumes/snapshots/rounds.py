@@ -48,7 +48,7 @@ def reserve_copy(
 
 
 def begin(t: Transition, volume: PersistentVolume, copy: PersistentVolume, kind: SyncRound) -> None:
-    """Replaces the round that may be running."""
+    """Begins a round of the copy, in place of any that is running."""
     sync = replace(sync_of(copy), round=kind, source_uid=volume.status.uid)
     _store(t, copy, sync, VolumeFill("", t.index, t.now_ms))
 
@@ -69,7 +69,7 @@ def cancel(t: Transition, copy: PersistentVolume) -> None:
 
 
 def fail(t: Transition, volume: PersistentVolume, copy: PersistentVolume, why: str, *, node_id: str = "") -> None:
-    """`node_id` has reported the failure."""
+    """Ends the copy's round as failed. `node_id` has reported the failure."""
     sync = sync_of(copy)
     if is_standby(copy) and not sync.failures:
         table.emit(t, volume, "standby_failed", f"cannot update its standby: {why}", Severity.WARNING)
@@ -120,6 +120,7 @@ def _create(t: Transition, volume: PersistentVolume, node: Node | None) -> None:
 
 
 def _note(t: Transition, volume: PersistentVolume, message: str) -> None:
+    """Stores the message on the volume's standby, and emits an event for a new problem."""
     standby = StandbyStatus(message) if message else None
     if standby != volume.status.standby:
         t.put(TABLE, replace(volume, status=replace(volume.status, standby=standby)))
@@ -130,6 +131,7 @@ def _note(t: Transition, volume: PersistentVolume, message: str) -> None:
 
 
 def _step(t: Transition, volume: PersistentVolume, copy: PersistentVolume, command: AdvanceVolumeStandby) -> None:
+    """Applies a SYNC or END step to a standby's round."""
     node = t.state.nodes.get(copy.status.node_id)
     if command.step is StandbyStep.SYNC and node is not None and is_available(t.state, volume):
         if 0 < (more_bytes := lacking_bytes(volume, copy)) <= room_bytes(t.state, volume, node):

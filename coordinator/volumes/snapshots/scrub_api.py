@@ -1,4 +1,4 @@
-"""VolumeScrubService."""
+"""Implements VolumeScrubService."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ class Scrubs(BaseHandlers):
         volume = replace(volume, status=replace(volume.status, check=check_of(state, volume)))
         copies = [volume, *standbys_of(state, volume)]
         return pb.ScrubVolumeResponse(
-            volumes=[to_proto(shown(state, one), volume_pb2.PersistentVolume) for one in copies]
+            volumes=[to_proto(shown(state, copy), volume_pb2.PersistentVolume) for copy in copies]
         )
 
 

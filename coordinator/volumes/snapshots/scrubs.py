@@ -78,6 +78,7 @@ def plan_scrub(state: State, copy: PersistentVolume, deadlines: Deadlines) -> It
 
 
 def _obstacle(state: State, copy: PersistentVolume, scrub: VolumeScrub, deadlines: Deadlines) -> str:
+    """Returns why a running scrub or repair cannot go on, or ""."""
     node = state.nodes.get(copy.status.node_id)
     if node is None or not is_scrubbable(copy) or not takes_scrubs(state, node):
         return copy.status.message or "it cannot be read now"
@@ -91,7 +92,8 @@ def _obstacle(state: State, copy: PersistentVolume, scrub: VolumeScrub, deadline
 
 
 def begin_scrub(t: Transition, command: BeginVolumeScrub) -> ApplyResult:
-    """Raises NotFound, FailedPrecondition (ScrubImpossible)."""
+    """Begins a scrub, repair or acceptance of a copy. An urgent scrub also covers the volume's standbys and its latest
+    snapshot. Raises NotFound, FailedPrecondition (ScrubImpossible)."""
     copy, action = t.state.table(PersistentVolume).get((command.namespace, command.name)), command.action
     if copy is None or copy.deleting:
         raise NotFound(
@@ -146,7 +148,7 @@ def _impossible(copy: PersistentVolume, why: str) -> FailedPrecondition:
 
 
 def _source(t: Transition, volume: PersistentVolume, asked: str) -> str:
-    """Begins the round in which a standby is read."""
+    """Returns the name of the standby or snapshot to repair the volume from, and begins a round if it is a standby."""
     nodes, kept = t.state.nodes, volume.status.damage.snapshots if volume.status.damage else ()
     for standby in standbys.standbys_of(t.state, volume):
         node = nodes.get(standby.status.node_id)
@@ -159,10 +161,10 @@ def _source(t: Transition, volume: PersistentVolume, asked: str) -> str:
                 raise _impossible(volume, "it is being moved; wait, or cancel that")
             rounds.begin(t, volume, standby, SyncRound.CONSISTENT)
             return standby.metadata.name
-    own = [each.metadata.name for each in own_snapshots(t.state, volume) if is_usable(each)]
+    own = [snapshot.metadata.name for snapshot in own_snapshots(t.state, volume) if is_usable(snapshot)]
     if (latest := latest_snapshot(t.state, volume)) is not None:  # that of another volume, if it was restored from it
         own.append(latest.metadata.name)
-    found = [each for each in own if each == asked] if asked else [each for each in kept if each in own] or own
+    found = [name for name in own if name == asked] if asked else [name for name in kept if name in own] or own
     if not found:
         what = f"{asked[:254]} is not an available standby or snapshot of it"
         raise _impossible(volume, what if asked else "no standby or snapshot is available")
@@ -198,10 +200,12 @@ def record_scrub(t: Transition, copy: PersistentVolume, status: VolumeTaskStatus
     # A damaged standby is mended at once. So is one that may have got the damage which the volume is now rid of.
     volume = standbys.owner_of(t.state, copy) if copy.status.sync else copy
     if volume is not None and is_available(t.state, volume) and not undecided(volume):
-        for each in standbys.standbys_of(t.state, volume):
-            is_due = scrub.action is ScrubAction.REPAIR or (each.status.uid == copy.status.uid and each.status.damage)
-            if is_due and not _refusal(t.state, each, ScrubAction.SCRUB):
-                rounds.begin(t, volume, each, SyncRound.CONSISTENT)
+        for standby in standbys.standbys_of(t.state, volume):
+            is_due = scrub.action is ScrubAction.REPAIR or (
+                standby.status.uid == copy.status.uid and standby.status.damage
+            )
+            if is_due and not _refusal(t.state, standby, ScrubAction.SCRUB):
+                rounds.begin(t, volume, standby, SyncRound.CONSISTENT)
 
 
 def finish(t: Transition, copy: PersistentVolume, failure: str) -> None:
@@ -217,16 +221,18 @@ def _store(t: Transition, copy: PersistentVolume, scrub: VolumeScrub) -> None:
 
 
 def bounded(report: DamageReport, *, schema: int) -> DamageReport:
-    files = tuple(replace(each, path=each.path[-PATH_LENGTH_MAX:]) for each in report.files[:FILES_MAX])
-    lost = tuple(each[-PATH_LENGTH_MAX:] for each in report.missing_paths[:FILES_MAX] if schema >= MEND_SCHEMA)
+    """Returns the damage report with its lists and paths cut to their limits."""
+    files = tuple(replace(file, path=file.path[-PATH_LENGTH_MAX:]) for file in report.files[:FILES_MAX])
+    lost = tuple(path[-PATH_LENGTH_MAX:] for path in report.missing_paths[:FILES_MAX] if schema >= MEND_SCHEMA)
     return DamageReport(
         report.id[:64], files, max(len(files), report.count), max(0, report.missing), max(0, report.uncertain), lost
     )
 
 
 def record_damage(t: Transition, node_id: str, uid: str, report: DamageReport) -> None:
-    """Call before the task's own result, because a snapshot that reports damage may have stored it."""
-    copy = next((each for each in volumes_on(t.state, node_id) if each.status.uid == uid), None)
+    """Records a copy's damage or its repair, with an event. Call it before recording the task's own result, because a
+    snapshot that reports damage may have stored it."""
+    copy = next((held for held in volumes_on(t.state, node_id) if held.status.uid == uid), None)
     if copy is None or report.id == (copy.status.damage.report.id if copy.status.damage else INTACT):
         return
     volume, before = standbys.owner_of(t.state, copy) if copy.status.copy_of else copy, copy.status.damage
@@ -248,18 +254,20 @@ def record_damage(t: Transition, node_id: str, uid: str, report: DamageReport) -
 
 
 def keep_good_snapshots(t: Transition, volume: PersistentVolume, source: str) -> None:
-    """The copy `source` replaces a damaged volume. It may have the same damage without knowing, if it is younger or if
-    files are missing, so the snapshots with the good versions leave retention."""
+    """Takes the snapshots with a damaged volume's good versions out of retention when the copy `source` replaces it.
+    That copy may have the same damage without knowing, if it is younger or if files are missing."""
     damage = volume.status.damage
     if damage is None or (source in (*damage.standbys, *damage.snapshots) and not damage.report.missing):
         return
-    kept = [each for each in own_snapshots(t.state, volume) if each.metadata.name in damage.snapshots]
-    first = max((at for at, each in enumerate(kept) if each.status.finished_at_ms <= damage.found_at_ms), default=0)
+    kept = [snapshot for snapshot in own_snapshots(t.state, volume) if snapshot.metadata.name in damage.snapshots]
+    first = max(
+        (at for at, snapshot in enumerate(kept) if snapshot.status.finished_at_ms <= damage.found_at_ms), default=0
+    )
     # The older ones stay too, because the bucket may have lost that one unnoticed.
-    for each in kept[0 if level(t.state) >= MEND_SCHEMA else first :]:
-        labels = {key: value for key, value in each.metadata.labels.items() if key != TAKEN_BY}
-        status = replace(each.status, trigger=SnapshotTrigger.MANUAL)
-        t.put(SNAPSHOTS, replace(each, metadata=replace(each.metadata, labels=labels), status=status))
+    for snapshot in kept[0 if level(t.state) >= MEND_SCHEMA else first :]:
+        labels = {key: value for key, value in snapshot.metadata.labels.items() if key != TAKEN_BY}
+        status = replace(snapshot.status, trigger=SnapshotTrigger.MANUAL)
+        t.put(SNAPSHOTS, replace(snapshot, metadata=replace(snapshot.metadata, labels=labels), status=status))
     where = f"snapshot {kept[first].metadata.name} is kept until you delete it" if kept else "no snapshot is older"
     if first and level(t.state) >= MEND_SCHEMA:
         where = f"snapshot {kept[first].metadata.name} and {first} before it are kept until you delete them"
@@ -275,12 +283,17 @@ def keep_good_snapshots(t: Transition, volume: PersistentVolume, source: str) ->
 def _with_good_copies(
     t: Transition, volume: PersistentVolume, before: VolumeDamage | None, report: DamageReport
 ) -> VolumeDamage:
-    ready = [each.metadata.name for each in own_snapshots(t.state, volume) if is_usable(each)]
-    usable = [each.metadata.name for each in standbys.standbys_of(t.state, volume) if standbys.is_usable(volume, each)]
+    """Returns the damage record, with the snapshots and standbys that may have the good versions."""
+    ready = [snapshot.metadata.name for snapshot in own_snapshots(t.state, volume) if is_usable(snapshot)]
+    usable = [
+        standby.metadata.name
+        for standby in standbys.standbys_of(t.state, volume)
+        if standbys.is_usable(volume, standby)
+    ]
     if before is None:
         return VolumeDamage(report, t.now_ms, tuple(ready[-KEPT_AT_FIRST:]), tuple(usable))
-    snapshots = [each for each in before.snapshots if each in ready]
-    snapshots += [each for each in ready[-1:] if each not in snapshots]
+    snapshots = [name for name in before.snapshots if name in ready]
+    snapshots += [name for name in ready[-1:] if name not in snapshots]
     kept = tuple(snapshots[: KEPT_MAX - 1] + snapshots[KEPT_MAX - 1 :][-1:])
     return VolumeDamage(
         report, before.found_at_ms, kept, before.standbys if {*before.standbys} & {*usable} else tuple(usable)

@@ -1,4 +1,4 @@
-"""VolumeTaskService: gives a node the keys for its tasks, and takes its reports."""
+"""Implements VolumeTaskService, which gives a node the keys for its tasks, and takes its reports."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ RESULTS = Counter("cloudless_volume_task_results_total", "Results of volume task
 
 
 def report_entry(state: State, node_id: str, status: VolumeTaskStatus, *, now_ms: int) -> RecordVolumeTask | None:
-    """The entry for a node's report; None if it is not worth one. Raises NotFound, InvalidArgument."""
+    """Returns the entry for a node's task report; None if it is not worth one. Raises NotFound, InvalidArgument."""
     assigned = results.assigned_task(state, node_id, status.task_id)
     results.check_status(assigned, status)
     status = replace(
@@ -55,7 +55,7 @@ def report_entry(state: State, node_id: str, status: VolumeTaskStatus, *, now_ms
         reason=status.reason[: results.LABEL_MAX],
         message=status.message[: results.MESSAGE_MAX],
         restored_percent=max(0, min(status.restored_percent, 100)) if level(state) >= READ_BACK_SCHEMA else 0,
-        damaged_paths=tuple(each[-PATH_LENGTH_MAX:] for each in status.damaged_paths[:PATHS_MAX]),
+        damaged_paths=tuple(path[-PATH_LENGTH_MAX:] for path in status.damaged_paths[:PATHS_MAX]),
     )
     if level(state) >= REVISIONS_SCHEMA:
         ids = status.damaged_snapshots[:_SNAPSHOTS_MAX]
@@ -98,7 +98,8 @@ class VolumeTasks:
         return response
 
     async def _compare_password(self, repository: VolumeRepository, check: str, assigned: BoundTask) -> None:
-        """So that no repository gets snapshots with two passwords, and no check takes a new one for damage."""
+        """Records the key check, and refuses a capture or check if the password has changed. So no repository gets
+        snapshots with two passwords, and no check takes a new one for damage."""
         if passwords.is_news(repository, check):
             await self._backend.write(passwords.RecordRepositoryPassword(*REPOSITORIES.key(repository), check))
         if repository.key_check not in ("", check) and assigned.task.restore is None and assigned.task.prune is None:
@@ -123,7 +124,7 @@ class VolumeTasks:
 
 
 def _masked(state: State, node_id: str, message: str) -> str:
-    """An agent of an earlier release sends a hook's output as it is. Its message names the replica."""
+    """Masks the secrets of the replica that a hook's failure names. An older agent sends a hook's output as it is."""
     named = re.search(r" in replica (\S+): ", message)
     replica = state.replicas.get(named[1]) if named else None
     spec = state.spec_of(replica) if replica is not None and replica.node_id == node_id else None
@@ -131,7 +132,7 @@ def _masked(state: State, node_id: str, message: str) -> str:
 
 
 async def opened(backend: Backend, repository: VolumeRepository, node_id: str) -> pb.OpenVolumeTaskResponse:
-    """The location and keys of a repository, for a node that the caller has found to be trusted."""
+    """Returns the location and keys of a repository, for a node that the caller has found to be trusted."""
     namespace, name = repository.metadata.namespace, repository.metadata.name
     if (to := repository.destination) is not None:
         envelope, now_ms = Envelope.of(backend.keyring), backend.clock.now_ms()
@@ -152,6 +153,7 @@ async def opened(backend: Backend, repository: VolumeRepository, node_id: str) -
 
 
 def _about(state: State, assigned: BoundTask) -> str:
+    """Returns the JSON description that a capture stores with its snapshot; empty for other tasks."""
     if assigned.task.capture is None:
         return ""
     snapshot = state.table(VolumeSnapshot)[assigned.key]

@@ -1,4 +1,4 @@
-"""What users do with workflow runs. Only the last group knows of calls; the others take an `Engine`.
+"""Implements the operations of users on workflow runs. Only the last group knows of calls; the others take an `Engine`.
 
 progress, views                 pure: the state of each step, and the messages that show a run
 reading, listing, watching      find runs, live or finished

@@ -21,7 +21,7 @@ from cloudless.workflow.engine.values import json_values
 
 
 def repeat_of(engine: RunEngine, request: Message) -> repeats.Request | None:
-    """None if the caller gave no request id, and so cannot repeat the call."""
+    """Returns the identity by which a repeat of this call is recognised, or None if the caller gave no request id."""
     call = current()
     if REQUEST_ID_METADATA not in call.metadata:
         return None
@@ -33,10 +33,12 @@ def repeat_of(engine: RunEngine, request: Message) -> repeats.Request | None:
 
 
 def target_of(engine: RunEngine, request: Any, run_id: int) -> Target:
+    """Returns the run that a request addresses, with its caller and its identity for repeats."""
     return Target(namespace_or_default(request.namespace), run_id, current().caller.actor, repeat_of(engine, request))
 
 
 def person_in(namespace: str) -> Person:
+    """Returns the caller, with its groups and its roles in the namespace."""
     caller = current().caller
     operator, admin, viewer = (caller.may(role, namespace) for role in (Role.OPERATOR, Role.ADMIN, Role.VIEWER))
     is_login = caller.in_person or (caller.actor.startswith("oidc/") and caller.logouts is None)
@@ -44,13 +46,14 @@ def person_in(namespace: str) -> Person:
 
 
 def lists(request: Any, namespace: str, role: Role = Role.VIEWER) -> bool:
-    """Whether a list request covers the namespace."""
+    """Returns whether a list request covers the namespace."""
     if request.all_namespaces:
         return current().caller.may(role, namespace)
     return namespace == namespace_or_default(request.namespace)
 
 
 def short_text(text: str, field: str) -> str:
+    """Returns the text. Raises InvalidArgument if it is too long for a name, or not printable."""
     if len(text) > limits.NAME_CHARS_MAX or not text.isprintable():
         raise InvalidArgument(
             f"{field} may have at most {limits.NAME_CHARS_MAX} printable characters", reason="BadValue"
@@ -59,12 +62,13 @@ def short_text(text: str, field: str) -> str:
 
 
 def in_range(value: int, field: str, highest: int) -> int:
+    """Returns the value. Raises InvalidArgument unless it is from 0 to `highest`."""
     if not 0 <= value <= highest:
         raise InvalidArgument(f"{field} must be 0 to {highest:,}", reason="BadValue")
     return value
 
 
 async def canonical_json(namespace: str, text: str, what: str) -> str:
-    """As `json_values.canonical`; a large value is read in the work pool."""
+    """Returns the canonical form of a JSON text, as `json_values.canonical`. A large value is read in the work pool."""
     share = namespace_or_default(namespace)
     return await work_pool.compute(share, json_values.canonical, text, what, size_bytes=len(text))

@@ -34,7 +34,7 @@ def page_size(asked: int, default: int = 100) -> int:
 
 
 def position(page_token: str, length: int) -> tuple[int, ...]:
-    """A page token is the numbers of the last item, joined by dots."""
+    """Parses a page token, which is the `length` numbers of the last item, joined by dots. Raises InvalidArgument."""
     if page_token and (not _is_position(page_token) or page_token.count(".") != length - 1):
         raise InvalidArgument(
             "the page token is not one of this list", reason="BadPageToken", remedy="start again without a token"
@@ -44,7 +44,7 @@ def position(page_token: str, length: int) -> tuple[int, ...]:
 
 @dataclass(frozen=True, slots=True)
 class RunFilter:
-    """Without a `namespace`, all that are `visible`. Other empty fields match everything."""
+    """Selects runs. Without a `namespace`, it covers all that are `visible`. Other empty fields match everything."""
 
     namespace: str = ""
     visible: Callable[[str], bool] = lambda namespace: True
@@ -58,7 +58,7 @@ class RunFilter:
     until_ms: int = 0
 
     def sql(self) -> tuple[str, list[object]]:
-        """A condition whose first parameter, the namespace, the caller adds."""
+        """Returns the SQL condition and its values. The caller adds the first parameter, the namespace."""
         # Few runs are live, so their index is the better one; the plus keeps SQLite from the others.
         live = bool(self.phases) and not any(phase.finished for phase in self.phases)
         conditions: list[str] = ["+namespace = ? AND expires_ms = 0" if live else "namespace = ?"]
@@ -90,7 +90,7 @@ class RunFilter:
 
 
 def runs(view: View, wanted: RunFilter, *, after: tuple[int, ...], limit: int, oldest_first: bool) -> list[StoredRun]:
-    """In the order of (created_ms, id)."""
+    """Returns up to `limit` matching runs after a position, in the order of (created_ms, id)."""
     condition, values = wanted.sql()
     if after:
         condition += f" AND (created_ms, id) {'>' if oldest_first else '<'} (?, ?)"
@@ -101,11 +101,11 @@ def runs(view: View, wanted: RunFilter, *, after: tuple[int, ...], limit: int, o
     )
     rows = (row for name in wanted.namespaces(view) for row in view.query(statement, (name, *values, *after, limit)))
     first = heapq.nsmallest if oldest_first else heapq.nlargest
-    return first(limit, (StoredRun(*row) for row in rows), key=lambda each: (each.created_ms, each.id))
+    return first(limit, (StoredRun(*row) for row in rows), key=lambda run: (run.created_ms, run.id))
 
 
 def count(view: View, wanted: RunFilter) -> int:
-    """At most `COUNT_MAX`."""
+    """Returns the number of matching runs, capped at `COUNT_MAX`."""
     condition, values = wanted.sql()
     statement = f"SELECT count(*) FROM (SELECT 1 FROM workflow_runs WHERE {condition} LIMIT ?)"  # noqa: S608  constants
     rows = (row for name in wanted.namespaces(view) for row in view.query(statement, (name, *values, COUNT_MAX)))
@@ -120,7 +120,8 @@ async def tokens(
     visible: Callable[[str], bool],
     where: Callable[[Run, Token], bool] = lambda run, token: True,
 ) -> tuple[list[tuple[Graph, Run, Token]], str]:
-    """One page of the tokens in the index buckets (kind, namespace) that `where` accepts."""
+    """Returns one page of the tokens in the index buckets (kind, namespace) that `where` accepts, and the next page
+    token."""
     limit, after = page_size(request.page_size), position(request.page_token, 2)
     workflow, run_id = request.workflow, request.run_id
     await engine.index.settle()

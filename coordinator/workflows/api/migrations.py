@@ -13,7 +13,8 @@ from cloudless.workflow.engine.model import events
 def to_current(
     transaction: Transaction, source: WorkflowVersion, *, actor: str, rerun: events.Rerun | None = None
 ) -> tuple[WorkflowVersion, events.Migrate] | None:
-    """None: `source` is the current version. Raises FailedPrecondition."""
+    """Returns the workflow's current version and the event that migrates a run to it, or None if `source` is current.
+    Raises FailedPrecondition."""
     target = successor(transaction.state, source)
     if target is None:
         raise FailedPrecondition(

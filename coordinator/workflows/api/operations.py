@@ -1,4 +1,4 @@
-"""Operator actions on runs. Each function returns the updated run; `advance` decides what is allowed."""
+"""Performs operator actions on runs. Each function returns the updated run; `advance` decides what is allowed."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from cloudless.workflow.engine.model.run import Role, Run, Status
 
 @dataclass(frozen=True, slots=True)
 class Target:
-    """A run, who acts on it, and under which request id."""
+    """Identifies a run, the actor of an operation on it, and the request id."""
 
     namespace: str
     run_id: int
@@ -31,7 +31,7 @@ class Target:
 
 @dataclass(frozen=True, slots=True)
 class OperationResult:
-    """`repeated`: an earlier copy of the request made the change."""
+    """Holds a run after an operation. `repeated` means that an earlier copy of the request made the change."""
 
     graph: Graph
     run: Run
@@ -40,11 +40,13 @@ class OperationResult:
 
 
 def _changed(transaction: Transaction, run_id: int, answer: str) -> OperationResult | str:
+    """Returns the result with the run that this transaction has changed, or only the answer if it changed none."""
     pending = transaction.runs.get(run_id)
     return answer if pending is None else OperationResult(graph_of(pending.version), pending.run, answer)
 
 
 async def _done(engine: RunEngine, namespace: str, run_id: int, result: OperationResult | str) -> OperationResult:
+    """Returns the result, or for a repeated request's bare answer, loads the run to build one."""
     if isinstance(result, OperationResult):
         return result
     version, run = await reading.load(engine, namespace, run_id)
@@ -54,9 +56,12 @@ async def _done(engine: RunEngine, namespace: str, run_id: int, result: Operatio
 async def start(
     engine: RunEngine, request: starts.StartRequest, *, version: int = 0, repeat: repeats.Request | None = None
 ) -> OperationResult:
-    """Only a start with a key reads the disk: a key lasts as long as its run."""
+    """Starts a run, or returns the one with the same key or request id. Only a start with a key reads the disk: a key
+    lasts as long as its run."""
 
     def check(transaction: Transaction) -> None:
+        """Raises unless the requested version is current, a needed bucket exists, and a run may begin at the requested
+        steps."""
         current = starts.version_in(transaction.state, request.namespace, request.workflow)
         if version not in (0, current.uid):
             raise FailedPrecondition(
@@ -65,7 +70,7 @@ async def start(
         if request.cause != "inference":
             bucket.require(transaction.state, current)
         graph = graph_of(current)
-        nodes = [graph.nodes[each] for each in request.at if each in graph.nodes]
+        nodes = [graph.nodes[step] for step in request.at if step in graph.nodes]
         internal = [node.id for node in nodes if node.hidden or not node.id]
         if internal and request.cause != "inference":
             raise InvalidArgument(f"the workflow has no top-level step {internal[0]!r}", reason="StepNotFound")
@@ -137,7 +142,7 @@ async def send(engine: RunEngine, target: Target, event: events.Event) -> Operat
 
 
 async def cancel(engine: RunEngine, target: Target, event: events.Cancel) -> OperationResult:
-    """A run that has ended in the wanted phase stays as it is."""
+    """Cancels a run. One that has already ended in the wanted phase stays as it is."""
     try:
         return await send(engine, target, event)
     except FailedPrecondition as error:
@@ -148,7 +153,7 @@ async def cancel(engine: RunEngine, target: Target, event: events.Cancel) -> Ope
 
 
 async def migrate(engine: RunEngine, target: Target) -> OperationResult:
-    """A run on the current version stays as it is."""
+    """Moves a live run to its workflow's current version. One that is already on it stays as it is."""
 
     def act(transaction: Transaction, run: Run) -> None:
         if planned := migrations.to_current(transaction, transaction.version(run), actor=target.actor):
@@ -164,7 +169,7 @@ async def migrate(engine: RunEngine, target: Target) -> OperationResult:
 
 
 async def rerun(engine: RunEngine, target: Target, event: events.Rerun, *, latest: bool = False) -> OperationResult:
-    """`latest`: on the current version of the workflow."""
+    """Reruns steps of a live or finished run; with `latest`, on the current version of the workflow."""
     namespace, run_id = target.namespace, target.run_id
 
     def act(transaction: Transaction, found: reading.Archived | None) -> str:
@@ -205,19 +210,19 @@ async def resolve(
 
     def act(transaction: Transaction, run: Run) -> str:
         chosen = [
-            each
-            for each in run.tokens.values()
-            if each.status is Status.INCIDENT
-            if token in (0, each.id) and step in ("", each.node) and sequence in (0, each.incident)
+            candidate
+            for candidate in run.tokens.values()
+            if candidate.status is Status.INCIDENT
+            if token in (0, candidate.id) and step in ("", candidate.node) and sequence in (0, candidate.incident)
         ]
         if not chosen:
             which = "such incident" if token or step or sequence else "incident"
             raise FailedPrecondition(f"run {run.id} has no {which}", reason="NoIncident")
         resolved = 0
-        for each in chosen:
-            now = run.tokens.get(each.id)  # resolving one may end others
-            if now is not None and now.incident == each.incident and not (resolved and transaction.full):
-                run = transaction.send(target.namespace, run.id, events.Resolve(each.id, action, actor=target.actor))
+        for stuck in chosen:
+            now = run.tokens.get(stuck.id)  # resolving one may end others
+            if now is not None and now.incident == stuck.incident and not (resolved and transaction.full):
+                run = transaction.send(target.namespace, run.id, events.Resolve(stuck.id, action, actor=target.actor))
                 resolved += 1
         return str(resolved)
 
@@ -227,12 +232,12 @@ async def resolve(
 async def move(
     engine: RunEngine, target: Target, event: events.Move, *, cancel_steps: Sequence[str] = (), variables: str = ""
 ) -> OperationResult:
-    """As `event`, which also cancels every token at `cancel_steps`. `variables` are set first."""
+    """Sends `event`, extended to cancel every token at `cancel_steps`. `variables` are set first."""
 
     def act(transaction: Transaction, run: Run) -> None:
         cancelled = dict.fromkeys(event.cancel)
         for step in cancel_steps:
-            there = [each.id for each in run.tokens.values() if each.node == step and each.role in _OF_A_STEP]
+            there = [token.id for token in run.tokens.values() if token.node == step and token.role in _OF_A_STEP]
             if not there:
                 raise FailedPrecondition(f"run {run.id} has no token at step {step[:60]!r}", reason="NoTokenThere")
             cancelled |= dict.fromkeys(there)

@@ -1,4 +1,4 @@
-"""Human tasks: authorises claims and completions, and turns them into events of the run."""
+"""Authorises claims and completions of human tasks, and turns them into events of the run."""
 
 from __future__ import annotations
 
@@ -30,7 +30,8 @@ _AS_BACKEND: Final = "a task list's backend can act for users through Camunda's 
 
 @dataclass(frozen=True, slots=True)
 class Person:
-    """`operator`, `admin` and `viewer`: the user's roles in the task's namespace."""
+    """Describes the caller of a task operation. `operator`, `admin` and `viewer` are its roles in the task's
+    namespace."""
 
     actor: str
     groups: Collection[str] = ()
@@ -41,15 +42,17 @@ class Person:
     backend: bool = False  # a program that acts for the users of BPMN user tasks
 
     def as_backend(self) -> Person:
-        """An operator can already move a run past a user task. A person's own login gains nothing by asking."""
+        """Returns this caller as a task list's backend, if it is a program with the operator role. An operator can
+        already move a run past a user task. A user's own login gains nothing by asking."""
         return replace(self, backend=self.operator and self.program)
 
     def manages(self, token: Token) -> bool:
-        """Whether they may assign the task to others, and take it from them."""
+        """Returns whether the user may assign the task to others, and take it from them."""
         return self.admin or (self.backend and token.task_type == USER)
 
     def is_named(self, name: str) -> bool:
-        """A name without a prefix, as BPMN has them, stands for a user or a login of that name."""
+        """Returns whether a name means this user or one of its groups. A name without a prefix, as in BPMN, stands for
+        a user or a login of that name."""
         if name.startswith(GROUP):
             return name.removeprefix(GROUP) in self.groups
         return name == self.actor or ("/" not in name and any(self.actor == kind + name for kind in _PERSONAL))
@@ -70,7 +73,8 @@ class Person:
         return self.is_named(token.holder) and (not restricted or self.is_candidate(token))
 
     def may_release(self, graph: Graph, token: Token) -> bool:
-        """Without candidates, a task that the author assigned would be open to every operator."""
+        """Returns whether the user may give the task back. Its holder may not if the author assigned it without
+        candidates: it would then be open to every operator."""
         work = graph.nodes[token.node].work
         assigned = not token.candidates and work is not None and work.assignee is not None
         return self.manages(token) or (self.may_complete(token) and not assigned)
@@ -85,6 +89,7 @@ class TaskSelector:
     key: str = ""
 
     def of(self, graph: Graph, run: Run, person: Person) -> Token:
+        """Returns the only matching task. Raises NotFound (TaskNotFound) or InvalidArgument (TaskAmbiguous)."""
         found = [
             token
             for token in run.tokens.values()
@@ -134,7 +139,8 @@ async def _act(
     *,
     checks_form: bool = False,
 ) -> OperationResult:
-    """The answer is the task's token and step, with a space between them."""
+    """Sends the event that `decide` makes for the selected task. The answer is the task's token and step, with a space
+    between them."""
 
     def act(transaction: Transaction, run: Run) -> str:
         token = choice.of(graph := transaction.graph(run), run, person)
@@ -192,11 +198,12 @@ async def claim(
 
 
 def _may_approve(name: str, token: Token, person: Person, *, own: bool) -> bool:
-    """Another user's groups are not known here: `may_complete` checks them when they answer."""
+    """Returns whether `name` can be an approver of the task. Another user's groups are not known here: `may_complete`
+    checks them when that user answers."""
     if own:
         return person.is_candidate(token)
     others = [Person(kind + name) for kind in ("", *_PERSONAL)]
-    return any(each.startswith(GROUP) or any(other.is_named(each) for other in others) for each in token.candidates)
+    return any(entry.startswith(GROUP) or any(other.is_named(entry) for other in others) for entry in token.candidates)
 
 
 async def release(engine: RunEngine, target: Target, choice: TaskSelector, person: Person) -> OperationResult:
@@ -225,7 +232,8 @@ async def complete(
     approval: bool = False,
     ignore_form: bool = False,
 ) -> OperationResult:
-    """`output` is canonical JSON. With `approval`, no other type of task is accepted."""
+    """Completes a human task with `output`, which is canonical JSON. With `approval`, no other type of task is
+    accepted."""
     _check_comment(comment)
 
     def decide(_: Graph, token: Token) -> events.Event:

@@ -1,4 +1,4 @@
-"""The state of each step of a run, from its history and its live tokens. Pure."""
+"""Derives the state of each step of a run from its history and its live tokens. Pure."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ _RANK: Final = {status: rank for rank, status in enumerate(_LIVE)}
 
 @dataclass(slots=True)
 class Step:
-    """The fields are those of `WorkflowRunStep`."""
+    """Holds the state of one step, with the fields of `WorkflowRunStep`."""
 
     state: str = "pending"
     visits: int = 0
@@ -88,13 +88,14 @@ class Progress:
             _add_detail(step, record, detail)
 
     def _reset(self, top_level: set[str]) -> None:
+        """Resets the steps in and below these top-level nodes to pending, but keeps their number of visits."""
         for node_id, step in self._steps.items():
             node = self.graph.nodes.get(node_id)  # None: a step of an earlier version
-            if node is None or not top_level.isdisjoint(each.id for each in (node, *self.graph.scopes_of(node))):
+            if node is None or not top_level.isdisjoint(scope.id for scope in (node, *self.graph.scopes_of(node))):
                 self._steps[node_id] = Step(visits=step.visits)
 
     def steps(self, run: Run) -> Iterator[tuple[Node, Step]]:
-        """Every step of the author. `run` is the state at `sequence`."""
+        """Yields each of the author's steps with its state. `run` is the state at `sequence`."""
         tokens: dict[str, list[Token]] = {}
         for token in run.tokens.values():
             tokens.setdefault(token.node, []).append(token)
@@ -123,14 +124,14 @@ def failure_in(detail: dict[str, Any]) -> Failure | None:
 
 
 def _with_tokens(node: Node, step: Step, tokens: list[Token]) -> Step:
-    token = max(tokens, key=lambda each: _RANK[each.status])
+    token = max(tokens, key=lambda live: _RANK[live.status])
     return dataclasses.replace(
         step,
         state="waiting" if sensors.is_waiting(node, token) else _LIVE[token.status],
         started_ms=step.started_ms or token.since_ms,
         ended_ms=0,
         due_ms=token.due_ms,
-        items=max(step.items, *(each.total for each in tokens)),
+        items=max(step.items, *(live.total for live in tokens)),
         holder="" if token.status is Status.BACKOFF else token.holder,
         failure=token.failure,
     )

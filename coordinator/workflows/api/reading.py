@@ -47,13 +47,14 @@ def not_found(namespace: str, run_id: int) -> NotFound:
 
 
 def stored(view: View, namespace: str, run_id: int) -> StoredRun | None:
+    """Returns a run's row, or None if it is missing or in another namespace."""
     row = view.get(tables.RUNS, (run_id,))
     found = None if row is None else StoredRun(*row)
     return found if found is not None and found.namespace == namespace else None
 
 
 def archived(view: View, namespace: str, run_id: int) -> Archived | None:
-    """None: the run is live. Raises NotFound."""
+    """Returns a finished run's version and encoded state, or None if the run is live. Raises NotFound."""
     found = stored(view, namespace, run_id)
     if found is None:
         raise not_found(namespace, run_id)
@@ -66,7 +67,7 @@ def archived(view: View, namespace: str, run_id: int) -> Archived | None:
 
 
 async def load(engine: RunEngine, namespace: str, run_id: int) -> tuple[WorkflowVersion, Run]:
-    """Raises NotFound (RunNotFound)."""
+    """Returns a live or finished run and its version. Raises NotFound (RunNotFound)."""
     while (live := engine.live(namespace, run_id)) is None:
         found = await engine.store.tables.read(lambda view: archived(view, namespace, run_id))
         if found is not None:  # else it has begun meanwhile
@@ -77,7 +78,7 @@ async def load(engine: RunEngine, namespace: str, run_id: int) -> tuple[Workflow
 async def load_with_progress(
     engine: RunEngine, namespace: str, run_id: int, progress: Progress | None = None
 ) -> tuple[Run, Progress]:
-    """`progress` is that of an earlier call, which is continued."""
+    """Returns a run and the progress of its steps. It continues the `progress` of an earlier call, if given."""
     version, run = await load(engine, namespace, run_id)
     folded = progress or Progress(graph_of(version))
     folded.graph = graph_of(version)  # the run may have been migrated
@@ -105,7 +106,8 @@ async def load_with_progress(
 def history_page(
     view: View, run_id: int, *, after: int, step: str, limit: int, types: Sequence[str] = ()
 ) -> tuple[list[HistoryRecord], bool]:
-    """The records after a sequence number, and whether more follow. The caller has checked the run's namespace."""
+    """Returns the records after a sequence number, and whether more follow. The caller has checked the run's
+    namespace."""
     typed = f"AND type IN ({', '.join('?' * len(types))})" if types else ""
     where = f"FROM workflow_history WHERE run = ? AND sequence > ? AND (? = '' OR node = ?) {typed}"
     where += " ORDER BY sequence LIMIT ?"
@@ -120,7 +122,7 @@ def history_page(
 
 
 def token_history(view: View, run_id: int, token: int) -> list[HistoryRecord]:
-    """Without outputs. The caller has checked the run's namespace."""
+    """Returns a token's records, without outputs. The caller has checked the run's namespace."""
     rows = view.query(
         f"SELECT {_COLUMNS}, {_WITHOUT_OUTPUT} FROM workflow_history "  # noqa: S608  constants
         "WHERE run = ? AND token = ? ORDER BY sequence",
@@ -130,7 +132,7 @@ def token_history(view: View, run_id: int, token: int) -> list[HistoryRecord]:
 
 
 def steps_history(view: View, run_id: int, steps: Sequence[str], *, limit: int) -> list[HistoryRecord]:
-    """Without outputs. The caller has checked the run's namespace."""
+    """Returns the first records of these steps, without outputs. The caller has checked the run's namespace."""
     rows = view.query(
         f"SELECT {_COLUMNS}, {_WITHOUT_OUTPUT} FROM workflow_history "  # noqa: S608  constants
         "WHERE run = ? AND node IN (SELECT value FROM json_each(?)) ORDER BY sequence LIMIT ?",

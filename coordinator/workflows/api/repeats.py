@@ -27,7 +27,7 @@ _decode: Final = msgspec.json.Decoder(tuple[int, int, list[tuple[str, int, str]]
 
 @dataclass(frozen=True, slots=True)
 class Request:
-    """`first_sent_ms`: in fabric time, if the client marks this as a retry."""
+    """Identifies a request. `first_sent_ms` is in fabric time, and set if the client marks this as a retry."""
 
     digest: str
     first_sent_ms: int | None = None
@@ -41,7 +41,7 @@ def digest(*parts: bytes) -> str:
 
 
 def once(transaction: Transaction, request: Request | None, act: Callable[[], str]) -> str:
-    """The result of `act`, or its stored result for the same request. Keep it short."""
+    """Calls `act` and stores its answer, which must be short, or returns the stored answer to the same request."""
     if request is None:
         return act()
     name = f"request/{int(request.digest[:8], 16) % SLOTS}"

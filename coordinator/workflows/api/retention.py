@@ -34,7 +34,7 @@ DELETED = LoopCounter("cloudless_workflow_runs_deleted_total", "Finished runs wh
 
 
 def _within_limit(view: View, runs: Iterable[tuple[str, int]]) -> tuple[DeletedRun, ...]:
-    """The first runs that fit into one entry; of a very long one, the next part of its history."""
+    """Returns the first runs that fit into one entry; of a very long one, the next part of its history."""
     chosen: list[DeletedRun] = []
     rows = 0
     for namespace, run_id in runs:
@@ -57,8 +57,8 @@ def expired_runs(view: View, now_ms: int) -> tuple[DeletedRun, ...]:
 
 
 def unused_versions(view: View, state: State, now_ms: int, after: int) -> tuple[tuple[DeletedVersion, ...], int]:
-    """The versions after uid `after`, and the last uid that was examined, or 0 at the end. `state` is not newer than
-    `view`: a version that it lacks gets no new run."""
+    """Returns the unused versions after uid `after`, and the last uid that was examined, or 0 at the end. `state` is
+    not newer than `view`: a version that it lacks gets no new run."""
     rows = view.query(
         "SELECT namespace, name, uid, created_ms FROM workflow_versions WHERE uid > ? ORDER BY uid LIMIT ?",
         (after, VERSIONS_MAX),
@@ -76,7 +76,7 @@ def unused_versions(view: View, state: State, now_ms: int, after: int) -> tuple[
 
 
 class Retention(LeaderLoop):
-    """The leader's loop. It is safe on a former leader too."""
+    """Sweeps periodically on the leader. It is safe on a former leader too."""
 
     def __init__(self, engine: RunEngine) -> None:
         super().__init__(engine.store, "run-retention", period_s=INTERVAL_S, first_s=INTERVAL_S)
@@ -91,7 +91,8 @@ class Retention(LeaderLoop):
         log.warning("workflows.retention_delayed", reason=error.reason, cause=error.message)
 
     async def sweep(self) -> bool:
-        """Proposes at most one entry. Returns whether there may be more to delete."""
+        """Deletes expired runs and unused versions in at most one entry. Returns whether there may be more to
+        delete."""
         snapshot, now_ms = self._store.snapshot, self._now_ms()
         if not snapshot.state.table(EngineRecord) and not snapshot.state.table(WorkflowVersion):
             return False

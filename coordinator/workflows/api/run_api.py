@@ -1,4 +1,4 @@
-"""The handlers of `WorkflowRunService`."""
+"""Implements `WorkflowRunService`."""
 
 from __future__ import annotations
 
@@ -38,6 +38,7 @@ def _phase(text: str, allowed: Sequence[Phase] = tuple(Phase)) -> Phase:
 
 
 def _few(values: Sequence[Any], field: str) -> tuple[Any, ...]:
+    """Returns the values without duplicates. Raises InvalidArgument if there are too many."""
     if len(values) > limits.TOKENS_MAX:
         raise InvalidArgument(f"{field} may have at most {limits.TOKENS_MAX} entries", reason="BadValue")
     return tuple(dict.fromkeys(values))
@@ -88,7 +89,7 @@ class RunService:
             lambda namespace: caller.may(Role.VIEWER, namespace),
             workflow=request.workflow,
             version=request.version,
-            phases=[_phase(each) for each in request.phases],
+            phases=[_phase(phase) for phase in request.phases],
             key=request.key,
             cause=request.cause,
             parent=request.parent,
@@ -153,7 +154,7 @@ class RunService:
 
     async def CancelWorkflowRun(self, request: pb.CancelWorkflowRunRequest, _: object) -> pb.CancelWorkflowRunResponse:
         target = self._target(request)
-        phase = _phase(request.phase or Phase.CANCELLED, [each for each in Phase if each.finished])
+        phase = _phase(request.phase or Phase.CANCELLED, [ended for ended in Phase if ended.finished])
         event = events.Cancel(request.reason, phase, stops_exit=True, actor=target.actor)
         return pb.CancelWorkflowRunResponse(run=await _brief(await operations.cancel(self._engine, target, event)))
 

@@ -1,4 +1,4 @@
-"""The command that deletes finished runs and unused versions. The proposer has looked them up on disk."""
+"""Applies the command that deletes finished runs and unused versions. The proposer has looked them up on disk."""
 
 from __future__ import annotations
 
@@ -39,7 +39,8 @@ class DeleteRuns(Command):
 
 
 def delete_runs(t: Transition, command: DeleteRuns) -> ApplyResult:
-    """Spares a run that was rerun after the lookup. Writing its guard makes a rerun that is under way look again."""
+    """Deletes the rows of runs and versions, but spares a run that was rerun after the lookup. Writing its guard makes
+    a rerun that is under way look again."""
     verdicts = [_is_unchanged(t.state, run, command.read_index) for run in command.runs]
     for run in (run for run, unchanged in zip(command.runs, verdicts, strict=True) if unchanged):
         if run.history_below:

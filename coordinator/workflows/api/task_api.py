@@ -1,4 +1,4 @@
-"""The handlers of `HumanTaskService` and `WorkerService`."""
+"""Implements `HumanTaskService` and `WorkerService`."""
 
 from __future__ import annotations
 
@@ -51,7 +51,8 @@ def _choice(request: Any) -> people.TaskSelector:
 def _tasks(
     found: Sequence[tuple[Graph, Run, Token]], persons: Mapping[str, people.Person], whole: bool
 ) -> list[pb.HumanTask]:
-    """`persons`: the caller in each namespace."""
+    """Builds the tasks' messages, masked unless the caller may complete them. `persons` has the caller in each
+    namespace."""
     masks: dict[int, Mask] = {}  # making one reads all the run's values
     tasks = []
     for graph, run, token in found:
@@ -66,6 +67,7 @@ def _tasks(
 
 
 async def _shown(graph: Graph, run: Run, token: Token) -> pb.HumanTask:
+    """Returns the full message of one task, as the caller may see it."""
     namespace = run.header.origin.namespace
     (task,) = await work_pool.compute(namespace, _tasks, [(graph, run, token)], {namespace: person_in(namespace)}, True)
     return task
@@ -85,7 +87,7 @@ def _camunda_form(spec: bytes, headers: dict[str, str]) -> str:
 
 
 async def _task_of(done: OperationResult) -> pb.HumanTask | None:
-    """None: it has ended since an earlier copy of the request."""
+    """Returns the task that an operation acted on, or None if it has ended since an earlier copy of the request."""
     token = done.run.tokens.get(int(done.answer.partition(" ")[0]))
     return None if token is None else await _shown(done.graph, done.run, token)
 
@@ -95,6 +97,7 @@ class HumanTaskService:
         self._engine = engine_of(backend)
 
     def _acting(self, request: Any) -> tuple[Target, people.TaskSelector, people.Person]:
+        """Returns the target run, the task selector and the caller of a request."""
         target = callers.target_of(self._engine, request, request.run_id)
         person = person_in(target.namespace)
         return target, _choice(request), person.as_backend() if getattr(request, "as_backend", False) else person
@@ -169,7 +172,7 @@ def _attempt(request: pb.CompleteTaskRequest | pb.FailTaskRequest | pb.RenewTask
     return workers.Attempt(namespace_or_default(request.namespace), task.run_id, task.token, number, task.key)
 
 
-def _poll(request: pb.PollTasksRequest, namespace: str) -> Poll:
+def _parse_poll(request: pb.PollTasksRequest, namespace: str) -> Poll:
     actor = current().caller.actor
     return Poll(
         (index.WORKER, namespace, short_text(required(request.type, "type"), "type")),
@@ -181,6 +184,7 @@ def _poll(request: pb.PollTasksRequest, namespace: str) -> Poll:
 
 
 def _optional(request: pb.FailTaskRequest | pb.RenewTaskRequest, field: str, highest: int) -> int | None:
+    """Returns an optional number after checking its range, or None if the field is unset."""
     return in_range(getattr(request, field), field, highest) if request.HasField(field) else None
 
 
@@ -189,7 +193,7 @@ class WorkerService:
         self._engine = engine_of(backend)
 
     async def PollTasks(self, request: pb.PollTasksRequest, context: ServerCall) -> pb.PollTasksResponse:
-        poll, remaining_s = _poll(request, namespace_or_default(request.namespace)), context.time_remaining()
+        poll, remaining_s = _parse_poll(request, namespace_or_default(request.namespace)), context.time_remaining()
         wait_s = in_range(request.wait_ms, "wait_ms", WAIT_MS_MAX) / 1000
         wait_s = min(wait_s, _WAIT_WITHOUT_DEADLINE_S if remaining_s is None else max(0, remaining_s - _ANSWER_S))
         if not wait_s:  # it has one look, which must show what was started on another coordinator
@@ -197,11 +201,12 @@ class WorkerService:
         return pb.PollTasksResponse(tasks=await self._tasks(await self._engine.polls.poll(poll, wait_s)))
 
     async def _tasks(self, leased: Sequence[Leased]) -> list[pb.WorkerTask]:
+        """Builds the messages of leased tasks with their whole input, and skips those whose input is invalid."""
         tasks = []
-        for each in leased:
-            task = views.worker_task(each)
+        for lease in leased:
+            task = views.worker_task(lease)
             with contextlib.suppress(InvalidArgument):  # it has become an incident
-                task.input_json = await inputs.whole(self._engine, each.run, each.token, task.input_json)
+                task.input_json = await inputs.whole(self._engine, lease.run, lease.token, task.input_json)
                 tasks.append(task)
         return tasks
 
@@ -216,7 +221,7 @@ class WorkerService:
         if request.HasField("next"):
             if request.next.namespace not in ("", task.namespace) or request.next.wait_ms:
                 raise InvalidArgument("next can have no other namespace, and cannot wait", reason="BadValue")
-            then = _poll(request.next, task.namespace)
+            then = _parse_poll(request.next, task.namespace)
         output = await canonical_json(request.namespace, request.output_json, "the output")
         failure, leased = await workers.complete(self._engine, task, output, actor=current().caller.actor, then=then)
         # A sensor's worker has done nothing wrong if its output is not the awaited one.

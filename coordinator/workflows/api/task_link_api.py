@@ -1,4 +1,4 @@
-"""The RPCs whose only credential is the code of an approval's answer link."""
+"""Implements the RPCs whose only credential is the code of an approval's answer link."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ _CODE: Final = re.compile(r"([a-z0-9-]{1,63})\.([0-9]{1,18})\.([0-9]{1,18})\.[0-
 
 
 def _refused() -> PermissionDenied:
-    """The error is the same for every cause, so that a caller without a link learns nothing about runs."""
+    """Returns the same error for every cause, so that a caller without a link learns nothing about runs."""
     return PermissionDenied(
         "this link does not work: the request was answered or withdrawn, it has expired, or the link is incomplete",
         reason="LinkRefused",
@@ -50,6 +50,7 @@ class ApprovalLinks:
         return graph, run, self._verified(code, graph, run, int(address[3]))
 
     def _verified(self, code: str, graph: Graph, run: Run, token_id: int) -> Token:
+        """Returns the task that the code is valid for. Raises if the code is wrong or the task is claimed."""
         task = run.tokens.get(token_id)
         if task is None or not hmac.compare_digest(code, code_of(self._backend, graph, run, task)):
             raise _refused()

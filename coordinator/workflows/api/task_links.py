@@ -1,4 +1,4 @@
-"""The links in the notifications of a human task: to its page, and to answer an approval without an account.
+"""Builds the links in a human task's notifications: to its page, and to answer an approval without an account.
 
 The code in an answer link is `NAMESPACE.RUN.TOKEN.MAC`. The MAC covers one attempt of one task, so nothing is stored:
 every coordinator can check the code, and it stops working when that attempt ends. Only the senders of notifications
@@ -51,7 +51,7 @@ def answer_code(backend: Backend, graph: Graph, run: Run, notification: Token) -
 
 
 def masked_task(graph: Graph, run: Run, task: Token, whole: bool) -> pb.HumanTask:
-    """Messages and links leave the fabric, so they show a task as a viewer sees it."""
+    """Returns a task as a viewer sees it, for messages and links, which leave the fabric."""
     return views.human_task(graph, run, task, whole=whole, mask=mask_of(graph, run))
 
 

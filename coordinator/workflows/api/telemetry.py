@@ -1,4 +1,4 @@
-"""The metrics of runs, and a span for each attempt. They hold names and numbers, but no value and no message.
+"""Records the metrics of runs, and a span for each attempt. They hold names and numbers, but no value and no message.
 
 The coordinator that commits a change counts it, so sum counters over coordinators. Each has all gauges.
 """
@@ -70,6 +70,7 @@ _labelled: set[tuple[str, str]] = set()
 
 
 def _labels(namespace: str, workflow: str) -> tuple[str, str]:
+    """Returns a workflow's metric labels, or `OTHER` beyond the limit. A new workflow's series start at zero."""
     if (namespace, workflow) not in _labelled:
         if len(_labelled) >= WORKFLOWS_MAX:
             return OTHER
@@ -82,7 +83,7 @@ def _labels(namespace: str, workflow: str) -> tuple[str, str]:
 
 
 def count(pending: PendingRun) -> None:
-    """For `Committer.on_commit`."""
+    """Counts the history records of a committed change in the metrics. It is a hook of `Committer.on_commit`."""
     header, origin = pending.run.header, pending.run.header.origin
     nodes, labels = graph_of(pending.version).nodes, _labels(origin.namespace, origin.workflow)
     for record in pending.history:
@@ -149,9 +150,9 @@ class Telemetry:
         TIMER_LAG.set(max(0, now_ms - (engine.index.next_timer_ms() or now_ms)) / 1000)
         tasks, ages_ms = Counter[tuple[str, str]](), Counter[str]()
         for bucket in (
-            each
+            key
             for kind in (index.WORKER, index.BUILTIN, index.BATCH, index.HUMAN)
-            for each in engine.index.buckets(kind)
+            for key in engine.index.buckets(kind)
         ):
             members = engine.index.members(bucket)
             tasks[bucket[1], bucket[0]] += len(members)

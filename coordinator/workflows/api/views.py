@@ -1,4 +1,5 @@
-"""The messages that show runs and tasks. Pure. Values are masked, except for who has to do a task."""
+"""Builds the messages that show runs and tasks. Pure. Values are masked, except for the user or worker that does a
+task."""
 
 from __future__ import annotations
 
@@ -45,6 +46,7 @@ MESSAGE_UNITS: Final = 5  # of the allowance, for the message of one step, token
 
 
 def listed(row: StoredRun) -> run_pb2.WorkflowRun:
+    """Returns the message of a run in a listing, from its row."""
     error = run_pb2.StepError(code=row.error_code) if row.error_code else None
     if error and row.error_code == NOT_DELIVERED and row.phase != Phase.FAILED:
         return _run(row, undelivered=[error])
@@ -81,21 +83,21 @@ def incidents_of(run: Run) -> list[Token]:
 
 
 def brief(graph: Graph, run: Run) -> run_pb2.WorkflowRun:
-    """Without steps and values."""
+    """Returns a run's message without steps and values."""
     header = run.header
     mask = mask_of(graph, run) if header.failure or header.undelivered else _NO_MASK
     return _run(
         summary(graph, run),
         uid=header.origin.uid,
         error=_error(header.failure, mask),
-        undelivered=filter(None, (_error(each, mask) for each in header.undelivered)),
+        undelivered=filter(None, (_error(failure, mask) for failure in header.undelivered)),
         incidents=len(incidents_of(run)),
         sequence=header.sequence,
     )
 
 
 def detailed(graph: Graph, run: Run, progress: Progress | None) -> run_pb2.WorkflowRun:
-    """With its values, and with its steps if there is `progress`."""
+    """Returns a run's message with its values, and with its steps if there is `progress`."""
     shown, mask = brief(graph, run), mask_of(graph, run)
     shown.input_json = mask.json(run.value(ROOT_TOKEN, INPUT) or json_values.NULL)
     if run.header.phase is Phase.SUCCEEDED:
@@ -109,7 +111,7 @@ def detailed(graph: Graph, run: Run, progress: Progress | None) -> run_pb2.Workf
 
 
 def outline(graph: Graph) -> list[run_pb2.WorkflowRunStep]:
-    """The author's steps, before any run."""
+    """Returns the author's steps as they are before any run."""
     return [_step(node, Step(), _NO_MASK) for node in graph.definition.nodes if node.id != ROOT and not node.hidden]
 
 
@@ -193,6 +195,7 @@ def history(graph: Graph, run: Run, records: Sequence[HistoryRecord]) -> list[ru
 
 
 def context(graph: Graph, run: Run, token_id: int = ROOT_TOKEN) -> run_pb2.GetWorkflowRunContextResponse:
+    """Returns the masked input, variables and step results that a token can see. Raises NotFound."""
     if token_id != ROOT_TOKEN and token_id not in run.tokens:
         raise NotFound(f"token {token_id} of run {run.id} has ended, or never existed", reason="TaskNotFound")
     mask, origin = mask_of(graph, run), run.header.origin
@@ -215,7 +218,7 @@ def context(graph: Graph, run: Run, token_id: int = ROOT_TOKEN) -> run_pb2.GetWo
 
 
 def scopes(graph: Graph, run: Run) -> str:
-    """JSON: the variables that each token holds itself."""
+    """Returns as JSON the variables that each token holds itself."""
     mask, found = mask_of(graph, run), {}
     for owner, values in run.values.items():
         own = {name.removeprefix(VARIABLE): text for name, text in values.items() if name.startswith(VARIABLE)}
@@ -226,6 +229,8 @@ def scopes(graph: Graph, run: Run) -> str:
 
 
 def _result(run: Run, owner: int, node: Node, mask: Mask) -> dict[str, object]:
+    """Returns a step's state, output and error within a scope, masked."""
+
     def value(prefix: str) -> Any:
         return json_values.decode(mask.json(run.value(owner, prefix + node.id) or json_values.NULL))
 
@@ -258,7 +263,8 @@ def incident(run: Run, token: Token, mask: Mask) -> run_pb2.Incident:
 
 
 def undelivered_code(run: Run, token: Token) -> str:
-    return next((each.code for each in run.header.undelivered if each.node == token.node), "")
+    """Returns the error code of the task's undelivered notification, or ""."""
+    return next((failure.code for failure in run.header.undelivered if failure.node == token.node), "")
 
 
 def process(version: WorkflowVersion) -> task_pb2.HumanTaskProcess:
@@ -269,7 +275,7 @@ def process(version: WorkflowVersion) -> task_pb2.HumanTaskProcess:
 
 
 def human_task(graph: Graph, run: Run, token: Token, *, whole: bool, mask: Mask | None) -> task_pb2.HumanTask:
-    """Without a `mask`, it has the real values."""
+    """Returns a human task's message. Without a `mask`, it has the real values."""
     origin, node = run.header.origin, graph.nodes[token.node]
     assert node.work is not None
     allowance.spend(MESSAGE_UNITS)

@@ -1,4 +1,4 @@
-"""The handler of `StepVisitService`."""
+"""Implements `StepVisitService`."""
 
 from __future__ import annotations
 
@@ -40,12 +40,12 @@ class _Found:
 
 
 def _page(view: View, request: pb.ListStepVisitsRequest, executor: str) -> tuple[list[_Found], bool]:
-    """The runs, and whether more follow."""
-    namespace, live = namespace_or_default(request.namespace), [each for each in Phase if not each.finished]
+    """Returns a page of runs with the records of their matching steps, and whether more follow."""
+    namespace, live = namespace_or_default(request.namespace), [phase for phase in Phase if not phase.finished]
     if request.run_id:
-        rows = [each for each in [reading.stored(view, namespace, request.run_id)] if each]
-        rows = [x for x in rows if request.workflow in ("", x.workflow) and request.version in (0, x.version)]
-        rows = [each for each in rows if not request.live or each.phase in live]
+        rows = [row for row in [reading.stored(view, namespace, request.run_id)] if row]
+        rows = [row for row in rows if request.workflow in ("", row.workflow) and request.version in (0, row.version)]
+        rows = [row for row in rows if not request.live or row.phase in live]
     else:
         phases, after = live if request.live else (), listing.position(request.page_token, 2)
         wanted = listing.RunFilter(namespace, workflow=request.workflow, version=request.version, phases=phases)
@@ -75,24 +75,25 @@ def _page(view: View, request: pb.ListStepVisitsRequest, executor: str) -> tuple
 
 
 def _shown(loaded: Sequence[tuple[_Found, Run | None]], names: Sequence[str], person: Person) -> list[pb.RunVisits]:
+    """Builds the visits of each run. A caller who is no viewer sees only those of its own tasks."""
     shown, processes = [], {}
     for found, run in loaded:
         row, graph = found.row, graph_of(found.version)
         if row.version not in processes:
             processes[row.version] = views.process(found.version)
-        each = pb.RunVisits(process=processes[row.version])
+        entry = pb.RunVisits(process=processes[row.version])
         folded = visits.fold(graph, found.records, run)
         if person.viewer:
-            each.run.CopyFrom(views.listed(row))
-            each.run.incidents = len(views.incidents_of(run)) if run else 0
+            entry.run.CopyFrom(views.listed(row))
+            entry.run.incidents = len(views.incidents_of(run)) if run else 0
         elif folded := [visit for visit in folded if visits.is_own(graph, visit, person)]:
-            each.run.id, each.run.workflow, each.run.version = row.id, row.workflow, row.version
+            entry.run.id, entry.run.workflow, entry.run.version = row.id, row.workflow, row.version
         else:
             continue
-        each.visits.extend(folded)
+        entry.visits.extend(folded)
         if names and run:
-            each.scopes_json = visits.scopes(graph, run, names, shown_by=None if person.viewer else folded)
-        shown.append(each)
+            entry.scopes_json = visits.scopes(graph, run, names, shown_by=None if person.viewer else folded)
+        shown.append(entry)
     return shown
 
 
@@ -125,7 +126,8 @@ class StepVisitService:
                     run = (await reading.load(self._engine, namespace, row.id))[1]
                 except NotFound:  # its retention has ended meanwhile
                     continue
-                loaded_bytes += run.header.value_bytes * reads_values
+                if reads_values:
+                    loaded_bytes += run.header.value_bytes
             loaded.append((found, run))
         runs = await work_pool.run(namespace, _shown, loaded, list(request.variables), person)
         return pb.ListStepVisitsResponse(runs=runs, next_page_token=last if more else "")

@@ -21,7 +21,7 @@ _MESSAGE_CHARS_MAX: Final = 500  # the history has it whole
 
 
 def steps_of(graph: Graph, executor: str, step: str) -> list[str]:
-    """The author's steps that match. Empty arguments match all."""
+    """Returns the ids of the author's steps that match. Empty arguments match all."""
     return [
         node.id
         for node in graph.definition.nodes
@@ -31,7 +31,8 @@ def steps_of(graph: Graph, executor: str, step: str) -> list[str]:
 
 
 def fold(graph: Graph, records: Iterable[HistoryRecord], run: Run | None) -> list[StepVisit]:
-    """`run` is needed if it is live or its graph has a mask. The records are those of steps in the graph."""
+    """Returns a visit for each started step in the records, which are of steps in the graph. `run` is needed if it is
+    live or its graph has a mask."""
     found: dict[int, StepVisit] = {}
     for record in records:
         detail = json_values.decode(record.detail) if record.detail else {}
@@ -39,7 +40,7 @@ def fold(graph: Graph, records: Iterable[HistoryRecord], run: Run | None) -> lis
             found[record.token] = _started(graph, graph.nodes[record.node], record, detail)
         elif visit := found.get(record.token):
             _add(visit, record, detail)
-    mask = mask_of(graph, run) if run and any(each.error.message for each in found.values()) else None
+    mask = mask_of(graph, run) if run and any(visit.error.message for visit in found.values()) else None
     for visit in found.values():
         if visit.error.message:
             visit.error.message = (mask.text(visit.error.message) if mask else visit.error.message)[:_MESSAGE_CHARS_MAX]
@@ -52,7 +53,7 @@ def _started(graph: Graph, node: Node, record: HistoryRecord, detail: dict[str, 
     element = node.element or node.kind.value
     if detail.get("role") == BODY:
         element = BODY
-    elif any(each.opens_scope for each in graph.members.get(node.id, ())):
+    elif any(member.opens_scope for member in graph.members.get(node.id, ())):
         element = "eventSubProcess"
     return StepVisit(
         token=record.token,
@@ -85,16 +86,17 @@ def _add(visit: StepVisit, record: HistoryRecord, detail: dict[str, Any]) -> Non
 
 
 def _update(visit: StepVisit, token: Token) -> None:
-    """A lease is in no record, and a worker may change the retries."""
+    """Updates an open visit from its live token: a lease is in no record, and a worker may change the retries."""
     stuck = token.status is Status.INCIDENT
     visit.status, visit.incident = token.status.value, token.incident if stuck else 0
-    visit.holder, visit.attempts_left = token.holder or visit.holder * stuck, 0 if stuck else token.retries + 1
+    visit.holder = token.holder or (visit.holder if stuck else "")
+    visit.attempts_left = 0 if stuck else token.retries + 1
     visit.candidates[:] = token.candidates
     visit.lease_until_ms = token.due_ms if token.status is Status.RUNNING else 0
 
 
 def is_own(graph: Graph, visit: StepVisit, person: Person) -> bool:
-    """Whether somebody who may not view the run may see the visit."""
+    """Returns whether the visit is the user's own human task, which it may see without viewing the run."""
     work = graph.nodes[visit.step].work
     if work is None or work.executor is not Executor.HUMAN or not visit.task_type:
         return False
@@ -102,13 +104,14 @@ def is_own(graph: Graph, visit: StepVisit, person: Person) -> bool:
 
 
 def scopes(graph: Graph, run: Run, names: Collection[str], *, shown_by: Iterable[StepVisit] | None = None) -> str:
-    """JSON: the variables of these names, by token. With `shown_by`, only what those tasks show while they are open."""
+    """Returns as JSON the variables of these names, by token. With `shown_by`, it returns only those that these tasks
+    show while they are open."""
     if shown_by is None:
         held = json_values.decode(views.scopes(graph, run))
     else:
-        mask, tokens = mask_of(graph, run), (run.tokens.get(each.token) for each in shown_by)
-        given = {str(each.id): json_values.decode(mask.json(task_input(run, each))) for each in tokens if each}
-        held = {token: each for token, each in given.items() if isinstance(each, dict)}
-        held[str(ROOT_TOKEN)] = {name: value for each in held.values() for name, value in each.items()}
-    named = {token: {name: each[name] for name in names if name in each} for token, each in held.items()}
-    return json_values.encode({token: each for token, each in named.items() if each})
+        mask, tokens = mask_of(graph, run), (run.tokens.get(visit.token) for visit in shown_by)
+        given = {str(task.id): json_values.decode(mask.json(task_input(run, task))) for task in tokens if task}
+        held = {token: values for token, values in given.items() if isinstance(values, dict)}
+        held[str(ROOT_TOKEN)] = {name: value for values in held.values() for name, value in values.items()}
+    named = {token: {name: values[name] for name in names if name in values} for token, values in held.items()}
+    return json_values.encode({token: values for token, values in named.items() if values})

@@ -53,7 +53,7 @@ class Watches:
                 del self._watches[key]
 
     async def outcome(self, namespace: str, run_id: int) -> tuple[Graph, Run]:
-        """Returns when the run has finished."""
+        """Waits until the run has finished, and returns it with its graph."""
         with self._watch((namespace, run_id)) as watch:
             while watch.ended is None:
                 watch.changed.clear()
@@ -64,7 +64,8 @@ class Watches:
             return graph_of(watch.ended.version), watch.ended.run
 
     async def states(self, namespace: str, run_id: int) -> AsyncGenerator[tuple[Run, Progress], None]:
-        """The run now and after changes, until it has finished. A slow reader misses states, but never the last."""
+        """Yields the run now and after changes, until it has finished. A slow reader misses states, but never the
+        last."""
         progress = None
         with self._watch((namespace, run_id)) as watch:
             while True:

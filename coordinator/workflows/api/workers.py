@@ -1,4 +1,4 @@
-"""What workers report about their tasks. It reads the disk only when a report comes too late, or again."""
+"""Applies workers' reports about their tasks. It reads the disk only when a report comes too late, or again."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ _REJECTIONS: Final = frozenset({"InvalidOutput", "VariablesTooLarge", "RunTooLar
 
 @dataclass(frozen=True, slots=True)
 class Attempt:
-    """`attempt` 0 is the current one, and an empty `key` is not checked."""
+    """Identifies an attempt of a task. `attempt` 0 is the current one, and an empty `key` is not checked."""
 
     namespace: str
     run_id: int
@@ -41,6 +41,7 @@ def _is_for_worker(node: Node) -> bool:
 
 
 def _token(transaction: Transaction, task: Attempt) -> Token:
+    """Returns the live token of a worker's task. Raises NotFound (TaskNotFound) or FailedPrecondition (NotATask)."""
     run = transaction.run(task.namespace, task.run_id)
     token = None if run is None else run.tokens.get(task.token)
     if run is None or token is None or task.key not in ("", run.step_key(token)):
@@ -51,7 +52,7 @@ def _token(transaction: Transaction, task: Attempt) -> Token:
 
 
 async def renew(engine: RunEngine, task: Attempt, *, lease_ms: int, retries: int | None = None) -> int:
-    """Returns the end of the lease. Without `lease_ms` it stays."""
+    """Renews a task's lease or sets its retries, and returns the end of the lease. Without `lease_ms`, that stays."""
 
     def decide(transaction: Transaction) -> int:
         token = _token(transaction, task)
@@ -70,7 +71,8 @@ async def renew(engine: RunEngine, task: Attempt, *, lease_ms: int, retries: int
 async def complete(
     engine: RunEngine, task: Attempt, output: str, *, actor: str, then: Poll | None = None
 ) -> tuple[Failure | None, list[Leased]]:
-    """Why the output was rejected, if it was, and the tasks that the same entry has leased for `then`."""
+    """Completes a task. Returns why its output was rejected, if it was, and the tasks that the same entry has leased
+    for `then`."""
 
     def decide(transaction: Transaction) -> tuple[Failure | None, list[Leased]]:
         _token(transaction, task)
@@ -89,7 +91,7 @@ async def complete(
 
 
 async def fail(engine: RunEngine, task: Attempt, event: events.Fail, *, variables: str = "") -> None:
-    """`variables` are set on the task first."""
+    """Records the failure of an attempt, after setting `variables` on the task. A repeated report succeeds."""
 
     def decide(transaction: Transaction) -> None:
         _token(transaction, task)
@@ -107,7 +109,7 @@ async def fail(engine: RunEngine, task: Attempt, event: events.Fail, *, variable
 
 
 async def _reports(engine: RunEngine, task: Attempt, error: CloudlessError) -> Iterable[HistoryRecord]:
-    """The records of what a worker has reported about the attempt, if `error` says that it has ended."""
+    """Returns the records of a worker's earlier reports about the attempt, if `error` says that it has ended."""
     if error.reason not in _TOO_LATE:
         return ()
     try:

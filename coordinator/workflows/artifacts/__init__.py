@@ -1,4 +1,4 @@
-"""Artifacts: the inputs and results of batches, on the coordinators' disks, which every node and client reaches.
+"""Stores artifacts, the inputs and results of batches, on the coordinators' disks, which every node and client reaches.
 
 files    the parts on this coordinator's disk
 copies   keeps each part on two coordinators, and finds it on any

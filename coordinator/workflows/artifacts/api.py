@@ -1,4 +1,5 @@
-"""ArtifactService. Like logs, artifacts need the operator role. A node reaches those of the steps that it runs."""
+"""Implements ArtifactService. Like logs, artifacts need the operator role. A node reaches those of the steps that it
+runs."""
 
 from __future__ import annotations
 
@@ -33,6 +34,7 @@ def _scope(state: State, namespace: str, workflow: str) -> str:
 
 
 def _scope_of_replica(state: State, node_id: str, replica_id: str) -> str | None:
+    """Returns the artifact scope of a batch replica on this node, or None if it is not one of a current workflow."""
     replica = state.replicas.get(replica_id)
     spec = state.spec_of(replica) if replica is not None and replica.node_id == node_id else None
     if replica is None or spec is None or spec.batch is None:
@@ -42,6 +44,7 @@ def _scope_of_replica(state: State, node_id: str, replica_id: str) -> str | None
 
 
 def _few(request: pb.DeleteArtifactsRequest) -> pb.DeleteArtifactsRequest:
+    """Returns the request. Raises InvalidArgument if it has too many names."""
     if len(request.names) > _NAMES_MAX:
         raise InvalidArgument(f"names may have at most {_NAMES_MAX} entries", reason="BadValue")
     return request
@@ -59,6 +62,7 @@ class Artifacts:
         )
 
     def _named(self, request: Any) -> str:
+        """Returns the artifact scope of the workflow that a request names. Raises NotFound."""
         namespace = namespace_or_default(request.namespace)
         return _scope(self._backend.state, namespace, required(request.workflow, "workflow"))
 
@@ -104,7 +108,7 @@ class Artifacts:
         return pb.UseReplicaArtifactResponse()
 
     async def _reach(self, replica_id: str) -> tuple[str, str]:
-        """The scope of the caller's replica, and for a job step its only group."""
+        """Returns the scope of the caller's replica, and for a job step the only group that it may use."""
         node_id = current().caller.name
         if (scope := _scope_of_replica(self._backend.state, node_id, replica_id)) is not None:
             return scope, ""
@@ -118,6 +122,7 @@ class Artifacts:
         return step.scope, step.group
 
     def _checkpoint(self, replica_id: str) -> checkpoints.StepCheckpoint:
+        """Returns the checkpoint of the job step that the caller's replica runs. Needs every coordinator upgraded."""
         if schema_of_all(self._backend.state) < _SCHEMA:  # an older coordinator would keep no copy, or keep it for good
             raise FailedPrecondition("checkpoints need every coordinator upgraded", reason="UpgradeNotFinished")
         return checkpoints.of_replica(engine_of(self._backend), current().caller.name, replica_id)

@@ -1,4 +1,4 @@
-"""What the client and the nodes of a batch tell each other about direct transfers.
+"""Holds the offers and requests for direct transfers that the client and the nodes of a batch exchange.
 
 It is kept in memory on every coordinator, and its authors repeat it, so a restart or a lost copy does no harm.
 """
@@ -29,7 +29,7 @@ _CERTIFICATE: Final = re.compile(r"[0-9a-f]{64}")
 
 @dataclass(slots=True)
 class _Batch:
-    """Each entry has the time at which it ends."""
+    """Holds one batch's offers and wanted parts, each with the time at which it expires."""
 
     clients: dict[str, tuple[int, pb.DirectOffer]] = field(default_factory=dict)  # by certificate
     nodes: dict[str, tuple[int, pb.DirectOffer]] = field(default_factory=dict)
@@ -39,14 +39,14 @@ class _Batch:
 
 
 class Board:
-    """A batch is identified by the scope of its artifacts."""
+    """Tracks offers and wanted parts for each batch, which is identified by the scope of its artifacts."""
 
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
         self._batches: dict[str, _Batch] = {}
 
     def note_offer(self, scope: str, offer: pb.DirectOffer) -> None:
-        """Raises InvalidArgument."""
+        """Stores or renews the offer of a client or a node. Raises InvalidArgument."""
         is_valid = _CERTIFICATE.fullmatch(offer.certificate) and 0 <= offer.port < 2**16
         if not is_valid or offer.ByteSize() > _OFFER_BYTES_MAX:
             raise InvalidArgument("an offer has a certificate's SHA-256, a port, and at most 16 KiB", reason="BadValue")
@@ -79,9 +79,10 @@ class Board:
         return [pb.WantedPart(name=name, part=part) for (name, part), until_ms in wanted.items() if until_ms > now_ms]
 
     def _batch(self, scope: str) -> _Batch:
+        """Returns a scope's entry without its expired offers, and creates it if needed."""
         now_ms = self._clock.monotonic_ms()
         if scope not in self._batches:
-            self._batches = {key: each for key, each in self._batches.items() if each.until_ms > now_ms}
+            self._batches = {key: kept for key, kept in self._batches.items() if kept.until_ms > now_ms}
         batch = self._batches.setdefault(scope, _Batch())
         batch.until_ms = now_ms + NODE_MS
         for offers in (batch.clients, batch.nodes):

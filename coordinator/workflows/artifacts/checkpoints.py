@@ -1,4 +1,4 @@
-"""The checkpoints of job steps: one artifact for each, which a note on the step's token names."""
+"""Finds the checkpoints of job steps: one artifact for each, which a note on the step's token names."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ _NOTE: Final = "checkpoint"
 
 
 class StepCheckpoint(NamedTuple):
-    """`span` is empty if none was saved."""
+    """Identifies a step's checkpoint. `span` is empty if none was saved."""
 
     namespace: str
     run: int
@@ -27,12 +27,14 @@ class StepCheckpoint(NamedTuple):
     span: str
 
     def note(self, span: str) -> events.Note:
+        """Returns the event that records `span` as the step's checkpoint."""
         return events.Note(self.token, _NOTE, json_values.encode(span))
 
 
 def of_replica(engine: RunEngine, node_id: str, replica_id: str) -> StepCheckpoint:
-    """Only for the current attempt, so that one that was given up cannot replace its successor's checkpoint. Raises
-    NotFound (StepNotAssigned), FailedPrecondition (AttemptEnded)."""
+    """Returns the checkpoint of the step that a replica runs. Only the current attempt gets it, so that one that was
+    given up cannot replace its successor's checkpoint. Raises NotFound (StepNotAssigned) or FailedPrecondition
+    (AttemptEnded)."""
     replica, step = attempt_on(engine.store.snapshot.state, node_id, replica_id)
     live = engine.live(replica.namespace, step.run)
     token = None if live is None else live[1].tokens.get(step.token)
@@ -45,7 +47,7 @@ def of_replica(engine: RunEngine, node_id: str, replica_id: str) -> StepCheckpoi
 
 
 def is_needed(group: str, run: Run | None, token_id: int) -> bool:
-    """Whether the step that a group belongs to can still start an attempt. `run` None: it has ended."""
+    """Returns whether the step that a group belongs to can still start an attempt. `run` is None if it has ended."""
     token = None if run is None else run.tokens.get(token_id)
     return (
         run is not None and token is not None and group == artifacts.step_group(run.id, token_id, run.step_key(token))

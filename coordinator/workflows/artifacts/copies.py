@@ -29,8 +29,8 @@ class Peers(Protocol):
 
 
 class Copies:
-    """`heir` returns the coordinator that is about to replace this one, if any. `is_inheriting` returns whether this
-    one is a successor that may still lack parts."""
+    """Reads and writes the parts of artifacts across coordinators. `heir` returns the coordinator that is about to
+    replace this one, if any. `is_inheriting` returns whether this one is a successor that may still lack parts."""
 
     def __init__(
         self,
@@ -47,6 +47,7 @@ class Copies:
         self.board = Board(clock)
 
     async def locally(self, request: pb.UseLocalArtifactRequest, *, is_input: bool = False) -> bytes:
+        """Runs a put, get, offer or delete on this coordinator alone, and returns the data of a get."""
         files, scope, put, get = self._files, request.scope, request.put, request.get
         match request.WhichOneof("operation"):
             case "put":
@@ -68,7 +69,8 @@ class Copies:
         return b""
 
     async def put(self, scope: str, put: pb.PutArtifactRequest, *, is_input: bool) -> None:
-        """Succeeds with one copy if no peer takes another, unless this coordinator is about to leave."""
+        """Stores a part here and on one peer. It succeeds with one copy if no peer takes another, unless this
+        coordinator is about to leave."""
         request = pb.UseLocalArtifactRequest(scope=scope, put=put)
         await self.locally(request, is_input=is_input)
         if heir := self._heir():  # asked after the write, so that the move's last pass finds every earlier part
@@ -84,7 +86,8 @@ class Copies:
                     return
 
     async def get(self, scope: str, get: pb.GetArtifactRequest) -> bytes:
-        """Raises NotFound, or Unavailable if two coordinators that might both have it do not answer."""
+        """Reads a part from this coordinator or a peer. Raises NotFound, or Unavailable if two coordinators that might
+        both have it do not answer."""
         request = pb.UseLocalArtifactRequest(scope=scope, get=get)
         silent: list[str] = []
         is_moving = self._is_inheriting() or self._heir()
@@ -102,26 +105,28 @@ class Copies:
         raise NotFound(f"no coordinator that answers has artifact {get.name}", reason=artifacts.MISSING)
 
     async def delete(self, scope: str, delete: pb.DeleteArtifactsRequest) -> None:
-        """A peer that misses this deletes its copies with their workflow."""
+        """Deletes artifacts here and on the peers. A peer that misses this deletes its copies with their workflow."""
         request = pb.UseLocalArtifactRequest(scope=scope, delete=delete)
         await self.locally(request)
         asked = (self._ask(peer, request) for peer in self._peers.ids() if not self._is_avoided(peer))
         await asyncio.gather(*asked, return_exceptions=True)
 
     async def offer(self, scope: str, offer: pb.DirectOffer) -> None:
-        """Tells every coordinator that answers in time. Raises InvalidArgument."""
+        """Records an offer here and on every coordinator that answers in time. Raises InvalidArgument."""
         self.board.note_offer(scope, offer)
         request = pb.UseLocalArtifactRequest(scope=scope, offer=offer)
         told = (self._peers.use_artifact(peer, request, timeout_s=_OFFER_S) for peer in self._peers.ids())
         await asyncio.gather(*told, return_exceptions=True)
 
     def _in_order(self, name: str) -> list[str]:
+        """Returns the peers in a fixed order that depends on the artifact's name."""
         return sorted(self._peers.ids(), key=lambda peer: zlib.crc32(f"{peer}/{name}".encode()))
 
     def _is_avoided(self, peer: str) -> bool:
         return self._clock.monotonic_ms() < self._avoided_until_ms.get(peer, 0)
 
     async def _ask(self, peer: str, request: pb.UseLocalArtifactRequest) -> bytes:
+        """Sends a request to a peer, and avoids that peer for a while if it fails."""
         try:
             return await self._peers.use_artifact(peer, request, timeout_s=_PEER_S)
         except CloudlessError as error:

@@ -1,4 +1,4 @@
-"""The artifacts in a coordinator's data directory: `artifacts/SCOPE/GROUP/NAME.PART`.
+"""Stores artifacts in a coordinator's data directory, as `artifacts/SCOPE/GROUP/NAME.PART`.
 
 A part's file has a format byte, the CRC-32 of its data in four bytes, and the data.
 """
@@ -26,7 +26,8 @@ _SCOPE: Final = re.compile(r"[0-9]{1,19}-[0-9a-f]{16}")
 
 
 def scope_of(version: WorkflowVersion) -> str:
-    """The same for all versions of a workflow, but not for a later workflow of its name."""
+    """Returns a workflow's artifact scope, which is the same for all its versions but not for a later workflow of its
+    name."""
     return f"{version.first_uid}-{hashlib.sha256(f'{version.namespace}/{version.name}'.encode()).hexdigest()[:16]}"
 
 
@@ -35,7 +36,8 @@ def _header(data: bytes | memoryview) -> bytes:
 
 
 class ArtifactFiles:
-    """The methods block. They raise InvalidArgument for a bad name, and Unavailable for an error of the disk."""
+    """Reads and writes the files of parts. The methods block, and raise InvalidArgument for a bad name and Unavailable
+    for an error of the disk."""
 
     def __init__(self, root: Path) -> None:
         self._root = root
@@ -45,7 +47,8 @@ class ArtifactFiles:
         return cls(config.data_dir / "artifacts")
 
     def put(self, scope: str, name: str, part: int, data: bytes, *, is_input: bool) -> None:
-        """Raises ResourceExhausted. Inputs stop earlier than results, which must fit for a batch to go on."""
+        """Writes a part durably. Raises ResourceExhausted if the disk is too full: for inputs earlier than for results,
+        which must fit for a batch to go on."""
         path = self._path(scope, name, part)
         if not 0 < len(data) <= artifacts.PART_BYTES:
             raise InvalidArgument(f"a part has 1 to {artifacts.PART_BYTES} bytes", reason="BadArtifact")
@@ -63,7 +66,7 @@ class ArtifactFiles:
             write_atomic(path, _header(data) + data, durable=True)
 
     def get(self, scope: str, name: str, part: int, offset: int, length: int) -> bytes:
-        """`length` 0: to the end. Raises NotFound, also for a damaged part."""
+        """Reads a range of a part; a `length` of 0 reads to the end. Raises NotFound, also for a damaged part."""
         if offset < 0 or length < 0:
             raise InvalidArgument("offset and length must not be negative", reason="BadArtifact")
         with _explained(), contextlib.suppress(FileNotFoundError):
@@ -73,26 +76,29 @@ class ArtifactFiles:
         raise NotFound(f"part {part} of artifact {name} is not stored, or is damaged", reason=artifacts.MISSING)
 
     def delete(self, scope: str, names: Iterable[str]) -> None:
-        """Each is an artifact or a group."""
+        """Deletes the named artifacts and groups."""
         for name in names:
             if artifacts.GROUP.fullmatch(name):
                 shutil.rmtree(self._directory(scope) / name, ignore_errors=True)
                 continue
             path = self._path(scope, name, 0)
             with _explained():
-                for each in path.parent.glob(f"{path.stem}.*"):
-                    each.unlink(missing_ok=True)
+                for file in path.parent.glob(f"{path.stem}.*"):
+                    file.unlink(missing_ok=True)
 
     def scopes(self) -> dict[str, float]:
-        """When each was last written, in seconds."""
+        """Returns the time of each scope's last write, in seconds."""
         with _explained(), contextlib.suppress(FileNotFoundError):
-            found = (each for each in self._root.iterdir() if _SCOPE.fullmatch(each.name))
-            return {each.name: max(one.stat().st_mtime for one in (each, *each.iterdir())) for each in found}
+            found = (entry for entry in self._root.iterdir() if _SCOPE.fullmatch(entry.name))
+            return {
+                directory.name: max(path.stat().st_mtime for path in (directory, *directory.iterdir()))
+                for directory in found
+            }
         return {}
 
     def groups(self, scope: str) -> list[str]:
         with _explained(), contextlib.suppress(FileNotFoundError):
-            return [each.name for each in self._directory(scope).iterdir()]
+            return [group.name for group in self._directory(scope).iterdir()]
         return []
 
     def delete_scope(self, scope: str) -> None:
@@ -112,6 +118,7 @@ class ArtifactFiles:
 
 @contextlib.contextmanager
 def _explained() -> Iterator[None]:
+    """Turns an OSError into Unavailable (FileUnusable)."""
     try:
         yield
     except OSError as error:

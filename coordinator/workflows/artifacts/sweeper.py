@@ -23,7 +23,8 @@ PERIOD_S: Final = 60.0
 
 
 def unneeded(state: State, written_s: Mapping[str, float], *, now_ms: int) -> list[str]:
-    """Of the scopes, by the time of their last write. Results are kept for as long as a run that names them."""
+    """Returns the scopes that can be deleted, given the time of their last write. Results are kept for as long as a run
+    that names them."""
     needed = set()
     for version in state.table(WorkflowVersion).values():
         if (scope := scope_of(version)) in written_s:
@@ -54,11 +55,13 @@ class Sweeper:
                 await asyncio.to_thread(self._files.delete_scope, scope)
 
     def _ended_steps(self, groups: Mapping[str, Sequence[str]]) -> Iterator[tuple[str, str]]:
+        """Yields the scope and checkpoint group of each job step that can start no further attempt."""
         namespaces = {
-            scope_of(each): each.namespace for each in self._store.snapshot.state.table(WorkflowVersion).values()
+            scope_of(version): version.namespace
+            for version in self._store.snapshot.state.table(WorkflowVersion).values()
         }
         for scope, names in groups.items():
-            for found in filter(None, map(STEP_GROUP.fullmatch, names)):
-                live = self._engine.live(namespaces.get(scope, ""), int(found[1]))
-                if not checkpoints.is_needed(found[0], live[1] if live else None, int(found[2])):
-                    yield scope, found[0]
+            for parsed in filter(None, map(STEP_GROUP.fullmatch, names)):
+                live = self._engine.live(namespaces.get(scope, ""), int(parsed[1]))
+                if not checkpoints.is_needed(parsed[0], live[1] if live else None, int(parsed[2])):
+                    yield scope, parsed[0]

@@ -1,4 +1,4 @@
-"""Batch steps: fan-outs whose items run in warm containers, one for each node that matches.
+"""Runs batch steps: fan-outs whose items run in warm containers, one for each node that matches.
 
 controller  the leader's loop that keeps the workload of the warm containers while a step has items
 pools       pure: that workload

@@ -1,4 +1,4 @@
-"""BatchService."""
+"""Implements BatchService."""
 
 from __future__ import annotations
 
@@ -59,13 +59,14 @@ def _check(request: pb.ExchangeItemsRequest) -> None:
     amounts = request.limit, request.typical_ms, request.transfer_ms, request.typical_bytes, request.wait_ms
     if min(amounts) < 0 or len(request.unfit) > _TEXT_CHARS_MAX:
         raise InvalidArgument("a value of the exchange is out of range", reason="BadReport")
-    spans = [text for each in request.results for text in (each.artifact, each.checkpoint)]
-    for text in filter(None, (*spans, *(each.checkpoint for each in request.held))):
+    spans = [text for result in request.results for text in (result.artifact, result.checkpoint)]
+    for text in filter(None, (*spans, *(item.checkpoint for item in request.held))):
         Span.parse(text)
 
 
 class Exchanges:
-    """The exchanges of one coordinator. What it knows of speculative copies is lost at a restart, at no harm."""
+    """Serves one coordinator's exchanges with nodes. Its record of speculative copies is lost at a restart, which does
+    no harm."""
 
     def __init__(self, engine: RunEngine) -> None:
         self._engine = engine
@@ -79,7 +80,8 @@ class Exchanges:
                 changed.set()
 
     async def exchange(self, node_id: str, request: pb.ExchangeItemsRequest) -> pb.ExchangeItemsResponse:
-        """Raises NotFound (StepNotAssigned)."""
+        """Takes a replica's results and returns its next items, waiting for some if it is idle. Raises NotFound
+        (StepNotAssigned)."""
         _check(request)
         store = self._engine.store
         if (worker := _worker(store.snapshot.state, node_id, request.replica_id)) is None:
@@ -100,13 +102,14 @@ class Exchanges:
                     await changed.wait()
 
     async def _once(self, worker: dispatch.Worker, request: pb.ExchangeItemsRequest) -> dispatch.Answer:
-        engine, ids = self._engine, [each.id for each in request.results] + [each.id for each in request.held]
+        """Runs one exchange in a transaction, and records the speculative copies that it gave out."""
+        engine, ids = self._engine, [result.id for result in request.results] + [held.id for held in request.held]
 
         def decide(transaction: Transaction) -> dispatch.Answer:
             return dispatch.exchange(transaction, engine.index, worker, request, self._copied)
 
         # Another coordinator may have leased these items. Without its entry, this one would drop their results.
-        if request.renew or not all(self._knows(worker.pool.namespace, each) for each in ids):
+        if request.renew or not all(self._knows(worker.pool.namespace, item_id) for item_id in ids):
             await engine.store.read_barrier()
         answer = await engine.transact(decide, namespace=worker.pool.namespace, linearizable=False)
         for item in answer.response.items:
@@ -118,13 +121,14 @@ class Exchanges:
         return answer
 
     def _knows(self, namespace: str, item: pb.ItemId) -> bool:
+        """Returns whether this coordinator's state already shows the lease of the item's attempt."""
         live = self._engine.live(namespace, item.run)
         token = None if live is None else live[1].tokens.get(item.token)
         return token is not None and token.attempt >= item.attempt and bool(token.holder)
 
 
 async def survey(engine: RunEngine, request: pb.ListBatchNodesRequest) -> pb.ListBatchNodesResponse:
-    """The nodes of a workflow's batches, and their running items."""
+    """Returns the nodes of a workflow's batches, and their running items."""
     await engine.index.settle()
     state, namespace = engine.store.snapshot.state, namespace_or_default(request.namespace)
     wanted, response = (namespace, required(request.workflow, "workflow")), pb.ListBatchNodesResponse()
@@ -153,7 +157,7 @@ async def survey(engine: RunEngine, request: pb.ListBatchNodesRequest) -> pb.Lis
         placed = set(map(standing.node_of, replicas))
         refused = refusals(state, record.metadata, record.spec)
         # Until the scheduler has planned the workload, the nodes that refuse it must not look like all nodes.
-        coming = () if replicas else (each for each in state.nodes if each not in refused)
+        coming = () if replicas else (candidate for candidate in state.nodes if candidate not in refused)
         for node_id in itertools.islice(coming, _NODES_MAX):
             response.nodes.add(node=node_id, reason=standing.STARTING)
         for node_id, why in refused.items():
@@ -182,7 +186,7 @@ class Batches:
             raise NotFound(what, reason="NoSuchBucket", remedy="`cloudlessctl get buckets -A` lists them")
         wanted = object_pb2.ListObjectsRequest(prefix=request.prefix, after_key=request.page_token, limit=_PAGE_SIZE)
         page = await store.tables.read(lambda view: list_objects(view, bucket, wanted))
-        objects = (pb.BatchObject(key=each.key, etag=each.etag) for each in page.objects)
+        objects = (pb.BatchObject(key=entry.key, etag=entry.etag) for entry in page.objects)
         return pb.ListBatchObjectsResponse(objects=objects, next_page_token=page.next_key if page.truncated else "")
 
 

@@ -1,4 +1,4 @@
-"""The leader's loop that keeps warm containers for each batch step with items, and removes them when they are idle."""
+"""Keeps warm containers for each batch step with items, and removes them when they are idle. Runs on the leader."""
 
 from __future__ import annotations
 
@@ -55,7 +55,7 @@ class BatchController(LeaderLoop):
             return None
         workloads, now_ms = _workloads(self._store.snapshot.state), self._store.now_ms()
         if self._survey:
-            buckets = (each for kind in (BATCH, BATCH_LEASED) for each in self._engine.index.buckets(kind))
+            buckets = (bucket for kind in (BATCH, BATCH_LEASED) for bucket in self._engine.index.buckets(kind))
             self._survey, self._busy_ms = False, dict.fromkeys(map(Pool.of_bucket, buckets), now_ms)
         for pool in sorted({*self._busy_ms, *workloads}):
             try:
@@ -109,13 +109,15 @@ class BatchController(LeaderLoop):
             )
 
     async def _fail_runs(self, pool: Pool, cause: str) -> None:
+        """Fails every run that has queued items in the pool, because its containers cannot start."""
         event = events.Cancel(f"its containers cannot start: {cause}", Phase.FAILED, actor=ACTOR)
         for run_id in sorted({run_id for _, run_id, _ in self._engine.index.members(pool.queued)}):
             with contextlib.suppress(NotFound, FailedPrecondition):
                 await self._engine.send(pool.namespace, run_id, event)
 
     async def _fail_lost(self, pool: Pool) -> None:
-        """An item that may run only once keeps its lease for as long as its replica could return."""
+        """Fails the leased items whose replica is gone. An item that may run only once keeps its lease for as long as
+        its replica could return."""
 
         def decide(transaction: Transaction) -> None:
             for _, run_id, token_id in self._engine.index.members(pool.leased):
@@ -130,10 +132,12 @@ class BatchController(LeaderLoop):
 
 
 def _workloads(state: State) -> dict[Pool, list[WorkloadRecord]]:
-    """Oldest first."""
+    """Returns the workloads of each pool, oldest first."""
     found: dict[Pool, list[WorkloadRecord]] = {}
-    records = (each for each in state.workloads.values() if each.spec.batch is not None and not each.deleting)
-    for record in sorted(records, key=lambda each: (each.created_at_ms, each.metadata.name)):
+    records = (
+        workload for workload in state.workloads.values() if workload.spec.batch is not None and not workload.deleting
+    )
+    for record in sorted(records, key=lambda workload: (workload.created_at_ms, workload.metadata.name)):
         assert record.spec.batch is not None
         found.setdefault(Pool.of_worker(record.metadata.namespace, record.spec.batch), []).append(record)
     return found

@@ -1,4 +1,4 @@
-"""One exchange with a warm replica: takes its results, renews its leases and chooses its next items. Pure.
+"""Decides one exchange with a warm replica: takes its results, renews its leases and chooses its next items. Pure.
 
 A node is not trusted. The first success of an item counts, whichever attempt or node it comes from. A failure counts
 only from the replica that has the lease.
@@ -65,7 +65,7 @@ def exchange(
 
 
 def _is_open(token: Token, attempt: int) -> bool:
-    """Whether a success of that attempt would count."""
+    """Returns whether a success of that attempt would count."""
     is_live = token.stage is Stage.ATTEMPT and token.status is not Status.INCIDENT
     return is_live and token.settled < attempt <= token.attempt
 
@@ -117,7 +117,8 @@ class _Exchange:
         return self._answer
 
     def _item(self, run_id: int, token_id: int) -> tuple[Run, Token] | None:
-        """None unless it is an item of this pool about which nothing has been decided yet."""
+        """Returns an item's run and token, or None unless it is of this pool and nothing has been decided about it
+        yet."""
         if run_id not in self._runs:
             run = self._transaction.run(self._pool.namespace, run_id)
             self._runs[run_id] = run if run is not None and run.header.origin.version == self._pool.version else None
@@ -136,6 +137,7 @@ class _Exchange:
         return token.status is Status.RUNNING and token.holder == self._replica.id
 
     def _take(self, result: pb.ItemResult) -> None:
+        """Turns an item's result into an event that completes, loses or fails it, if the result counts."""
         found = self._item(result.id.run, result.id.token)
         if found is None or not _is_open(found[1], result.id.attempt):
             return
@@ -164,7 +166,7 @@ class _Exchange:
         self._events[run.id].append(failed)
 
     def _judge(self, failed_on: tuple[str, ...]) -> None:
-        """This node has completed an item that those have failed."""
+        """Counts a success for this node, and a strike for each node that had failed the same item."""
         if (own := self._standing(self._replica)).strikes:
             self._put_standing(self._replica, replace(own, done=own.done + 1))
         for replica in self._replicas if failed_on and self._node not in failed_on else ():
@@ -185,7 +187,8 @@ class _Exchange:
             self._events[run.id].append(events.Note(token.id, _CHECKPOINT, text))
 
     def _keep(self, held: pb.HeldItem) -> None:
-        """An item whose lease ended while its node slept stays with that node, unless another has taken it."""
+        """Renews the lease of an item that the node holds, or marks it as unwanted. An item whose lease ended while its
+        node slept stays with that node, unless another has taken it."""
         found, response = self._item(held.id.run, held.id.token), self._answer.response
         if found is None or not _is_open(found[1], held.id.attempt):
             response.unwanted.append(held.id)
@@ -203,6 +206,8 @@ class _Exchange:
             response.adopted.add(run=run.id, token=token.id, attempt=token.attempt)
 
     def _deliver_again(self) -> None:
+        """Resends the items that are leased to this replica but that it did not report. An at-most-once item fails
+        instead if its lease is old."""
         for run, token in self._items_in(self._pool.leased, Status.RUNNING):
             if not self._holds(token) or len(self._answer.response.items) >= batches.EXCHANGE_MAX:
                 continue
@@ -213,9 +218,10 @@ class _Exchange:
                 self._give(run, token)
 
     def _lease(self) -> None:
-        """Retries come first, so that a node which fails what others complete is soon known."""
+        """Leases queued items to this replica. Retries come first, so that a node which fails what others complete is
+        soon known."""
         size_bytes, items = 0, self._answer.response.items
-        queues = (self._items_in(each, Status.QUEUED) for each in (self._pool.again, self._pool.queued))
+        queues = (self._items_in(bucket, Status.QUEUED) for bucket in (self._pool.again, self._pool.queued))
         for run, token in itertools.chain.from_iterable(queues):
             if len(items) >= self._request.limit or size_bytes > _ITEMS_BYTES_MAX:
                 break
@@ -224,20 +230,21 @@ class _Exchange:
                 size_bytes += len(self._give(run, token).item_json)
 
     def _copy_slowest(self, copied: Copied) -> None:
-        """Nothing is left for this node, so it also starts the item that another has had for longest."""
+        """Gives this idle node speculative copies of the items that other nodes have had for too long."""
         others = []
         for run, token in self._items_in(self._pool.leased, Status.RUNNING):
             nodes = copied.get((run.id, token.id), frozenset())
             if not self._holds(token) and self._node not in (*nodes, *token.failed_on) and len(nodes) < COPIES_MAX:
                 waits_ms = patience_ms(self._request, batches.item_of(task_input(run, token)).size)
                 others.append((token.attempt_ms + waits_ms * (1 + 2 * len(nodes)), run, token))
-        for slow_at_ms, run, token in sorted(others, key=lambda each: each[0])[: self._request.limit]:
+        for slow_at_ms, run, token in sorted(others, key=lambda entry: entry[0])[: self._request.limit]:
             if slow_at_ms > self._transaction.now_ms:
                 self._answer.slow_at_ms = slow_at_ms
                 return
             self._give(run, token).speculative = True
 
     def _give(self, run: Run, token: Token) -> pb.BatchItem:
+        """Adds an item to the response, and returns its message."""
         self._decided.add((run.id, token.id))
         item = batches.item_of(task_input(run, token))
         return self._answer.response.items.add(
@@ -253,7 +260,7 @@ class _Exchange:
 
     @cached_property
     def _candidates(self) -> set[str]:
-        """The nodes that take items, or soon will."""
+        """Returns the nodes that take items, or soon will."""
         state, version, step = self._transaction.state, self._worker.version, self._pool.step
-        idle = {each.node_id: standing.idleness(state, version, step, each)[0] for each in self._replicas}
+        idle = {replica.node_id: standing.idleness(state, version, step, replica)[0] for replica in self._replicas}
         return {node for node, reason in idle.items() if reason in ("", standing.STARTING)}

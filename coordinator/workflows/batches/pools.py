@@ -1,4 +1,4 @@
-"""The warm containers of a batch step: a system workload, so each matching node has one. Pure."""
+"""Defines the warm containers of a batch step as a system workload, so that each matching node has one. Pure."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ _NAME_LENGTH_MAX: Final = 52  # leaves room for the suffix of a replica's id
 
 
 class Pool(NamedTuple):
-    """One batch step of one version. All its runs share the warm containers."""
+    """Identifies one batch step of one version. All its runs share the warm containers."""
 
     namespace: str
     workflow: str
@@ -41,14 +41,17 @@ class Pool(NamedTuple):
 
     @property
     def queued(self) -> Bucket:
+        """Returns the index bucket of the pool's queued items."""
         return BATCH, self.namespace, self.workflow, str(self.version), self.step
 
     @property
     def again(self) -> Bucket:
+        """Returns the index bucket of the pool's items that wait for a retry."""
         return BATCH_AGAIN, *self.queued[1:]
 
     @property
     def leased(self) -> Bucket:
+        """Returns the index bucket of the pool's leased items."""
         return BATCH_LEASED, *self.queued[1:]
 
 
@@ -60,17 +63,20 @@ def spec_of(pool: Pool, step: WorkflowStep) -> WorkloadSpec:
 
 
 def drained(state: State, record: WorkloadRecord, holders: Collection[str]) -> tuple[PlannedStop, ...]:
-    """The stops of the warm containers that a drain waits for, and that hold no item any more."""
+    """Returns the stops of the warm containers that a drain waits for, and that hold no item any more."""
     return tuple(
-        PlannedStop(each.id, "NodeDraining")
-        for each in state.replicas_of(record.metadata.namespace, record.metadata.name)
-        if (node := state.nodes.get(each.node_id)) and node.draining and not each.stopping and each.id not in holders
+        PlannedStop(replica.id, "NodeDraining")
+        for replica in state.replicas_of(record.metadata.namespace, record.metadata.name)
+        if (node := state.nodes.get(replica.node_id))
+        and node.draining
+        and not replica.stopping
+        and replica.id not in holders
     )
 
 
 def put_pool(state: State, version: WorkflowVersion, pool: Pool, *, serial: int, now_ms: int) -> PutWorkload:
-    """Admitted for the workflow's author. Each `serial` gives a new name, because the deletion of an earlier workload
-    waits for its sleeping nodes. Raises PermissionDenied."""
+    """Returns the command that creates the pool's workload, admitted for the workflow's author. Each `serial` gives a
+    new name, because the deletion of an earlier workload waits for its sleeping nodes. Raises PermissionDenied."""
     words = re.sub(r"[^a-z0-9]+", "-", version.name.lower())[: _NAME_LENGTH_MAX - len(str(serial)) - 1].strip("-")
     labels = {WORKFLOW_LABEL: version.name, BATCH_LABEL: version.name}
     spec = spec_of(pool, find_step(workflow_spec(version.spec), pool.step))

@@ -1,4 +1,4 @@
-"""The items of a batch that nodes have now."""
+"""Lists the items of a batch that nodes are running."""
 
 from __future__ import annotations
 
@@ -28,16 +28,16 @@ def leased(engine: RunEngine, namespace: str, workflow: str) -> Iterator[tuple[R
 def oldest(
     engine: RunEngine, items: Iterable[tuple[Run, Token]], request: pb.ListBatchNodesRequest
 ) -> Iterator[pb.RunningBatchItem]:
-    """Those of the leased items that the request asks for."""
+    """Yields the longest-running of the leased items that the request asks for."""
 
     def input_of(run: Run, token: Token) -> str:
         live = engine.live(run.header.origin.namespace, run.id)
         return _input(graph_of(live[0]), run, token) if live else ""
 
     if request.input:
-        items = (each for each in items if input_of(*each) == request.input[:_INPUT_CHARS_MAX])
+        items = (item for item in items if input_of(*item) == request.input[:_INPUT_CHARS_MAX])
     state, now_ms = engine.store.snapshot.state, engine.store.now_ms()
-    for run, token in heapq.nsmallest(min(request.running_max, _LISTED_MAX), items, lambda each: each[1].attempt_ms):
+    for run, token in heapq.nsmallest(min(request.running_max, _LISTED_MAX), items, lambda item: item[1].attempt_ms):
         replica = state.replicas.get(token.holder)
         yield pb.RunningBatchItem(
             run=run.id,
@@ -49,6 +49,7 @@ def oldest(
 
 
 def _input(graph: Graph, run: Run, token: Token) -> str:
+    """Returns an item's input for display, or only its number if the workflow masks values."""
     if graph.definition.mask or graph.definition.redact:
         return f"item {token.index}"
     return batches.item_of(task_input(run, token)).text[:_INPUT_CHARS_MAX]

@@ -1,4 +1,4 @@
-"""Which warm replicas take items, and why the others do not. Pure."""
+"""Decides which warm replicas take items, and why the others do not. Pure."""
 
 from __future__ import annotations
 
@@ -22,7 +22,8 @@ _COMING: Final = (ReplicaPhase.ASSIGNED, ReplicaPhase.PREPARING, ReplicaPhase.ST
 
 
 class Standing(msgspec.Struct, frozen=True, omit_defaults=True):
-    """An engine record for each node with a problem. It holds only for one replica, so the next batch begins anew."""
+    """Records the problems of one node, as an engine record. It holds for one replica only, so the next batch starts
+    clean."""
 
     replica: str = ""
     strikes: int = 0  # items that failed here, and then succeeded elsewhere
@@ -42,27 +43,31 @@ def name_of(version: WorkflowVersion, step: str, node_id: str) -> str:
 
 
 def standing_in(text: str, replica: Replica) -> Standing:
+    """Parses a stored standing. Returns a clean one if it is empty or belongs to another replica."""
     found = msgspec.json.decode(text or "{}", type=Standing)
     return found if found.replica == replica.id else Standing(replica.id)
 
 
 def why_closed(node: Node) -> str:
-    """A node that takes no new replicas takes no new items, although its warm replica may stay."""
+    """Returns why a node takes no new replicas, or "". It then takes no new items either, although its warm replica may
+    stay."""
     if node.device.owner is not None and not node.device.owner.accepting:
         return f"its owner's terms pause it ({explained(node.device.owner.not_accepting_reason)})"
     return "it is cordoned" if node.cordoned or node.draining else ""
 
 
 def node_of(replica: Replica) -> str:
-    """Also of one that is pending, because it is meant for one node."""
-    return replica.node_id or next((node for each in replica.placement.rejections for node in each.node_ids), "")
+    """Returns a replica's node, or for a pending one the node that it is meant for."""
+    return replica.node_id or next(
+        (node for rejection in replica.placement.rejections for node in rejection.node_ids), ""
+    )
 
 
 def idleness(state: State, version: WorkflowVersion, step: str, replica: Replica) -> tuple[str, str]:
-    """The reason why the replica takes no items, with a message; both are empty if it takes them."""
+    """Returns the reason why the replica takes no items, with a message; both are empty if it takes them."""
     node, status = state.nodes.get(replica.node_id), replica.status
     if node is None:
-        why = next((each.reason for each in replica.placement.rejections), replica.placement.summary)
+        why = next((rejection.reason for rejection in replica.placement.rejections), replica.placement.summary)
         return ("Pending", why) if why else (STARTING, "")
     if not state.is_ready(node.id):
         return "Away", "the node does not answer"
@@ -76,7 +81,7 @@ def idleness(state: State, version: WorkflowVersion, step: str, replica: Replica
         return BARRED, f"it failed {standing.strikes} items that other nodes completed"
     if replica.stopping:
         return "Stopping", replica.stop_reason
-    message = next((each.message for each in status.containers if each.message), status.message)
+    message = next((container.message for container in status.containers if container.message), status.message)
     if reason := failing_reason(replica):
         return reason, message
     if status.phase in _RUNNING:

@@ -1,4 +1,4 @@
-"""The leader's loop that keeps a built-in worker in each namespace that has tasks for one.
+"""Keeps a built-in worker in each namespace that has tasks for one. Runs on the leader.
 
 The worker is admitted and placed like any workload. If it cannot start, its tasks become incidents that say why. A
 workload of its name that a user applied is neither changed nor removed.
@@ -88,7 +88,7 @@ class WorkerController(LeaderLoop):
 
     def _on_run(self, namespace: str, _run_id: int, added: Collection[Entry]) -> None:
         for bucket, _ in added:
-            if bucket in (_queued(namespace), _leased(namespace)) and self.leading:
+            if bucket in (_queued_bucket(namespace), _leased_bucket(namespace)) and self.leading:
                 now_ms = self._store.now_ms()
                 if namespace not in self._namespaces:
                     self._namespaces[namespace] = _Namespace(now_ms, now_ms)
@@ -109,13 +109,14 @@ class WorkerController(LeaderLoop):
         return PERIOD_S if self._namespaces else None
 
     def _concerned(self) -> list[str]:
+        """Returns the namespaces that have a managed worker or queued built-in tasks."""
         workloads = self._store.snapshot.state.workloads
         workers = (key[0] for key in workloads if key[1] == builtin.NAME and _is_managed(workloads[key]))
         return sorted({*workers, *(bucket[1] for bucket in self._engine.index.buckets(BUILTIN))})
 
     async def _reconcile(self, namespace: str, known: _Namespace) -> None:
         state, now_ms, index = self._store.snapshot.state, self._store.now_ms(), self._engine.index
-        queued, leased = bool(index.members(_queued(namespace))), bool(index.members(_leased(namespace)))
+        queued, leased = bool(index.members(_queued_bucket(namespace))), bool(index.members(_leased_bucket(namespace)))
         record = state.workloads.get((namespace, builtin.NAME))
         if queued or leased:
             known.busy_ms = now_ms
@@ -137,10 +138,13 @@ class WorkerController(LeaderLoop):
             await self._stop(state, record)
 
     async def _stop(self, state: State, record: WorkloadRecord) -> None:
+        """Scales an idle worker to zero, and deletes it once its replicas have ended."""
         key = record.metadata.namespace, builtin.NAME
         if record.spec.replicas:
             await self._store.propose(ScaleWorkload(*key, 0), actor=ACTOR, term=self.term)
-        elif all(not each.node_id or each.status.phase is ReplicaPhase.LOST for each in state.replicas_of(*key)):
+        elif all(
+            not replica.node_id or replica.status.phase is ReplicaPhase.LOST for replica in state.replicas_of(*key)
+        ):
             await self._store.propose(DeleteWorkload(*key), actor=ACTOR, term=self.term)
 
     async def _start(self, state: State, namespace: str, known: _Namespace, *, revision: int) -> None:
@@ -155,26 +159,27 @@ class WorkerController(LeaderLoop):
             await self._give_up(namespace, error.message)
 
     async def _give_up(self, namespace: str, cause: str) -> None:
+        """Turns the namespace's queued built-in tasks into incidents that name the cause."""
         failure = Failure(UNAVAILABLE, f"the built-in worker cannot start: {cause}")
 
         def decide(transaction: Transaction) -> None:
-            for _, run_id, token_id in self._engine.index.members(_queued(namespace)):
+            for _, run_id, token_id in self._engine.index.members(_queued_bucket(namespace)):
                 if transaction.full:
                     break
                 run = transaction.run(namespace, run_id)
                 if run is None or (token := run.tokens.get(token_id)) is None:
                     continue
-                if bucket_of(transaction.graph(run), namespace, token) == _queued(namespace):
+                if bucket_of(transaction.graph(run), namespace, token) == _queued_bucket(namespace):
                     transaction.send(namespace, run_id, events.Fail(token_id, token.attempt, failure, incident=True))
 
         await self._engine.transact(decide, namespace=namespace, linearizable=False)
 
 
-def _queued(namespace: str) -> tuple[str, ...]:
+def _queued_bucket(namespace: str) -> tuple[str, ...]:
     return BUILTIN, namespace
 
 
-def _leased(namespace: str) -> tuple[str, ...]:
+def _leased_bucket(namespace: str) -> tuple[str, ...]:
     return LEASED, namespace, Executor.BUILTIN.value
 
 
@@ -187,6 +192,7 @@ def _has_capable_node(state: State) -> bool:
 
 
 def _status(state: State, record: WorkloadRecord) -> str:
+    """Returns why the worker takes no tasks."""
     namespace = record.metadata.namespace
     if not builtin.is_worker(builtin.NAME, record.spec):
         return f"workload {builtin.NAME} lacks the image {builtin.IMAGE} or the serviceAccount {builtin.NAME}"

@@ -1,4 +1,5 @@
-"""InferenceService. Each call is a run from a hidden node of a workflow, so the built-in worker asks the provider."""
+"""Implements InferenceService. Each call is a run from a hidden node of a workflow, so the built-in worker asks the
+provider."""
 
 from __future__ import annotations
 
@@ -36,7 +37,8 @@ class Inference:
         self._watches = Watches(self._engine)
 
     async def Infer(self, request: pb.InferRequest, context: object) -> pb.InferResponse:
-        """A call that ends early leaves its run going; a repeat with its request id waits for the same run."""
+        """Starts a run that asks the provider, and waits for its answer. A call that ends early leaves its run going; a
+        repeat with its request id waits for the same run."""
         namespace, workflow = namespace_or_default(request.namespace), required(request.workflow, "workflow")
         await self._engine.store.read_barrier()
         version = current_version(self._engine.store.snapshot.state, namespace, workflow)
@@ -74,8 +76,9 @@ class Inference:
 
 
 def _provider(graph: Graph, asked: str) -> str:
+    """Returns the requested provider, or the workflow's only one. Raises InvalidArgument (ProviderNotFound)."""
     names = [
-        each.id.removeprefix(_ENTRY) for each in graph.nodes.values() if each.hidden and each.id.startswith(_ENTRY)
+        node.id.removeprefix(_ENTRY) for node in graph.nodes.values() if node.hidden and node.id.startswith(_ENTRY)
     ]
     declared = [name for name in names if name != _MOCK]
     if asked in names or (not asked and len(declared) == 1):
@@ -108,6 +111,7 @@ def _input(request: pb.InferRequest, provider: str) -> str:
 
 
 def _count(value: object) -> int:
+    """Returns the value if it is a non-negative 64-bit integer, and 0 otherwise."""
     return value if isinstance(value, int) and 0 <= value < 2**63 else 0
 
 

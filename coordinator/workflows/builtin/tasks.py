@@ -1,4 +1,4 @@
-"""BuiltinWorkerService. The worker runs on a node, so nothing that it sends is trusted."""
+"""Implements BuiltinWorkerService. The worker runs on a node, so nothing that it sends is trusted."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ AI_TOKENS = Counter("cloudless_workflow_ai_tokens_total", "Tokens that AI provid
 
 
 class BuiltinTasks:
-    """The caller's `name` is its replica, and its `claims` are its namespace."""
+    """Serves the built-in worker's RPCs. The caller's `name` is its replica, and its `claims` are its namespace."""
 
     def __init__(self, backend: Backend) -> None:
         self._backend = backend
@@ -53,11 +53,12 @@ class BuiltinTasks:
         self, request: pb.PollBuiltinTasksRequest, context: object
     ) -> pb.PollBuiltinTasksResponse:
         caller = current().caller
-        poll = Poll((BUILTIN, caller.claims), caller.name, LEASE_MS, _within(request.limit, 1, TASKS_MAX), caller.actor)
-        leased = await self._engine.polls.poll(poll, _within(request.wait_ms, 0, WAIT_MS_MAX) / 1000)
-        return pb.PollBuiltinTasksResponse(tasks=[await self._offered(each) for each in leased])
+        poll = Poll((BUILTIN, caller.claims), caller.name, LEASE_MS, _clamp(request.limit, 1, TASKS_MAX), caller.actor)
+        leased = await self._engine.polls.poll(poll, _clamp(request.wait_ms, 0, WAIT_MS_MAX) / 1000)
+        return pb.PollBuiltinTasksResponse(tasks=[await self._offered(lease) for lease in leased])
 
     async def _offered(self, leased: Leased) -> pb.BuiltinTask:
+        """Builds a leased task's message, and completes the input of a notification."""
         task = _to_proto(leased, self._backend.store.now_ms())
         if task.type == builtin.NOTIFY_TASK:
             notification = self._backend, graph_of(leased.version), leased.run, leased.token
@@ -68,7 +69,8 @@ class BuiltinTasks:
     async def GetBuiltinTaskSecrets(
         self, request: pb.GetBuiltinTaskSecretsRequest, context: object
     ) -> pb.GetBuiltinTaskSecretsResponse:
-        """The names come from the run's version of the graph, where no template can reach them."""
+        """Returns the secret values of a task that the caller has leased. Their names come from the run's version of
+        the graph, where no template can reach them."""
         caller = current().caller
         found = self._engine.live(caller.claims, request.task.run_id)
         if found is None:
@@ -108,11 +110,11 @@ class BuiltinTasks:
         SETTLED.labels(task_type, result).inc()
         for kind in ("prompt", "completion"):
             if isinstance(count := counts.get(f"{kind}Tokens"), int):
-                AI_TOKENS.labels(current().caller.claims, kind).inc(_within(count, 0, _TOKENS_MAX))
+                AI_TOKENS.labels(current().caller.claims, kind).inc(_clamp(count, 0, _TOKENS_MAX))
         return pb.SettleBuiltinTaskResponse()
 
     async def _send(self, attempt: task_pb2.TaskAttempt, event: events.Event) -> str:
-        """Returns the type of the task."""
+        """Sends an event to a built-in task's run, and returns the type of the task."""
         namespace = current().caller.claims
 
         def decide(transaction: Transaction) -> str:
@@ -127,7 +129,7 @@ class BuiltinTasks:
 
 
 def secret_value(backend: Backend, namespace: str, reference: str) -> bytes:
-    """`reference` is NAME/KEY. Raises FailedPrecondition."""
+    """Returns the decrypted value of a NAME/KEY reference. Raises FailedPrecondition."""
     name, _, key = reference.partition("/")
     record = backend.state.table(SecretRecord).get((namespace, name))
     if record is None:
@@ -147,13 +149,14 @@ def secret_value(backend: Backend, namespace: str, reference: str) -> bytes:
 
 
 def secrets_of(work: Work) -> dict[str, str]:
-    """NAME/KEY by purpose."""
+    """Returns a task's secret references (NAME/KEY) by purpose."""
     prefix = builtin.SECRET_HEADER
     return {name.removeprefix(prefix): value for name, value in work.headers.items() if name.startswith(prefix)}
 
 
 def _task(graph: Graph, run: Run, attempt: task_pb2.TaskAttempt) -> tuple[Token, Work]:
-    """The key distinguishes the task from one that reuses its numbers after a restore."""
+    """Returns the token and work of a built-in task. Raises NotFound, also if the key differs: another task may reuse
+    its numbers after a restore."""
     token = run.tokens.get(attempt.token)
     work = None if token is None else graph.nodes[token.node].work
     if token is None or work is None or work.executor is not Executor.BUILTIN:
@@ -168,6 +171,7 @@ def _no_task() -> NotFound:
 
 
 def _event(request: pb.SettleBuiltinTaskRequest, info: str) -> tuple[events.Event, str]:
+    """Returns the event for a task's outcome, and the result's label for metrics."""
     token, attempt, outcome = request.task.token, request.task.attempt, request.WhichOneof("outcome")
     if outcome == "output_json":
         output = json_values.canonical(request.output_json, "the output")
@@ -182,7 +186,7 @@ def _event(request: pb.SettleBuiltinTaskRequest, info: str) -> tuple[events.Even
         attempt,
         Failure(failure.code or "WorkerError", failure.message, bool(failure.business_payload_json)),
         retries=0 if failure.permanent else None,
-        delay_ms=_within(failure.delay_ms, 0, DELAY_MS_MAX) or None,
+        delay_ms=_clamp(failure.delay_ms, 0, DELAY_MS_MAX) or None,
         incident=failure.incident,
         payload=json_values.canonical(failure.business_payload_json, "the payload"),
         info=info,
@@ -208,14 +212,15 @@ def _to_proto(leased: Leased, now_ms: int) -> pb.BuiltinTask:
 
 
 def _without_message(text: str) -> str:
-    """An error's message may quote a masked value that the run no longer holds, so the event gets only its code."""
+    """Returns a lineage event without its error's message, which may quote a masked value that the run no longer
+    holds."""
     given = json_values.decode(text)
     if not (error := given["event"]["error"]):
         return text
     return json_values.encode(given | {"event": given["event"] | {"error": error | {"message": ""}}})
 
 
-def _within(value: int, low: int, high: int) -> int:
+def _clamp(value: int, low: int, high: int) -> int:
     return max(low, min(value, high))
 
 

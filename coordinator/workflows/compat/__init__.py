@@ -1,1 +1,1 @@
-"""The REST APIs of other workflow engines, as translations to our RPCs."""
+"""Serves the REST APIs of other workflow engines, as translations to our RPCs."""

@@ -39,44 +39,47 @@ def record_of(state: State, namespace: str, workflow: str) -> Record:
 
 
 def living(state: State, nodes: Iterable[str]) -> list[str]:
-    """A node that is only unreachable may be back in a moment."""
-    return [each for each in nodes if each in state.nodes and state.nodes[each].state is not NodeState.LOST]
+    """Returns the nodes that exist and are not lost. One that is only unreachable may be back in a moment."""
+    return [node for node in nodes if node in state.nodes and state.nodes[node].state is not NodeState.LOST]
 
 
 def updated(state: State, before: Copies | None, answers: Mapping[str, bool], *, matching: int) -> Copies:
-    """`answers` has whether each node that answered has the image. `matching` counts the nodes that could run it."""
+    """Returns the record of an image's copies after the nodes' answers. `answers` has whether each node that answered
+    has the image, and `matching` counts the nodes that could run it."""
     known = before.nodes if before else ()
-    nodes = {each for each in known if answers.get(each, True) and each in state.nodes}
-    nodes |= {each for each, has in answers.items() if has and each in state.nodes}
+    nodes = {node for node in known if answers.get(node, True) and node in state.nodes}
+    nodes |= {node for node, has in answers.items() if has and node in state.nodes}
     alive = set(living(state, nodes))
-    named = sorted(nodes, key=lambda each: (each not in alive, each not in known, each))[:NAMED_MAX]
+    named = sorted(nodes, key=lambda node: (node not in alive, node not in known, node))[:NAMED_MAX]
     return Copies(tuple(sorted(named)), max(matching, len(nodes)) <= 1 and (before is None or before.is_alone))
 
 
 def receivers(state: State, copies: Copies, eligible: Sequence[str], *, busy: Collection[str] = ()) -> list[str]:
-    """The nodes that should fetch it now, in other zones first. `busy` are fetching it already."""
+    """Returns the nodes that should fetch the image now, those in other zones first. `busy` are fetching it already."""
     holders = living(state, copies.nodes)
-    if not any(state.nodes[each].state is NodeState.READY for each in holders):
+    if not any(state.nodes[node].state is NodeState.READY for node in holders):
         return []
-    zones = {state.nodes[each].zone for each in holders}
-    staying = [each for each in holders if not state.nodes[each].draining]
-    others = sorted(set(eligible) - {*copies.nodes, *busy}, key=lambda each: (state.nodes[each].zone in zones, each))
+    zones = {state.nodes[node].zone for node in holders}
+    staying = [node for node in holders if not state.nodes[node].draining]
+    others = sorted(set(eligible) - {*copies.nodes, *busy}, key=lambda node: (state.nodes[node].zone in zones, node))
     return others[: max(0, COPIES - len(staying) - len(busy))]
 
 
 def removal_refusal(state: State, node_id: str) -> FailedPrecondition | None:
-    """Why a node is not removed unless the caller abandons its data. A built image has the only stored source."""
+    """Returns the error that refuses a node's removal if it alone has a workflow's built image, or None. Such an image
+    has the only stored source."""
 
     def is_last(nodes: Sequence[str]) -> bool:
-        others = [each for each in nodes if each != node_id and each in state.nodes]
+        """Returns whether the node is the last holder among `nodes`. Lost holders count only if it is lost too."""
+        others = [node for node in nodes if node != node_id and node in state.nodes]
         return node_id in nodes and not (living(state, others) if living(state, [node_id]) else others)
 
     workflows = [
         f"{namespace}/{name}"
         for namespace, name in sorted(state.table(StoredWorkflow))
         if any(
-            image.startswith(f"{BUILT_REGISTRY}/") and is_last(each.nodes)
-            for image, each in record_of(state, namespace, name).images.items()
+            image.startswith(f"{BUILT_REGISTRY}/") and is_last(copies.nodes)
+            for image, copies in record_of(state, namespace, name).images.items()
         )
     ]
     if not workflows:

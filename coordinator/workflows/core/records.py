@@ -1,4 +1,4 @@
-"""The in-memory tables of workflow runs. Each class has the fields of its message in run_log.proto."""
+"""Defines the in-memory tables of workflow runs. Each class has the fields of its message in run_log.proto."""
 
 from __future__ import annotations
 
@@ -57,7 +57,8 @@ class LiveRun:
 
 @quick_frozen
 class EngineRecord:
-    """The first segment of its name says which module owns it. That module defines `data`, a stored format."""
+    """Holds a module's own data. The first segment of its name identifies that module, which defines `data`, a stored
+    format."""
 
     namespace: str = ""
     name: str = ""
@@ -74,8 +75,10 @@ VERSIONS: Final = Table(
     record=WorkflowVersion,
     field="workflow_versions",
     since=SNAPSHOT_SCHEMA,
-    size_bytes=lambda each: len(each.graph) + len(each.spec),
-    metadata=lambda each: Metadata(f"{each.name}/{each.uid}" if each.retired else each.name, each.namespace),
+    size_bytes=lambda version: len(version.graph) + len(version.spec),
+    metadata=lambda version: Metadata(
+        f"{version.name}/{version.uid}" if version.retired else version.name, version.namespace
+    ),
 )
 RUNS: Final = Table(
     kind="workflowrun",
@@ -84,15 +87,15 @@ RUNS: Final = Table(
     since=SNAPSHOT_SCHEMA,
     epoch_field="live_run_bytes",
     invariants=_check_total,
-    size_bytes=lambda each: each.size_bytes,
-    metadata=lambda each: Metadata(str(each.id), each.namespace),
+    size_bytes=lambda run: run.size_bytes,
+    metadata=lambda run: Metadata(str(run.id), run.namespace),
 )
 RECORDS: Final = Table(
     kind="enginerecord",
     record=EngineRecord,
     field="engine_records",
     since=SNAPSHOT_SCHEMA,
-    metadata=lambda each: Metadata(each.name, each.namespace),
+    metadata=lambda record: Metadata(record.name, record.namespace),
 )
 
 
@@ -106,18 +109,18 @@ def current_version(state: State, namespace: str, name: str) -> WorkflowVersion 
 
 
 def successor(state: State, version: WorkflowVersion) -> WorkflowVersion | None:
-    """The current version of the same workflow. None: it was deleted, even if another one now has its name."""
+    """Returns the current version of the same workflow, or None if it was deleted, even if another now has its name."""
     current = current_version(state, version.namespace, version.name)
     return current if current is not None and current.first_uid <= version.uid else None
 
 
 def record_name(current: WorkflowVersion, kind: str, item: str = "") -> str:
-    """The name of an engine record that belongs to a workflow, and is removed after it."""
+    """Returns the name of an engine record that belongs to a workflow, and is removed after it."""
     return f"workflow/{current.name}/{current.first_uid}/{kind}/{item}"
 
 
 def find_version(state: State, namespace: str, name: str, uid: int) -> WorkflowVersion | None:
-    """The version, if it is current or has live runs. Others are in `tables.VERSIONS`."""
+    """Returns the version if it is current or has live runs, or else None. Others are in `tables.VERSIONS`."""
     current = current_version(state, namespace, name)
     if current is not None and current.uid == uid:
         return current

@@ -1,1 +1,1 @@
-"""The Workflow kind: storage and API. Its runs are in `workflows.runs`."""
+"""Stores and serves the Workflow kind. Its runs are in `workflows.runs`."""

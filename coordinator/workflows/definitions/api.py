@@ -1,4 +1,4 @@
-"""WorkflowService."""
+"""Implements WorkflowService."""
 
 from __future__ import annotations
 

@@ -44,7 +44,8 @@ class WorkflowAdmission:
         self._admissions = Admissions(backend)
 
     async def command(self, request: Any) -> tuple[PutWorkflow, list[str]]:
-        """The command, and warnings for the author. Raises InvalidArgument and PermissionDenied."""
+        """Returns the command for a put request, and warnings for the author. Raises InvalidArgument and
+        PermissionDenied."""
         _refuse_size(size := request.spec.ByteSize())
         namespace = namespace_or_default(request.metadata.namespace)
         stored = self._backend.state.table(StoredWorkflow).get((namespace, request.metadata.name))
@@ -68,7 +69,8 @@ class WorkflowAdmission:
         return put, [*warnings, *_missing(self._backend.state, put.metadata.namespace, spec)]
 
     async def _admit(self, metadata: Metadata, spec: WorkflowSpec) -> None:
-        """An early answer for the author. Each attempt is admitted again, with its values and the policies of then."""
+        """Checks the job steps against the policies, as an early answer for the author. Each attempt is admitted again,
+        with its values and the policies of that time."""
         for path, node, step in all_steps(spec):
             if step.job is not None:
                 job = Metadata(f"{metadata.name[:50]}-step", metadata.namespace, {WORKFLOW_LABEL: metadata.name})
@@ -93,7 +95,8 @@ def _refuse_size(size: int) -> None:
 def _compiled(
     request: workflow_pb2.PutWorkflowRequest, before: bytes
 ) -> tuple[PutWorkflow, WorkflowSpec, graph.Definition, tuple[str, ...]]:
-    """`before`: the stored spec, if the request has a process."""
+    """Compiles a request, and returns its command, spec, definition and warnings. `before` is the stored spec, if the
+    request has a process."""
     from cloudless.resources.workflow.compiler import compile_workflow  # a fabric without workflows never loads it
 
     check_parts(request)
@@ -112,7 +115,7 @@ def _compiled(
 
 
 def _refuse_other_process(state: State, metadata: Metadata, spec: WorkflowSpec) -> None:
-    """Two process ids may give the same name. One must not replace the other unnoticed."""
+    """Raises AlreadyExists if the stored workflow is another process whose id gives the same name."""
     stored = state.table(StoredWorkflow).get((metadata.namespace, metadata.name))
     if stored is None or spec.bpmn is None:
         return
@@ -126,7 +129,8 @@ def _refuse_other_process(state: State, metadata: Metadata, spec: WorkflowSpec) 
 
 
 def _refuse_newer_fields(state: State, spec: WorkflowSpec) -> None:
-    """The command carries the spec as bytes, so the log's own check cannot see its fields."""
+    """Raises FailedPrecondition if the spec has a field that a coordinator does not support. The command carries the
+    spec as bytes, so the log's own check cannot see its fields."""
     known = versions.schema_of_all(state)
     if schema_used(spec, above=known) or (known < 18 and has_newer_pattern(spec.redact)):
         raise FailedPrecondition(
@@ -137,6 +141,7 @@ def _refuse_newer_fields(state: State, spec: WorkflowSpec) -> None:
 
 
 def _missing(state: State, namespace: str, spec: WorkflowSpec) -> Iterator[str]:
+    """Yields a warning for each provider, bucket, pool or channel that the workflow needs but cannot use."""
     declared = {"mock", *(provider.name for provider in spec.providers)}
     for name in sorted({step.ai.provider for _, _, step in all_steps(spec) if step.ai} - declared):
         if (namespace, name) not in state.table(Service):
@@ -144,14 +149,18 @@ def _missing(state: State, namespace: str, spec: WorkflowSpec) -> Iterator[str]:
     steps = [step for _, _, step in all_steps(spec)]
     if missing := bucket.absence(state, namespace, spec.bucket):
         yield f"{missing.message}; before the first run, {missing.remedy}"
-    containers = (each for step in steps if step.job for each in step.job.containers)
-    words = (word for each in containers for word in (*each.process, *each.command, *each.args))
+    containers = (container for step in steps if step.job for container in step.job.containers)
+    words = (word for container in containers for word in (*container.process, *container.command, *container.args))
     if not spec.bucket and any("CLOUDLESS_FILES" in word for word in words):
         yield "a job uses CLOUDLESS_FILES, which is set only with spec.bucket; `cloudlessctl bucket create` makes one"
     for name in sorted({step.pool for step in steps if step.pool}):
         if pools.size_of(state, namespace, name) is None:
             yield f"pool {name} has no limit; set one with: cloudlessctl workflow pool {name} --slots N -n {namespace}"
-    notifications = [each for step in steps if (task := step.form or step.approval) for each in task.notify]
-    for name in sorted({each.channel for each in (*notifications, *spec.on_failure) if each.channel}):
+    notifications = [
+        notification for step in steps if (task := step.form or step.approval) for notification in task.notify
+    ]
+    for name in sorted(
+        {notification.channel for notification in (*notifications, *spec.on_failure) if notification.channel}
+    ):
         if (channel := find_channel(state, name)) is None or not channel.admits_workflows_of(namespace):
             yield refusal_of_workflows(name, namespace)

@@ -1,4 +1,4 @@
-"""What a compiled BPMN process needs from the fabric. Its spec, which is XML, shows none of that."""
+"""Checks what a compiled BPMN process needs from the fabric. Its spec, which is XML, shows none of that."""
 
 from __future__ import annotations
 
@@ -26,10 +26,11 @@ _KEYS_CHECKED_MAX: Final = 100
 
 
 def refuse_newer_elements(state: State, definition: Definition) -> None:
-    """An older coordinator would advance a run as if they were not there."""
+    """Raises FailedPrecondition if a coordinator is too old for the process's elements, and would run it as if they
+    were not there."""
     if versions.schema_of_all(state) >= _EVENTS_SCHEMA:
         return
-    signals = any(each.wait.signal for each in definition.start_events)
+    signals = any(start.wait.signal for start in definition.start_events)
     if signals or definition.webhooks or any(map(_is_newer, definition.nodes)):
         raise FailedPrecondition(
             "not every coordinator supports event subprocesses, signals, escalations, compensation and connectors",
@@ -39,7 +40,7 @@ def refuse_newer_elements(state: State, definition: Definition) -> None:
 
 
 def _is_newer(node: Node) -> bool:
-    signal = any(each is not None and each.signal for each in (node.wait, node.publish))
+    signal = any(event is not None and event.signal for event in (node.wait, node.publish))
     connector = node.work is not None and node.work.executor is Executor.BUILTIN and not node.hidden
     throws = node.escalation is not None or node.compensates is not None
     return signal or connector or throws or node.opens_scope or bool(node.caught_escalation or node.undone_by)
@@ -54,7 +55,7 @@ def missing_secrets(backend: Backend, namespace: str, definition: Definition) ->
 
 
 def with_stored_links(spec: WorkflowSpec, stored: bytes) -> tuple[WorkflowSpec, list[str]]:
-    """A process that is applied alone keeps its forms and decisions. Also returns a warning for each."""
+    """Returns the spec with the forms and decisions that it keeps from the stored version, and a warning for each."""
     from cloudless.resources.workflow.bpmn import document, links
 
     current = convert.from_proto(workflow_pb2.WorkflowSpec.FromString(stored), WorkflowSpec)
@@ -70,13 +71,14 @@ def with_stored_links(spec: WorkflowSpec, stored: bytes) -> tuple[WorkflowSpec, 
 
 
 async def shared_webhooks(backend: Backend, metadata: Metadata, definition: Definition) -> list[str]:
-    """Warnings. Changing a process id makes a second workflow, whose webhooks clash with those of the first."""
+    """Returns a warning for each webhook that clashes with another workflow's, as after a changed process id has made a
+    second workflow."""
     if not definition.webhooks:
         return []
     engine, namespace = engine_of(backend), metadata.namespace
     await engine.index.settle()
     warnings = []
-    for hook in {each.id: each for each in definition.webhooks if not each.condition}.values():
+    for hook in {webhook.id: webhook for webhook in definition.webhooks if not webhook.condition}.values():
         names = sorted(loop.catalog_of(engine).webhooks.get((namespace, hook.id), set()) - {metadata.name})
         for name in names[:1]:
             others = graph_of(version_in(backend.state, namespace, name)).definition.webhooks

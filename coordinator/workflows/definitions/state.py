@@ -65,8 +65,8 @@ def put_workflow(t: Transition, command: PutWorkflow) -> ApplyResult:
         return t.accepted("updated")
     if before is None and len(workflows) >= WORKFLOWS_MAX:
         raise ResourceExhausted(f"the limit of {WORKFLOWS_MAX} workflows is reached", reason="TooManyWorkflows")
-    kept = (each for at, each in t.state.table(WorkflowVersion).items() if at != key or each.live_runs)
-    sizes = [(each.namespace, len(each.spec) + len(each.graph)) for each in kept]
+    kept = (stored for at, stored in t.state.table(WorkflowVersion).items() if at != key or stored.live_runs)
+    sizes = [(stored.namespace, len(stored.spec) + len(stored.graph)) for stored in kept]
     kept_bytes = sum(size for _, size in sizes)
     if kept_bytes + len(command.spec) + len(command.graph) > VERSIONS_BYTES_MAX:
         raise ResourceExhausted(
@@ -102,7 +102,7 @@ def delete_workflow(t: Transition, command: DeleteWorkflow) -> ApplyResult:
     if key not in t.state.table(StoredWorkflow):
         raise NotFound(f"workflow {namespace}/{name} does not exist", reason="WorkflowNotFound")
     kept = t.state.table(WorkflowVersion).values()
-    if live := sum(each.live_runs for each in kept if (each.namespace, each.name) == key):
+    if live := sum(version.live_runs for version in kept if (version.namespace, version.name) == key):
         raise FailedPrecondition(
             f"workflow {namespace}/{name} has live runs: {live}",
             reason="WorkflowInUse",

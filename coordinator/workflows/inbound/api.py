@@ -1,4 +1,4 @@
-"""WebhookService."""
+"""Implements WebhookService."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ class Webhooks:
         self, request: pb.CallPublicWebhookRequest, context: object
     ) -> pb.CallPublicWebhookResponse:
         call = request.call
-        found = [each for each in await self._find(request.namespace, call) if await self._admits(*each, call)]
+        found = [pair for pair in await self._find(request.namespace, call) if await self._admits(*pair, call)]
         return pb.CallPublicWebhookResponse(
             reply=await self._serve(found, call, f"webhook/{call.id}") if found else None
         )
@@ -59,10 +59,16 @@ class Webhooks:
         namespace = namespace_or_default(namespace)
         names = sorted(self._catalog.webhooks.get((namespace, call.id), ()))
         versions = (starts.version_in(self._backend.state, namespace, name) for name in names)
-        return [(each, hook) for each in versions for hook in graph_of(each).definition.webhooks if hook.id == call.id]
+        return [
+            (version, hook)
+            for version in versions
+            for hook in graph_of(version).definition.webhooks
+            if hook.id == call.id
+        ]
 
     async def _admits(self, version: WorkflowVersion, hook: Webhook, call: pb.WebhookCall) -> bool:
-        """A stranger learns nothing of why not."""
+        """Returns whether the call has the webhook's credentials. It hides every error, so that an unauthenticated
+        client learns no cause."""
         with suppress(FailedPrecondition, InvalidArgument, ExpressionError, UnicodeDecodeError):
             secrets = {
                 key: secret_value(self._backend, version.namespace, f"{connectors.SECRET}/{key}").decode().strip()
@@ -74,7 +80,8 @@ class Webhooks:
         return False
 
     async def _serve(self, found: Sequence[_Found], call: pb.WebhookCall, actor: str) -> pb.WebhookReply:
-        """Several events may share an id, if their methods or conditions tell them apart."""
+        """Activates the one webhook that fits the call, and returns its reply. Several events may share an id, if their
+        methods or conditions tell them apart."""
         namespace, now_ms, replies, activated = found[0][0].namespace, self._backend.store.now_ms(), [], {}
         for version, hook in found:
             try:
@@ -86,10 +93,10 @@ class Webhooks:
             else:
                 replies.append(decided)
         if not activated:
-            return min(replies, key=lambda each: each.status)
+            return min(replies, key=lambda reply: reply.status)
         if len(activated) > 1:
             remedy = "give each its own id or activation condition"
-            names = ", ".join(sorted({each[0].name for each in activated.values()})[:10])
+            names = ", ".join(sorted({entry[0].name for entry in activated.values()})[:10])
             message = f"the request fits several webhooks, of {names}"
             raise FailedPrecondition(message, reason="WebhookAmbiguous", remedy=remedy)
         ((version, hook, activation),) = activated.values()
@@ -99,6 +106,7 @@ class Webhooks:
     async def _activate(
         self, version: WorkflowVersion, hook: Webhook, given: requests.Activation, actor: str
     ) -> dict[str, object]:
+        """Starts a run or publishes the webhook's message, and returns its key for the reply."""
         if not hook.message:
             request = starts.StartRequest(version.namespace, version.name, given.payload, actor, "webhook")
             return {"processInstanceKey": (await self._engine.start(request))[0]}

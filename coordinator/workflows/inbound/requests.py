@@ -1,4 +1,5 @@
-"""What a webhook makes of a request. Each function may raise InvalidArgument and ExpressionError."""
+"""Authenticates a webhook's request, and derives the process's input and the reply. Each function may raise
+InvalidArgument and ExpressionError."""
 
 from __future__ import annotations
 
@@ -30,7 +31,7 @@ class Activation:
 
 
 def is_authentic(hook: Webhook, secrets: Mapping[str, str], call: pb.WebhookCall, now_ms: int) -> bool:
-    """False for a webhook that asks for no credential."""
+    """Returns whether the call has every credential that the webhook asks for; False if it asks for none."""
     user, password, api_key, hmac_key = connectors.with_secrets(list(hook.credentials), secrets)
     pairs = []
     if hook.hmac_key:
@@ -62,21 +63,22 @@ def _request(call: pb.WebhookCall) -> dict[str, Any]:
     return {"body": body, "headers": dict(call.headers), "params": dict(call.params)}
 
 
-def _without(value: Any, secret: str) -> Any:
+def _redact(value: Any, secret: str) -> Any:
     if isinstance(value, dict):
-        return {name: _without(each, secret) for name, each in value.items()}
+        return {name: _redact(entry, secret) for name, entry in value.items()}
     if isinstance(value, list):
-        return [_without(each, secret) for each in value]
+        return [_redact(entry, secret) for entry in value]
     return "[redacted]" if isinstance(value, str) and secret in (value, *value.split()) else value
 
 
 def decide(hook: Webhook, call: pb.WebhookCall, now_ms: int) -> Activation | pb.WebhookReply:
-    """A reply means that the process is not told. It never sees the caller's credentials."""
+    """Returns the activation for a call, or a reply if the process is not to be activated. The process never sees the
+    caller's credentials."""
     if hook.method not in ("", call.method):
         return _refusal(405, "MethodNotAllowed", f"this webhook takes {hook.method}")
     request = _request(call)
     if api_key := _api_key(hook, request, now_ms):
-        request = _without(request, api_key)
+        request = _redact(request, api_key)
     for name in (*_CREDENTIALS, hook.hmac_header.lower()):
         request["headers"].pop(name, None)
     seen = {"request": request}
@@ -96,7 +98,8 @@ def decide(hook: Webhook, call: pb.WebhookCall, now_ms: int) -> Activation | pb.
 
 
 def reply(hook: Webhook, activation: Activation, correlation: Mapping[str, object], now_ms: int) -> pb.WebhookReply:
-    """The process has been told, so a failure here must not make the caller repeat its request."""
+    """Builds the reply after an activation. A failure here gives status 200, so that the caller does not repeat its
+    request."""
     seen = {"request": activation.request, "correlation": correlation}
     try:
         return _reply(connectors.evaluate(hook.response or "{body: correlation}", seen, now_ms))

@@ -1,4 +1,4 @@
-"""The webhooks of processes: /inbound/NAMESPACE/ID."""
+"""Serves the webhooks of processes at /inbound/NAMESPACE/ID."""
 
 from __future__ import annotations
 
@@ -17,6 +17,7 @@ _HEADERS: Final = {"X-Content-Type-Options": "nosniff", "Connection": "close"}
 
 
 async def _call(method: str, exchange: Exchange) -> Reply:
+    """Calls the webhook without a login, and as the authenticated caller if no public one accepts the request."""
     exchange.bytes_max, namespace = BODY_BYTES_MAX, exchange.namespace
     call = pb.WebhookCall(
         id=exchange.variables["id"],
@@ -38,11 +39,13 @@ async def _call(method: str, exchange: Exchange) -> Reply:
 
 
 def _texts(given: Mapping[str, str]) -> dict[str, str]:
+    """Returns the mapping with invalid Unicode replaced."""
     return {k.encode(errors="replace").decode(): v.encode(errors="replace").decode() for k, v in given.items()}
 
 
 def _refusal(error: CloudlessError, status: int, path: str) -> Reply:
-    """A caller without a valid credential does not learn whether the webhook exists."""
+    """Converts an error into a reply that does not show a caller without a valid credential whether the webhook
+    exists."""
     message = str(error)
     if error.reason in ("CertificateMissing", "TokenMalformed"):
         message = (

@@ -1,4 +1,4 @@
-"""The `job` steps of workflows. Each attempt is an ordinary job, which `spec.step` ties to its run.
+"""Runs the `job` steps of workflows. Each attempt is an ordinary job, which `spec.step` ties to its run.
 
 jobs, plan, results   pure: an attempt's job, which jobs to create or remove, and the event for a node's report
 early                 pure: the job that starts ahead of its attempt

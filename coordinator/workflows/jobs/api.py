@@ -1,4 +1,4 @@
-"""StepJobService: the logs of attempts for users; inputs, results and logs for the nodes that run them."""
+"""Implements StepJobService: the logs of attempts for users; inputs, results and logs for the nodes that run them."""
 
 from __future__ import annotations
 
@@ -51,12 +51,13 @@ class StepJobs(BaseHandlers):
         return pb.ReportStepResultResponse()
 
     async def SaveStepLogs(self, request: pb.SaveStepLogsRequest, context: object) -> pb.SaveStepLogsResponse:
-        node_id, sent = await self._node(request), [from_proto(each, StepLog) for each in request.logs]
+        node_id, sent = await self._node(request), [from_proto(entry, StepLog) for entry in request.logs]
         await self._backend.write(reports.logs_entry(self._backend.state, node_id, request.replica_id, sent))
         return pb.SaveStepLogsResponse()
 
     async def _begun(self, node_id: str, replica_id: str) -> tuple[Replica, StepAttempt]:
-        """Waits a few seconds for the attempt of an early job. Raises as `attempt_on` and `require_begun` do."""
+        """Returns a replica and its attempt, after waiting a few seconds for that of an early job to begin. Raises as
+        `attempt_on` and `require_begun` do."""
         replica, _ = attempt_on(self._backend.state, node_id, replica_id)
         key = (replica.namespace, replica.workload)
         if retries.is_early(self._backend.state.workloads.get(key)):
@@ -70,7 +71,8 @@ class StepJobs(BaseHandlers):
         return replica, step
 
     async def _node(self, request: pb.GetStepInputRequest | pb.ReportStepResultRequest | pb.SaveStepLogsRequest) -> str:
-        """The caller, once this coordinator knows of its replica: a node takes NotFound as final."""
+        """Returns the calling node's id, after a read barrier if its replica is unknown here: a node takes NotFound as
+        final."""
         node_id, replica = current().caller.name, self._backend.state.replicas.get(request.replica_id)
         if replica is None or replica.node_id != node_id:
             await self._backend.store.read_barrier()

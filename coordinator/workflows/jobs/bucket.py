@@ -15,6 +15,7 @@ MISSING: Final = "BucketMissing"
 
 
 def absence(state: State, namespace: str, bucket: str) -> FailedPrecondition | None:
+    """Returns the error for a named bucket that does not exist, or None."""
     if not bucket or (namespace, bucket) in state.table(Bucket):
         return None
     return FailedPrecondition(
@@ -25,7 +26,8 @@ def absence(state: State, namespace: str, bucket: str) -> FailedPrecondition | N
 
 
 def require(state: State, version: WorkflowVersion) -> None:
-    """Raises FailedPrecondition (BucketMissing). A workflow that would lose only its logs may run."""
+    """Raises FailedPrecondition (BucketMissing) if the workflow uses files and its bucket is missing. One that would
+    lose only its logs may run."""
     uses_files = b"CLOUDLESS_FILES" in version.spec or any(node.files for node in graph_of(version).definition.nodes)
     if uses_files and (
         error := absence(state, version.namespace, workflow_pb2.WorkflowSpec.FromString(version.spec).bucket)

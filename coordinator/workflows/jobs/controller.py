@@ -1,4 +1,4 @@
-"""The leader's loop that keeps one job for each running attempt of a `job` step, and no other.
+"""Keeps one job for each running attempt of a `job` step, and no other. Runs on the leader.
 
 It is level-triggered: a change only marks a run, whose plan is then made from the current state. Nodes send results
 to `reports`, so this loop is not on the path from a result to its run.
@@ -99,8 +99,8 @@ class StepJobController(LeaderLoop):
     def end_term(self) -> None:
         self._close_watch()
         self._listed = False
-        for each in (self._jobs, self._runs, self._dirty, self._over_quota, self._early):
-            each.clear()
+        for collection in (self._jobs, self._runs, self._dirty, self._over_quota, self._early):
+            collection.clear()
 
     def _close_watch(self) -> None:
         if self._watch is not None:
@@ -109,6 +109,7 @@ class StepJobController(LeaderLoop):
         self._unplaced.clear()
 
     def _catch_up(self) -> None:
+        """Marks the runs that the watched changes affect as dirty, or all runs if there is no usable watch."""
         state = self._store.snapshot.state
         if self._listed:
             self._watch = self._watch or self._store.watch()
@@ -161,6 +162,7 @@ class StepJobController(LeaderLoop):
             del self._unplaced[namespace]
 
     def _is_crowded(self, namespace: str) -> bool:
+        """Returns whether a begun attempt of the namespace waits for a node."""
         return namespace in self._unplaced
 
     def _start(self, term: int) -> None:
@@ -176,6 +178,7 @@ class StepJobController(LeaderLoop):
             return (allowed := left(namespace)) is None or creating[namespace] < allowed
 
         def begin(key: RunKey) -> None:
+            """Starts the planned actions of one run, as far as slots and quota allow."""
             namespace = key[0]
             for action in self._actions(state, key):
                 if not has_slot(namespace):
@@ -186,7 +189,8 @@ class StepJobController(LeaderLoop):
                 if isinstance(action, plan.Create) and not has_quota(namespace):
                     self._over_quota.setdefault(namespace, OrderedDict())[key] = None
                     continue
-                creating[namespace] += isinstance(action, plan.Create)
+                if isinstance(action, plan.Create):
+                    creating[namespace] += 1
                 self._busy[namespace, action.name] = action
                 busy[namespace] += 1
                 self.spawn(self._work(key, action, term), ends_with_term=False)
@@ -208,6 +212,7 @@ class StepJobController(LeaderLoop):
         yield from plan.plan(state, key[0], None if found is None else (graph_of(found[0]), found[1]), names)
 
     async def _work(self, key: RunKey, action: Action, term: int) -> None:
+        """Carries out one action, and then marks its run for another plan."""
         try:
             match action:
                 case early.StartEarly():
@@ -242,6 +247,7 @@ class StepJobController(LeaderLoop):
                 await self._store.propose(put, actor=ACTOR, term=term)
 
     async def _create(self, key: RunKey, action: plan.Create, term: int) -> None:
+        """Creates an attempt's job, or fails the attempt if the job is refused."""
         store, token, found = self._store, action.token, self._engine.live(*key)
         if found is None or found[1].tokens.get(token.id) != token:
             return

@@ -58,8 +58,8 @@ def plan(
     may_start: bool,
     is_crowded: bool,
 ) -> Iterator[StartEarly | Annotate | Remove]:
-    """Decides about the early jobs of a live run. `names` are those of all the run's jobs. `is_crowded`: a step of
-    the namespace waits for a node, and no early job may keep it from one."""
+    """Yields the actions that start, adopt or remove a live run's early jobs. `names` are those of all the run's jobs.
+    `is_crowded` means that a step of the namespace waits for a node, and no early job may keep it from one."""
     records = [state.workloads[version.namespace, name] for name in names]
     waiting = [job for job in records if retries.is_early(job)]
     if not waiting and not (may_start and len(run.tokens) <= _TOKENS_MAX and _MARK in version.spec):
@@ -85,12 +85,14 @@ def plan(
 
 
 def _attempts(version: WorkflowVersion, run: Run) -> list[Token]:
+    """Returns the tokens whose attempt needs a job."""
     graph = graph_of(version)
     return [token for token in run.tokens.values() if bucket_of(graph, version.namespace, token) == (JOB,)]
 
 
 def _next_job(state: State, version: WorkflowVersion, run: Run, current: Token, now_ms: int) -> PutWorkload | None:
-    """Asks the engine which attempt would begin if the current one succeeded with an empty output."""
+    """Returns the early job of the attempt that would begin if the current one succeeded with an empty output, or
+    None."""
     try:
         after = advance(graph_of(version), run, events.Complete(current.id, current.attempt, "{}"), now_ms).run
     except CloudlessError:
@@ -111,15 +113,21 @@ def _put(state: State, version: WorkflowVersion, run: Run, token: Token, now_ms:
         return None
     if not step_jobs.awaits_input(put.spec):
         return None
-    config_maps = (state.table(ConfigMap).get((version.namespace, x)) for x in references.config_map_names(put.spec))
-    secrets = (state.table(SecretRecord).get((version.namespace, x)) for x in sorted(references.secret_names(put.spec)))
-    revisions = [each and each.revision for each in config_maps] + [each and each.secret.revision for each in secrets]
+    config_maps = (
+        state.table(ConfigMap).get((version.namespace, name)) for name in references.config_map_names(put.spec)
+    )
+    secrets = (
+        state.table(SecretRecord).get((version.namespace, name)) for name in sorted(references.secret_names(put.spec))
+    )
+    revisions = [record and record.revision for record in config_maps] + [
+        record and record.secret.revision for record in secrets
+    ]
     digest = hashlib.sha256(encode(put.spec, spec_pb2.WorkloadSpec) + repr(revisions).encode()).hexdigest()[:32]
     return replace(put, metadata=replace(put.metadata, annotations={**put.metadata.annotations, retries.EARLY: digest}))
 
 
 def _is_usable(state: State, job: WorkloadRecord, wanted: PutWorkload | None) -> bool:
-    """Whether the early job is the one that would be created now, and has neither ended nor lost its node."""
+    """Returns whether the early job is the one that would be created now, and has neither ended nor lost its node."""
     if wanted is None or wanted.metadata.annotations[retries.EARLY] != job.metadata.annotations[retries.EARLY]:
         return False
     replicas = state.replicas_of(job.metadata.namespace, job.metadata.name)

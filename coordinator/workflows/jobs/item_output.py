@@ -22,8 +22,8 @@ _NOT_RUNNING: Final = "the item does not run now; `cloudlessctl map` collects th
 async def output_of(
     backend: Backend, namespace: str, request: GetStepLogsRequest, *, token_id: int, attempt: int
 ) -> AsyncGenerator[bytes | str, None]:
-    """The output of an attempt from the node that has it, or a note for the user. Raises FailedPrecondition
-    (FeatureMissing), Unavailable."""
+    """Yields the output of an attempt from the node that has it, or a note for the user. Raises FailedPrecondition
+    (FeatureMissing) or Unavailable."""
     for _ in range(_DELIVERY_ATTEMPTS):
         live = engine_of(backend).live(namespace, request.run)
         token = live[1].tokens.get(token_id) if live else None

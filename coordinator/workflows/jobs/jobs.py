@@ -34,20 +34,20 @@ _NAME_LENGTH_MAX: Final = 52  # leaves room for the suffix of a replica's id
 
 
 def job_name(workflow: str, node: str, *, run: int, token: int, attempt: int) -> str:
-    """The numbers at its end make it unique."""
+    """Returns the name of an attempt's job, which the numbers at its end make unique."""
     numbers = f"{run}-{token}-{attempt}"
     words = re.sub(r"[^a-z0-9]+", "-", f"{workflow[:20]}-{node}".lower())
     return f"{words[: _NAME_LENGTH_MAX - len(numbers) - 1].strip('-')}-{numbers}"
 
 
 def name_of(run: Run, token: Token, attempt: int = 0) -> str:
-    """`attempt` 0: the current one."""
+    """Returns the job name of a token's attempt; `attempt` 0 means the current one."""
     workflow = run.header.origin.workflow
     return job_name(workflow, token.node, run=run.id, token=token.id, attempt=attempt or token.attempt)
 
 
 def placement_hints(run: Run, token: Token) -> dict[str, str]:
-    """The annotations of the current attempt's job."""
+    """Returns the placement annotations of the current attempt's job."""
     body = suspects.fan_out_of(run, token)
     lists = {
         retries.FAILED_ON: token.failed_on,
@@ -60,15 +60,15 @@ def placement_hints(run: Run, token: Token) -> dict[str, str]:
 def put_hints(
     state: State, version: WorkflowVersion, job: WorkloadRecord, hints: dict[str, str], now_ms: int
 ) -> PutWorkload:
-    """The command that changes only the annotations of a job. Raises PermissionDenied (PolicyDenied)."""
+    """Returns the command that changes only the annotations of a job. Raises PermissionDenied (PolicyDenied)."""
     others = {key: value for key, value in job.metadata.annotations.items() if key not in retries.ANNOTATIONS}
     put = PutWorkload(replace(job.metadata, annotations=others | hints), job.spec, job.revision)
     return admitted(state, put, version.author, lambda: version.author_role, lambda: now_ms)
 
 
 def put_job(state: State, version: WorkflowVersion, run: Run, token: Token, *, now_ms: int) -> PutWorkload:
-    """The command that creates the job, admitted for the workflow's author. Raises InvalidArgument (InvalidJob) if the
-    run's values make it invalid, and PermissionDenied (PolicyDenied)."""
+    """Returns the command that creates the job, admitted for the workflow's author. Raises InvalidArgument (InvalidJob)
+    if the run's values make it invalid, and PermissionDenied (PolicyDenied)."""
     workflow = workflow_spec(version.spec)
     step, values = job_steps.find_step(workflow, token.node), json_values.decode(task_input(run, token))
     assert step.job is not None, "only a job step has the executor JOB"
@@ -83,7 +83,7 @@ def put_job(state: State, version: WorkflowVersion, run: Run, token: Token, *, n
         has_input=values["input"] is not None,
         bucket=workflow.bucket,
         prefix=f"{version.name}/{run.id}/{token.node}/{token.visit}/" if workflow.bucket else "",
-        downloads=bool(step.files) or any(each.bucket for each in large.references(task_input(run, token))),
+        downloads=bool(step.files) or any(ref.bucket for ref in large.references(task_input(run, token))),
         redact=workflow.redact,
         verbatim=tuple(_filled_variables(step.job, filled)),
     )
@@ -97,11 +97,11 @@ workflow_spec: Final = lru_cache(64)(partial(decode, cls=WorkflowSpec, message_t
 
 
 def changed_jobs(source: bytes, target: bytes) -> frozenset[str]:
-    """The job steps that differ between the specs of two versions."""
+    """Returns the job steps that differ between the specs of two versions."""
     allowance.spend((len(source) + len(target)) // 4)
     old, new = (
-        {node: (step.job, step.files) for _, node, step in job_steps.all_steps(workflow_spec(each)) if step.job}
-        for each in (source, target)
+        {node: (step.job, step.files) for _, node, step in job_steps.all_steps(workflow_spec(spec)) if step.job}
+        for spec in (source, target)
     )
     return frozenset(node for node in new if new[node] != old.get(node))
 
@@ -119,13 +119,15 @@ def _check(spec: WorkloadSpec) -> None:
 
 
 def _filled_variables(written: WorkloadSpec, filled: WorkloadSpec) -> Iterator[str]:
-    """A value of the run must not be able to name a secret variable with $(NAME)."""
+    """Yields CONTAINER/NAME of each variable that the run's values filled. These stay verbatim, so that a value cannot
+    name a secret variable with $(NAME)."""
     for before, after in zip(all_containers(written), all_containers(filled), strict=True):
         yield from (f"{after.name}/{new.name}" for old, new in zip(before.env, after.env, strict=True) if old != new)
 
 
 def _with_plain_arguments(written: WorkloadSpec, filled: WorkloadSpec) -> WorkloadSpec:
-    """The same for arguments, which only `substitution: Kubernetes` expands."""
+    """Returns `filled` with `$` escaped in the arguments that the run's values filled, so that `substitution:
+    Kubernetes` cannot expand them."""
     return replace(
         filled,
         containers=tuple(map(_escaped, written.containers, filled.containers)),

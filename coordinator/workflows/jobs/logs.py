@@ -51,7 +51,7 @@ class _Attempt(NamedTuple):
 
 
 class _Stored(NamedTuple):
-    """The columns of `tables.STEP_LOGS` after its key."""
+    """Holds the columns of `tables.STEP_LOGS` after its key."""
 
     container: str
     tail: bytes
@@ -62,8 +62,8 @@ class _Stored(NamedTuple):
 
 
 async def step_logs(backend: Backend, request: step_job_pb2.GetStepLogsRequest) -> AsyncIterator[GetStepLogsResponse]:
-    """`request` is a GetStepLogsRequest. Raises NotFound (RunNotFound, StepNotFound, AttemptNotFound,
-    ContainerNotFound), FailedPrecondition (NotAJobStep)."""
+    """Yields the redacted log of the attempt that a GetStepLogsRequest names. Raises NotFound (RunNotFound,
+    StepNotFound, AttemptNotFound, ContainerNotFound) or FailedPrecondition (NotAJobStep)."""
     if min(request.token, request.attempt, request.tail_lines) < 0 or not (request.step or request.token):
         raise InvalidArgument("a step or a token is required, and no number may be negative", reason="BadLogsRequest")
     attempt = await backend.store.tables.read(lambda view: _find(view, request))
@@ -81,6 +81,7 @@ async def step_logs(backend: Backend, request: step_job_pb2.GetStepLogsRequest) 
 
 
 def _find(view: View, request: step_job_pb2.GetStepLogsRequest) -> _Attempt:
+    """Returns the latest attempt that matches the request. Raises NotFound or FailedPrecondition."""
     namespace, row = namespace_or_default(request.namespace), view.get(tables.RUNS, (request.run,))
     run = StoredRun(*row) if row else None
     version = view.get(tables.VERSIONS, (run.version,)) if run else None
@@ -107,7 +108,7 @@ def _find(view: View, request: step_job_pb2.GetStepLogsRequest) -> _Attempt:
 async def _pieces(
     backend: Backend, attempt: _Attempt, request: step_job_pb2.GetStepLogsRequest
 ) -> AsyncGenerator[bytes | str, None]:
-    """Data, and notes for the user."""
+    """Yields a job's log from the table or from its node, and notes for the user about why it is missing."""
     told = ""
     while True:
         # The state first: a node saves the log before its replica is removed.
@@ -143,7 +144,7 @@ def _replica(backend: Backend, attempt: _Attempt) -> Replica | None:
 
 
 def _has_started(replica: Replica) -> bool:
-    return any(each.started_at_ms for each in replica.status.containers)
+    return any(container.started_at_ms for container in replica.status.containers)
 
 
 def _is_running(backend: Backend, attempt: _Attempt) -> bool:
@@ -169,6 +170,7 @@ def _missing_log_reason(backend: Backend, replica: Replica | None, *, running: b
 
 
 def _stored(view: View, attempt: _Attempt, container: str) -> _Stored | None:
+    """Returns a container's stored log tail (by default the first one's), or None if the attempt has stored none."""
     start, stop = (attempt.run, attempt.token, attempt.number), (attempt.run, attempt.token, attempt.number + 1)
     logs = [_Stored(*row[4:]) for row in view.scan(tables.STEP_LOGS, start=start, stop=stop)]
     found = next((log for log in logs if container in ("", log.container)), None)
@@ -181,6 +183,7 @@ def _stored(view: View, attempt: _Attempt, container: str) -> _Stored | None:
 async def _finished(
     backend: Backend, attempt: _Attempt, log: _Stored, request: step_job_pb2.GetStepLogsRequest
 ) -> AsyncIterator[bytes | str]:
+    """Yields the log of an ended attempt: the stored tail, or the node's whole copy if the tail is not enough."""
     lines = log.tail.splitlines(keepends=True)
     if log.omitted_bytes and not 0 < request.tail_lines < len(lines):
         sent = False

@@ -33,7 +33,7 @@ class Remove:
 
 @dataclass(frozen=True, slots=True)
 class GiveUp:
-    """The step waits no longer for this job."""
+    """Ends an attempt, so that the step no longer waits for this job."""
 
     name: str
     event: events.Lose
@@ -41,7 +41,7 @@ class GiveUp:
 
 @dataclass(frozen=True, slots=True)
 class SetClock:
-    """The step's timeout counts only while a copy of it runs."""
+    """Starts or suspends the step's timeout, which counts only while a copy of it runs."""
 
     name: str
     event: events.Begin | events.Suspend
@@ -59,15 +59,16 @@ Action: TypeAlias = Create | Remove | GiveUp | SetClock | Annotate
 
 
 def plan(state: State, namespace: str, live: tuple[Graph, Run] | None, names: Collection[str]) -> Iterator[Action]:
-    """`names`: of the jobs whose `spec.step` names the run. `live` is None if the run has ended."""
+    """Yields the actions that make a run's jobs match its attempts. `names` are the jobs whose `spec.step` names the
+    run. `live` is None if the run has ended."""
     wanted: dict[tuple[int, int], Token] = {}
     surviving: set[tuple[int, int]] = set()
     if live is not None:
-        for each in live[1].tokens.values():
-            if bucket_of(live[0], namespace, each) == (JOB,):
-                wanted[each.id, each.attempt] = each
-            if each.survivors and each.stage is Stage.ATTEMPT:
-                surviving.update((each.id, attempt) for attempt in each.survivors)
+        for candidate in live[1].tokens.values():
+            if bucket_of(live[0], namespace, candidate) == (JOB,):
+                wanted[candidate.id, candidate.attempt] = candidate
+            if candidate.survivors and candidate.stage is Stage.ATTEMPT:
+                surviving.update((candidate.id, attempt) for attempt in candidate.survivors)
     unwanted = []
     for name in names:
         job = state.workloads[namespace, name]
@@ -93,16 +94,16 @@ def plan(state: State, namespace: str, live: tuple[Graph, Run] | None, names: Co
 
 
 def _follow(state: State, live: tuple[Graph, Run], token: Token, job: WorkloadRecord) -> Action | None:
-    """What the current attempt's job, which is not lost, needs next."""
+    """Returns the next action for the current attempt's job, which is not lost, or None."""
     namespace, name = job.metadata.namespace, job.metadata.name
-    placed = (each for each in state.replicas_of(namespace, name) if each.node_id)
-    own = next((each for each in placed if each.stop_reason != PLATFORM_MISSING), None)
+    placed = (replica for replica in state.replicas_of(namespace, name) if replica.node_id)
+    own = next((replica for replica in placed if replica.stop_reason != PLATFORM_MISSING), None)
     if own is not None and job.runs and (why := _suspension(state, job, own, live[0].nodes[token.node])):
         return _give_up(name, token.id, token.attempt, why, survives=True)
     if token.pending or token.deadline_ms or token.remaining_ms:
         copies = survivors.copies(state, namespace, live[1], token) if token.survivors else [own] if own else []
         begun = list(filter(_has_begun, copies))
-        stopped = bool(begun) and all(suspension.stops_clock(state, each) for each in begun)
+        stopped = bool(begun) and all(suspension.stops_clock(state, replica) for replica in begun)
         stopped = stopped and schema_of_all(state) >= suspension.SCHEMA
         if token.pending and begun and (not stopped or own in begun):
             return SetClock(name, events.Begin(token.id, token.attempt))
@@ -116,8 +117,8 @@ def _follow(state: State, live: tuple[Graph, Run], token: Token, job: WorkloadRe
 
 
 def _suspension(state: State, job: WorkloadRecord, replica: Replica, step: Node) -> str:
-    """Why the step no longer waits for this replica alone; empty if it does. A step that must not run twice waits for
-    the end of a pause, and has an incident while its node is away."""
+    """Returns why the step no longer waits for this replica alone, or "" if it does. A step that must not run twice
+    waits for the end of a pause, and has an incident while its node is away."""
     reason = job.runs[0].reason
     if not reason or not suspension.is_suspended(state, replica):
         return ""
@@ -128,8 +129,10 @@ def _suspension(state: State, job: WorkloadRecord, replica: Replica, step: Node)
 
 
 def _has_begun(replica: Replica) -> bool:
-    """An init container counts."""
-    return replica.status.phase is ReplicaPhase.RUNNING or any(each.started_at_ms for each in replica.status.containers)
+    """Returns whether any of the replica's containers has started, including an init container."""
+    return replica.status.phase is ReplicaPhase.RUNNING or any(
+        container.started_at_ms for container in replica.status.containers
+    )
 
 
 def _give_up(name: str, token: int, attempt: int, why: str, *, survives: bool = False) -> GiveUp:
@@ -144,6 +147,6 @@ def loss(state: State, job: WorkloadRecord) -> str:
     if not job.runs or job.runs[0].phase is RunPhase.RUNNING:
         return ""
     replicas = state.replicas_of(job.metadata.namespace, job.metadata.name)
-    node = next((f"node {each.node_id}" for each in replicas if each.node_id), "its node")
+    node = next((f"node {replica.node_id}" for replica in replicas if replica.node_id), "its node")
     reason = job.runs[0].reason
     return f"{node} was lost" if reason == "NodeLost" else f"it was stopped on {node}: {reason}"

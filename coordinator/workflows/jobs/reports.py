@@ -1,4 +1,4 @@
-"""Takes what nodes report about the attempts that they ran."""
+"""Applies the reports of nodes about the attempts that they ran."""
 
 from __future__ import annotations
 
@@ -29,7 +29,8 @@ _ENDED: Final = ("RunNotLive", "TaskNotFound", "AttemptEnded")
 
 
 async def report(engine: RunEngine, node_id: str, result: StepResult) -> None:
-    """Repeatable. Raises NotFound (StepNotAssigned) once the job is gone."""
+    """Ends an attempt with the result that its node reports. It may be repeated. Raises NotFound (StepNotAssigned) once
+    the job is gone."""
     replica, step = attempt_on(engine.store.snapshot.state, node_id, result.replica_id)
     require_begun(engine.store.snapshot.state, replica)
     if schema_of_all(engine.store.snapshot.state) < UPGRADED_SCHEMA:
@@ -45,7 +46,7 @@ async def report(engine: RunEngine, node_id: str, result: StepResult) -> None:
 
 
 async def end_attempt(engine: RunEngine, namespace: str, run_id: int, event: events.Event) -> None:
-    """Does nothing if the attempt has ended already."""
+    """Sends the event that ends an attempt, and counts its result. Does nothing if the attempt has already ended."""
     try:
         await engine.send(namespace, run_id, event)
     except (NotFound, FailedPrecondition) as error:
@@ -56,7 +57,8 @@ async def end_attempt(engine: RunEngine, namespace: str, run_id: int, event: eve
 
 
 def logs_entry(state: State, node_id: str, replica_id: str, logs: Sequence[StepLog]) -> RecordStepLogs:
-    """Raises NotFound (StepNotAssigned), InvalidArgument."""
+    """Validates a node's log tails, and returns the command that stores them. Raises NotFound (StepNotAssigned) or
+    InvalidArgument."""
     replica, step = attempt_on(state, node_id, replica_id)
     if retries.is_early(state.workloads.get((replica.namespace, replica.workload))):  # another step may get its token
         raise NotFound("the attempt of this job has never begun", reason="StepNotAssigned")
@@ -68,6 +70,7 @@ def logs_entry(state: State, node_id: str, replica_id: str, logs: Sequence[StepL
         raise InvalidArgument("the end of a log is longer than the limit", reason="BadReport")
 
     def located(log: StepLog) -> StepLog:
+        """Returns the log with its URL computed here, since the node's is not trusted."""
         stored = log.url and step.bucket
         return replace(log, url=f"s3://{step.bucket}/{step_jobs.log_key(step, log.container)}" if stored else "")
 

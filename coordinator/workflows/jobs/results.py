@@ -23,7 +23,7 @@ _JOB_FAILED: Final = "JobFailed"
 
 @quick_frozen
 class StepResult:
-    """Field for field `ReportStepResultRequest`."""
+    """Holds a node's report, with the fields of `ReportStepResultRequest`."""
 
     replica_id: str = ""
     status: ReplicaStatus = ReplicaStatus()
@@ -36,7 +36,7 @@ class StepResult:
 
 
 def attempt_on(state: State, node_id: str, replica_id: str) -> tuple[Replica, StepAttempt]:
-    """Raises NotFound unless the replica is on this node and runs a step."""
+    """Returns a replica and its attempt. Raises NotFound unless the replica is on this node and runs a step."""
     replica = state.replicas.get(replica_id)
     spec = state.spec_of(replica) if replica is not None and replica.node_id == node_id else None
     if replica is None or spec is None or spec.step is None:
@@ -52,11 +52,15 @@ def require_begun(state: State, replica: Replica) -> None:
 
 
 def event_of(replica: Replica, step: StepAttempt, result: StepResult) -> events.Complete | events.Fail | events.Lose:
-    """Raises InvalidArgument if the replica has not ended."""
+    """Returns the event that completes, fails or loses the attempt. Raises InvalidArgument if the replica has not
+    ended."""
     status = result.status
     if status.phase not in ENDED:
         raise InvalidArgument("only a replica that has ended has a result", reason="BadReport")
-    failed = next((each for each in status.containers if each.exit_code and each.reason == status.reason), None)
+    failed = next(
+        (container for container in status.containers if container.exit_code and container.reason == status.reason),
+        None,
+    )
     facts: dict[str, Any] = {"job": replica.workload, "node": replica.node_id}
     if failed is not None or status.phase is ReplicaPhase.SUCCEEDED:
         facts["exitCode"] = failed.exit_code if failed else 0
@@ -89,6 +93,7 @@ def event_of(replica: Replica, step: StepAttempt, result: StepResult) -> events.
 
 
 def _output(step: StepAttempt, result: StepResult) -> tuple[str, Failure | None]:
+    """Returns the attempt's output as canonical JSON or a reference to it, and the failure if it is unusable."""
     if result.output_stored and step.bucket and result.problem == step_jobs.OUTPUT_TOO_LARGE:
         url, run_uid = f"s3://{step.bucket}/{step_jobs.output_key(step)}", step.key.partition("/")[0]
         return large.Reference(run_uid, max(result.output_items, 0), url=url, bucket=True).text(), None
@@ -101,20 +106,21 @@ def _output(step: StepAttempt, result: StepResult) -> tuple[str, Failure | None]
 
 
 def _details(output: str) -> dict[str, object]:
-    """What a program adds to its error stays with the attempt."""
+    """Returns the `details` of a program's error, to keep with the attempt; empty if they are absent or too large."""
     details = json_values.decode(output)["error"].get("details")
     fits = json_values.size(json_values.encode(details)) <= _DETAILS_BYTES_MAX
     return {"details": details} if fits and details is not None else {}
 
 
 def _retry_after_ms(output: str) -> int | None:
-    """A sensor's program may choose the time until its next attempt, in seconds."""
+    """Returns the delay that a sensor's program chose with `retryAfter` (in seconds), or None."""
     seconds = json_values.decode(output)["error"].get("retryAfter")
     return round(min(seconds, _RETRY_AFTER_S_MAX) * 1000) if type(seconds) in (int, float) and seconds > 0 else None
 
 
 def _business_error(output: str) -> Failure | None:
-    """A program raises one by writing {"error": {"code": ..., "message": ...}} and exiting with an error."""
+    """Returns the business error in an output, or None. A program raises one by writing {"error": {"code": ...,
+    "message": ...}} and exiting with an error."""
     match json_values.decode(output):
         case {"error": {"code": str(code)} as error} if code:
             message = error.get("message", "")

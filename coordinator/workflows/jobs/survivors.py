@@ -1,4 +1,5 @@
-"""The copies of a step that may still succeed: its current attempt, and earlier ones that are suspended. Pure."""
+"""Tracks the copies of a step that may still succeed: its current attempt, and earlier ones that are suspended.
+Pure."""
 
 from __future__ import annotations
 
@@ -10,18 +11,23 @@ from cloudless.workflow.engine.model.run import Run, Token
 
 
 def copies(state: State, namespace: str, run: Run, token: Token) -> list[Replica]:
-    """Their placed replicas."""
+    """Returns the placed replicas of a step's current and suspended attempts, unless they are stopping."""
     names = (name_of(run, token, attempt) for attempt in sorted({*token.survivors, token.attempt}))
-    return [each for name in names for each in state.replicas_of(namespace, name) if each.node_id and not each.stopping]
+    return [
+        replica
+        for name in names
+        for replica in state.replicas_of(namespace, name)
+        if replica.node_id and not replica.stopping
+    ]
 
 
 def require_turn(state: State, replica: Replica, run: Run, token: Token) -> None:
-    """All copies store their files under the same keys, so only the first to succeed may. Raises Unavailable for the
-    others, which try again until they are stopped or the first one's node goes away."""
+    """Raises Unavailable unless this replica is the first copy to succeed. Only that one may store files, because all
+    use the same keys. The others retry until they are stopped or its node goes away."""
     if not token.survivors:
         return
     found = copies(state, replica.namespace, run, token)
-    done = (each for each in found if each.status.phase is ReplicaPhase.SUCCEEDED and state.is_ready(each.node_id))
-    first = min(done, key=lambda each: (each.phase_since_ms, each.id), default=None)
+    done = (other for other in found if other.status.phase is ReplicaPhase.SUCCEEDED and state.is_ready(other.node_id))
+    first = min(done, key=lambda other: (other.phase_since_ms, other.id), default=None)
     if first is None or first.id != replica.id:
         raise Unavailable("another attempt of the step may be storing its files", reason="AttemptNotFirst")

@@ -1,4 +1,4 @@
-"""Workflow runs: the replicated state around `workflow.engine.advance`, and the loops that feed it events.
+"""Implements workflow runs: the replicated state around `workflow.engine.advance`, and the loops that feed it events.
 
 commands, records, tables, apply, versions, state   what the log carries and stores; apply evaluates nothing
 transaction, admission, starts, effects             pure decisions over several runs

@@ -25,7 +25,7 @@ _GROWTH_FLOOR: Final = 32
 
 
 class RunCounts:
-    """The number and the bytes of live runs, by namespace."""
+    """Counts the live runs and their bytes, by namespace."""
 
     def __init__(self, live_runs: Iterable[LiveRun] = ()) -> None:
         self.runs: Counter[str] = Counter()  # only namespaces that have some
@@ -46,7 +46,7 @@ class RunCounts:
 
 
 class RunUsage(NamedTuple):
-    """The live runs of the fabric, and those of one namespace among them."""
+    """Holds the number and size of the fabric's live runs, and of one namespace's among them."""
 
     namespace: str
     own_runs: int
@@ -57,7 +57,8 @@ class RunUsage(NamedTuple):
 
 
 def refusal(use: RunUsage, quota: Limit | None, *, called: bool = False) -> ResourceExhausted | None:
-    """Why the namespace may not have one more run. A `called` one is the growth of a run that was admitted."""
+    """Returns the error that refuses the namespace one more run, or None. A `called` one counts as the growth of a run
+    that was admitted."""
     namespace = use.namespace
     remedy = f"retry when some have finished, or cancel runs that wait; see `cloudlessctl get runs -n {namespace}`"
     if quota and (why := run_excess(quota, live=use.own_runs)):
@@ -67,7 +68,7 @@ def refusal(use: RunUsage, quota: Limit | None, *, called: bool = False) -> Reso
     if not shares.room(limits.LIVE_RUNS_MAX, used=use.runs, own=use.own_runs, factor=factor):
         held = f"{use.own_runs:,} of {limits.LIVE_RUNS_MAX:,}, and other namespaces {use.runs - use.own_runs:,}"
     elif not growth_bytes(use) if called else is_crowded(use):
-        own, others, pool = (each >> 20 for each in (use.own_bytes, use.bytes - use.own_bytes, limits.LIVE_BYTES_MAX))
+        own, others, pool = (size >> 20 for size in (use.own_bytes, use.bytes - use.own_bytes, limits.LIVE_BYTES_MAX))
         held = f"{own} of {pool} MiB, and other namespaces {others} MiB"
     else:
         return None
@@ -76,14 +77,14 @@ def refusal(use: RunUsage, quota: Limit | None, *, called: bool = False) -> Reso
 
 
 def is_crowded(use: RunUsage) -> bool:
-    """Whether the namespace's runs are too large for it to start more."""
+    """Returns whether the namespace's runs are too large for it to start more."""
     pool = limits.LIVE_BYTES_MAX
     return use.own_bytes >= pool // _START_FLOOR and not shares.room(pool, used=use.bytes, own=use.own_bytes)
 
 
 def growth_bytes(use: RunUsage) -> int:
-    """How much the namespace's runs may grow. An equal share of the pool is guaranteed whatever others hold, so the
-    pool can be exceeded until their runs finish."""
+    """Returns how much the namespace's runs may grow. An equal share of the pool is guaranteed whatever others hold, so
+    the pool can be exceeded until their runs finish."""
     pool = limits.LIVE_BYTES_MAX
     assured = pool // min(max(use.namespaces, 2), _GROWTH_FLOOR)
     return max(assured - use.own_bytes, shares.room(pool, used=use.bytes, own=use.own_bytes, factor=GROWTH_FACTOR))

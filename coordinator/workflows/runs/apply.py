@@ -40,17 +40,19 @@ _PART_BYTES: Final = 64  # what a part costs in memory besides its text
 
 
 def change_runs(t: Transition, command: ChangeRuns) -> ApplyResult:
+    """Applies each transaction whose revisions are current and whose predecessors were applied, and returns the
+    verdicts."""
     verdicts: list[str] = []
     for transaction in command.transactions:
-        ready = all(0 <= each < len(verdicts) and verdicts[each] == APPLIED for each in transaction.after)
+        ready = all(0 <= position < len(verdicts) and verdicts[position] == APPLIED for position in transaction.after)
         if ready and _is_current(t.state, transaction):
             # New runs first, so that a version outlives the transaction in which its last run starts another.
-            for change in sorted(transaction.runs, key=lambda each: each.archive):
+            for change in sorted(transaction.runs, key=lambda run: run.archive):
                 _change_run(t, change)
             for record in transaction.records:
                 _change_record(t, record)
-            for each in transaction.events:
-                _emit(t, each.namespace, each.workflow, each.event, {})
+            for entry in transaction.events:
+                _emit(t, entry.namespace, entry.workflow, entry.event, {})
             verdicts.append(APPLIED)
         else:
             verdicts.append(STALE)
@@ -67,6 +69,7 @@ def _is_current(state: State, transaction: RunTransaction) -> bool:
 
 
 def _expects(state: State, change: RunChange) -> bool:
+    """Returns whether the state has the run revision and the version that a change expects."""
     run = live_run(state, change.namespace, change.id)
     if change.migrated and not _is_current_version(state, change):
         return False

@@ -20,7 +20,7 @@ STALE: Final = "-"  # nothing was stored: decide again
 
 @quick_frozen
 class StoredRun:
-    """A row of `tables.RUNS`."""
+    """Holds a row of `tables.RUNS`."""
 
     id: int = 0
     namespace: str = ""

@@ -42,7 +42,8 @@ BUSY_DIVISOR: Final = 6
 
 @dataclass(slots=True, eq=False)
 class Outcome:
-    """`written`: it is in the log. Otherwise it rests only on this coordinator's state, which may be behind."""
+    """Holds the result of a decision. `written` means that it is in the log; otherwise it rests only on this
+    coordinator's state, which may be behind."""
 
     value: Any = None
     error: Exception | None = None
@@ -50,7 +51,7 @@ class Outcome:
     interruption: Deferred | Held | None = None  # `commit` returns none of these
 
     def result(self) -> Any:
-        """Call once."""
+        """Returns the value or raises the error. Call it only once."""
         if self.error is None:
             return self.value
         try:
@@ -83,7 +84,7 @@ class _Decided:
 
 
 class _OperationQueue:
-    """The operations that wait for a round. Namespaces alternate."""
+    """Queues the operations that wait for a round. Namespaces alternate."""
 
     def __init__(self) -> None:
         self._queues: OrderedDict[str, deque[_Operation]] = OrderedDict()
@@ -114,8 +115,9 @@ class _OperationQueue:
 
 
 class Committer:
-    """`extend` may add to a decided transaction, and returns a callback for whether it was applied. `on_commit` gets
-    the changes that this coordinator has committed, for metrics and spans. Event loop only."""
+    """Decides transactions and proposes them in batches. `extend` may add to a decided transaction, and returns a
+    callback for whether it was applied. `on_commit` gets the changes that this coordinator has committed, for metrics
+    and spans. Event loop only."""
 
     def __init__(
         self,
@@ -154,6 +156,7 @@ class Committer:
     async def _commit_deferred(
         self, decide: Callable[[Transaction], object], namespace: str, read_index: int
     ) -> Outcome:
+        """Repeats a decision, and runs each of its deferred computations in the work pool, until it has an outcome."""
         memo, most_results, conflicts = Memo(), 0, 0
         try:
             while conflicts < ATTEMPTS_MAX:
@@ -203,6 +206,7 @@ class Committer:
                 operation.future.cancel()
 
     async def _round(self, taken: list[_Operation]) -> None:
+        """Decides a batch of waiting operations, which it adds to `taken`, and proposes them as one entry."""
         await self._index.settle()
         store, decided, cost, units = self._store, list[_Decided](), 0, 0
         batch = Batch(
@@ -236,13 +240,14 @@ class Committer:
             if decided:
                 verdicts = (await store.propose(ChangeRuns(tuple(batch.transactions)), actor=ACTOR)).changed
         finally:
-            for position, each in enumerate(decided):
-                each.settle(verdicts[position : position + 1] == APPLIED)
-        for each, verdict in zip(decided, verdicts, strict=True):
-            self._conclude(each, applied=verdict == APPLIED)
+            for position, decision in enumerate(decided):
+                decision.settle(verdicts[position : position + 1] == APPLIED)
+        for decision, verdict in zip(decided, verdicts, strict=True):
+            self._conclude(decision, applied=verdict == APPLIED)
 
     def _decide(self, operation: _Operation, transaction: Transaction) -> _Decided | None:
-        """None: the operation has its outcome, or waits for the next round."""
+        """Runs an operation's decision, and returns what is to be proposed. Returns None if the operation has its
+        outcome, or waits for the next round."""
         outcome = Outcome()
         try:
             outcome.value = operation.decide(transaction)
@@ -263,6 +268,8 @@ class Committer:
         return None
 
     def _defer(self, operation: _Operation, transaction: Transaction, deferred: Deferred) -> _Decided | None:
+        """Holds the runs of a deferred decision, and interrupts it. If it drew new run ids, it returns a transaction
+        that first reserves them."""
         if (memo := operation.memo) is not None:
             memo.results = transaction.results
             self._held.update((run_id, memo) for run_id in (*transaction.runs, deferred.run_id) if run_id)
@@ -275,6 +282,7 @@ class Committer:
         return None
 
     def _conclude(self, decided: _Decided, *, applied: bool) -> None:
+        """Finishes an operation whose transaction was applied, or counts a conflict so that it is decided again."""
         operation = decided.operation
         operation.attempts += 1
         if applied and operation.memo is not None and decided.deferred is not None:
@@ -290,12 +298,14 @@ class Committer:
 
 
 def _without_frames(error: E) -> E:
-    """The frames would form a cycle with the outcome, and keep a whole state until the next full collection."""
+    """Returns the error without its traceback and causes. Their frames would form a cycle with the outcome, and keep a
+    whole state until the next full collection."""
     error.__cause__ = error.__context__ = None
     return error.with_traceback(None)
 
 
 def _bug(error: Exception) -> Internal:
+    """Logs an unexpected error, and returns the Internal error for the caller."""
     log.error("workflows.commit_bug", exc_info=error)
     return Internal("changing a run failed", remedy="see the coordinator's log, and report this as a bug")
 

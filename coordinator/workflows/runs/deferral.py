@@ -16,14 +16,15 @@ from cloudless.workflow.expressions.context import ExpressionError
 
 
 class Deferred(BaseException):
-    """`work` takes the time, and `key` stands for its other inputs. `run_id` is the run that it advances, or 0."""
+    """Abandons a decision for a long computation. `work` takes the current time, and `key` stands for its other inputs.
+    `run_id` is the run that it advances, or 0."""
 
     def __init__(self, key: tuple[object, ...], work: Callable[[int], object], run_id: int) -> None:
         self.key, self.work, self.run_id = key, work, run_id
 
 
 class Held(BaseException):
-    """A deferred computation is using this run. Changing the run now would waste it."""
+    """Interrupts a decision because a deferred computation uses the run, and changing it now would waste that."""
 
     def __init__(self, run_id: int) -> None:
         self.run_id = run_id
@@ -55,4 +56,4 @@ class Memo:
     ended: asyncio.Event = field(default_factory=asyncio.Event)
 
     def find(self, key: tuple[object, ...]) -> Result | None:
-        return next((each for each in self.results if each.key == key), None)
+        return next((result for result in self.results if result.key == key), None)

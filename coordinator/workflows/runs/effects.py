@@ -18,7 +18,7 @@ Publisher: TypeAlias = Callable[[Transaction, Run, PublishMessage], None]
 
 
 def deliver(transaction: Transaction, namespace: str, run_id: int, publish: Publisher) -> None:
-    """Does the run's effects in order, until the transaction is full."""
+    """Carries out the run's effects in order, until the transaction is full."""
     while (run := transaction.run(namespace, run_id)) is not None and run.outbox and not transaction.full:
         number, effect = next(iter(run.outbox.items()))
         child = 0
@@ -36,6 +36,8 @@ def deliver(transaction: Transaction, namespace: str, run_id: int, publish: Publ
 
 
 def _start_child(transaction: Transaction, run: Run, effect: StartChild) -> int:
+    """Starts the called run and returns its id. Returns 0 if the caller has ended, or the start was refused and the
+    step told."""
     origin, token = run.header.origin, calls.calling(run, effect.token, effect.attempt)
     if token is None:
         return 0

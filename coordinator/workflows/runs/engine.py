@@ -1,4 +1,5 @@
-"""`RunEngine`: how handlers and controllers read and change runs on one coordinator, leader or not."""
+"""Defines `RunEngine`, through which handlers and controllers read and change runs on any coordinator, leader or
+not."""
 
 from __future__ import annotations
 
@@ -31,9 +32,10 @@ OBSERVERS: Sequence[Observer] = (previous.observe,)
 
 
 class RunEngine:
-    """A `decide` function runs on the event loop, again after each conflict, and must have no other effect. It may
-    read `index`, which matches `transaction.state`; `transaction.run` also shows the batch's earlier changes.
-    `namespace` selects its queue and its share of the work pool."""
+    """Reads live runs, and commits the decisions that change them. A `decide` function runs on the event loop, again
+    after each conflict, and must have no other effect. It may read `index`, which matches `transaction.state`;
+    `transaction.run` also shows the batch's earlier changes. `namespace` selects its queue and its share of the work
+    pool."""
 
     def __init__(self, store: Store[State], *, member: str, rng: random.Random) -> None:
         self.store = store
@@ -53,7 +55,7 @@ class RunEngine:
             self.committer.close()
 
     def live(self, namespace: str, run_id: int) -> tuple[WorkflowVersion, Run] | None:
-        """The run as this coordinator has applied it, while it is live."""
+        """Returns a live run and its version as this coordinator has applied them, or None."""
         state = self.store.snapshot.state
         found = live_run(state, namespace, run_id)
         return None if found is None else (version_of(state, found), self.index.cache.decode(found))
@@ -72,13 +74,14 @@ class RunEngine:
     async def transact_on(
         self, lookup: Callable[[View], L], decide: Callable[[Transaction, L], T], *, namespace: str = ""
     ) -> T:
-        """As `transact`, for a decision that rests on rows of the on-disk tables. It must call `transaction.guard`."""
+        """Runs `lookup` on the on-disk tables, and then commits a decision on its result as `transact` does. `decide`
+        must call `transaction.guard`."""
         caught_up = False
         while True:
             read_index = self.store.snapshot.index
             found = await self.store.tables.read(lookup)
             outcome = await self.committer.commit(
-                lambda each: decide(each, found),  # noqa: B023
+                lambda transaction: decide(transaction, found),  # noqa: B023
                 namespace=namespace,
                 read_index=read_index,
             )
@@ -91,7 +94,7 @@ class RunEngine:
         return await self.transact(lambda transaction: transaction.send(namespace, run_id, event), namespace=namespace)
 
     async def start(self, request: starts.StartRequest) -> tuple[int, Run | None]:
-        """The run's id, and the run unless an earlier request with the same key has started it."""
+        """Starts a run. Returns its id, and the run unless an earlier request with the same key has started it."""
         if not request.key:
             run = await self.transact(
                 lambda transaction: starts.start(transaction, request), namespace=request.namespace
@@ -112,7 +115,7 @@ _ENGINES: weakref.WeakKeyDictionary[object, RunEngine] = weakref.WeakKeyDictiona
 
 
 def engine_of(backend: Backend) -> RunEngine:
-    """This coordinator's engine. It runs as one of the subsystem's loops."""
+    """Returns this coordinator's engine, which runs as one of the subsystem's loops."""
     if backend.hub not in _ENGINES:
         _ENGINES[backend.hub] = RunEngine(backend.store, member=backend.config.id, rng=random.SystemRandom())
     return _ENGINES[backend.hub]

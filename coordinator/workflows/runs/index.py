@@ -1,4 +1,4 @@
-"""Indexes of the live runs, which each coordinator derives from its state. Nothing here is replicated."""
+"""Indexes the live runs. Each coordinator derives the index from its state; nothing here is replicated."""
 
 from __future__ import annotations
 
@@ -51,7 +51,8 @@ _KINDS: Final = (RUNS.kind, RECORDS.kind, VERSIONS.kind)
 
 
 class RunIndex:
-    """Listeners run on the event loop, in the middle of an update: they may only take notes and wake a task.
+    """Indexes live runs by bucket and by timer. Listeners run on the event loop, in the middle of an update: they may
+    only take notes and wake a task.
 
     `on_run(namespace, id, added)` follows each change of a run, and its end. `on_record(namespace, name)` and
     `on_version(namespace, name)` follow each change of an engine record and of a workflow's current version.
@@ -74,11 +75,11 @@ class RunIndex:
         self._mark_all()
 
     def members(self, bucket: Bucket) -> Collection[Member]:
-        """Oldest first. It changes when the caller awaits."""
+        """Returns a bucket's members, oldest first. The collection changes when the caller awaits."""
         return self._buckets.get(bucket, ())
 
     def buckets(self, kind: str) -> list[Bucket]:
-        """The non-empty buckets. Scans all buckets."""
+        """Returns the non-empty buckets of a kind, by scanning all buckets."""
         return [bucket for bucket in self._buckets if bucket[0] == kind]
 
     def next_timer_ms(self) -> int | None:
@@ -110,7 +111,8 @@ class RunIndex:
             self._watch.close()
 
     async def settle(self) -> None:
-        """On return, and until the caller awaits again, the index matches `store.snapshot`."""
+        """Catches up with the store. On return, and until the caller awaits again, the index matches
+        `store.snapshot`."""
         while True:
             try:
                 while (batch := self._watch.ready()) is not None:
@@ -179,11 +181,12 @@ class RunIndex:
             if wake_ms != before_ms:
                 heapq.heappush(self._timers, (wake_ms, key))
         if len(self._timers) > 2 * len(self._wake_ms) + 1000:
-            self._timers = [(time_ms, each) for each, time_ms in self._wake_ms.items()]
+            self._timers = [(time_ms, run_key) for run_key, time_ms in self._wake_ms.items()]
             heapq.heapify(self._timers)
 
 
 def _weight(state: State, kind: str, key: Key) -> int:
+    """Returns the cost of indexing one record, counted in updates."""
     if kind == RUNS.kind and (live := state.table(LiveRun).get(key)) is not None:
         return 1 + len(live.parts) // _PARTS_PER_UPDATE
     if kind == VERSIONS.kind and (version := state.table(WorkflowVersion).get(key)) is not None:
@@ -192,6 +195,7 @@ def _weight(state: State, kind: str, key: Key) -> int:
 
 
 def _entries(graph: Graph, run: Run) -> Iterator[Entry]:
+    """Yields the index entries of a run and its tokens."""
     origin = run.header.origin
     yield (PHASE, origin.namespace, origin.workflow, run.header.phase.value), 0
     if run.outbox:
@@ -209,7 +213,7 @@ def _entries(graph: Graph, run: Run) -> Iterator[Entry]:
 
 
 def bucket_of(graph: Graph, namespace: str, token: Token) -> Bucket | None:
-    """Of the bucket of a batch's item, only the first two elements."""
+    """Returns the bucket that a token belongs in, or None. For a batch's item, it has only the first two elements."""
     node, status = graph.nodes[token.node], token.status
     if status is Status.INCIDENT:
         return INCIDENT, namespace

@@ -1,4 +1,4 @@
-"""Reads what a task gets from earlier steps and the run's state does not hold: large outputs, and where files are."""
+"""Reads the inputs of a task that the run's state does not hold: large outputs, and the locations of files."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ _PAGE: Final = 200
 
 
 def attempt_of(engine: RunEngine, namespace: str, step: StepAttempt) -> tuple[Graph, Run, Token]:
-    """Raises FailedPrecondition (AttemptEnded)."""
+    """Returns the graph, run and token of a current or suspended attempt. Raises FailedPrecondition (AttemptEnded)."""
     live = engine.live(namespace, step.run)
     token = None if live is None else live[1].tokens.get(step.token)
     if live is None or token is None or step.attempt not in (token.attempt, *token.survivors):
@@ -34,7 +34,7 @@ def attempt_of(engine: RunEngine, namespace: str, step: StepAttempt) -> tuple[Gr
 
 
 async def of_job(engine: RunEngine, graph: Graph, run: Run, token: Token) -> tuple[str, dict[str, str]]:
-    """A job's input, and the `s3://` prefixes of its files by directory. Raises what `whole` does."""
+    """Returns a job's input, and the `s3://` prefixes of its files by directory. Raises as `whole` does."""
     text = await whole(engine, run, token, json_values.encode(json_values.decode(task_input(run, token))["input"]))
     files: dict[str, str] = {}
     scopes = list(ancestry(run.tokens, token.parent))
@@ -45,8 +45,8 @@ async def of_job(engine: RunEngine, graph: Graph, run: Run, token: Token) -> tup
 
 
 async def whole(engine: RunEngine, run: Run, token: Token, text: str) -> str:
-    """`text` is the token's input. If that is too large, the attempt gets an incident, and this raises
-    InvalidArgument."""
+    """Returns `text`, the token's input, with its references to large values expanded. If the result is too large, the
+    attempt gets an incident, and this raises InvalidArgument."""
     if not large.references(text):
         return text
     origin = run.header.origin
@@ -75,7 +75,8 @@ def _item_records(view: View, run_id: int, reference: large.Reference) -> Iterat
 
 
 def files_of(view: View, run_id: int, node: str, scopes: Collection[int]) -> dict[str, str]:
-    """The files of the step's last visit within one of the tokens `scopes`: `s3://` prefixes, by directory.
+    """Returns the `s3://` prefixes, by directory, of the files of the step's last visit within one of the tokens
+    `scopes`.
 
     The directory is the step's name, followed by the index of each item and the name of each nested step.
     """
@@ -106,4 +107,4 @@ def files_of(view: View, run_id: int, node: str, scopes: Collection[int]) -> dic
         for name, inner in parts[token].items():
             yield from below(inner, f"{path}/{name}")
 
-    return dict(each for scope in scopes for name, token in parts[scope].items() for each in below(token, name))
+    return dict(pair for scope in scopes for name, token in parts[scope].items() for pair in below(token, name))

@@ -25,7 +25,7 @@ RESPONSE_BYTES_MAX: Final = 2**20  # of inputs; the task that crosses it is the 
 
 @dataclass(frozen=True, slots=True)
 class Poll:
-    """`bucket` is (WORKER, namespace, task type) or (BUILTIN, namespace)."""
+    """Describes a worker's request for tasks. `bucket` is (WORKER, namespace, task type) or (BUILTIN, namespace)."""
 
     bucket: Bucket
     worker: str
@@ -55,7 +55,8 @@ class Polls:
         index.on_run.append(self._on_run)
 
     async def poll(self, poll: Poll, wait_s: float) -> list[Leased]:
-        """Up to `poll.limit` tasks; empty if none came in time."""
+        """Leases up to `poll.limit` tasks, and waits for one if none is queued. The result is empty if none came in
+        time."""
         namespace = poll.bucket[1]
         if not shares.has_room(POLLS_MAX, self._counts, namespace):
             cause = f"namespace {namespace} has its share of the {POLLS_MAX} workers that may wait here"
@@ -90,6 +91,7 @@ class Polls:
             self._take(waiter)
 
     def _take(self, waiter: _Waiter) -> bool:
+        """Unregisters a waiter. Returns whether it was registered and still waits."""
         waiters = self._waiters.get(waiter.poll.bucket, {})
         if waiter not in waiters:
             return False
@@ -99,6 +101,7 @@ class Polls:
         return not waiter.future.done()
 
     def _release(self, waiter: _Waiter) -> None:
+        """Wakes a waiter without a task."""
         if self._take(waiter):
             waiter.future.set_result([])
 
@@ -124,7 +127,8 @@ class Polls:
         return leased
 
     def lease_ready(self, transaction: Transaction, poll: Poll) -> list[Leased]:
-        """For a worker that ends a task: the oldest queued tasks, or else those that the transaction has queued."""
+        """Leases tasks to a worker that ends one: the oldest queued tasks, or else those that the transaction has
+        queued."""
         leased, size = [] if transaction.full else self._lease_queued(transaction, poll), 0
         for pending in () if leased else list(transaction.runs.values()):
             for token in pending.run.tokens.values():
@@ -154,7 +158,7 @@ class Polls:
 
 
 def _input_bytes(run: Run, token: Token) -> int:
-    """At most."""
+    """Returns an upper bound of the size of a task's input."""
     text = run.value(token.id, INPUT) or ""
     return limits.LARGE_BYTES_MAX if large.references(text) else len(text) or run.header.variable_bytes
 

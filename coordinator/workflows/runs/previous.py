@@ -20,12 +20,13 @@ BYTES_MAX: Final = 256 * 2**10  # of a workflow, in equal shares: the entry that
 
 @lru_cache(1024)
 def nodes_of(graph: Graph) -> tuple[str, ...]:
+    """Returns the ids of the steps that read `previous`."""
     nodes = graph.nodes.values()
-    return tuple(node.id for node in nodes if node.uses_previous or any(each.needs_previous for each in node.checks))
+    return tuple(node.id for node in nodes if node.uses_previous or any(check.needs_previous for check in node.checks))
 
 
 def outputs(transaction: Transaction, version: WorkflowVersion) -> dict[str, str]:
-    """For a run of that version."""
+    """Returns the stored previous outputs for a run of this version, by step."""
     nodes = nodes_of(graph_of(version))
     current = successor(transaction.state, version) if nodes else None
     if current is None:
@@ -35,6 +36,7 @@ def outputs(transaction: Transaction, version: WorkflowVersion) -> dict[str, str
 
 
 def observe(transaction: Transaction, _graph: Graph, _before: Run | None, advanced: Advanced) -> None:
+    """Stores the outputs of the steps that have just succeeded and read `previous`."""
     current = successor(transaction.state, transaction.runs[advanced.run.id].version)
     if current is None or not (nodes := nodes_of(graph_of(current))):
         return

@@ -1,4 +1,4 @@
-"""The leader's loop that fires timers, continues paused runs and delivers effects.
+"""Fires timers, continues paused runs and delivers effects. Runs on the leader.
 
 It is level-triggered: a run stays in the index until its work is committed, so a failure only delays it. Revisions
 make it safe on a former leader too. Namespaces take turns, and each gets only its share of the work in flight.
@@ -82,7 +82,8 @@ class RunScheduler(LeaderLoop):
         return sleep_s(self._engine.index.next_timer_ms(), now_ms=store.now_ms())
 
     def _take_work(self, now_ms: int) -> list[RunKey]:
-        """Skips busy runs: `_work` requeues each when it ends."""
+        """Returns the runs to work on now, within each namespace's share, and marks them as busy. It skips busy runs:
+        `_work` requeues each when it ends."""
         self._sort_due(now_ms)
         found = list[RunKey]()
         busy, sending, turns = (Counter(key[0] for key in keys) for keys in (self._busy, self._sending, self._turns))
@@ -113,6 +114,7 @@ class RunScheduler(LeaderLoop):
         return found
 
     def _sort_due(self, now_ms: int) -> None:
+        """Moves the runs whose timers are due into the queues of due, paused and long runs."""
         index = self._engine.index
         for _ in range(DUE_PER_PASS):
             if (key := index.take_due(now_ms)) is None:

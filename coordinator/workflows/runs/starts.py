@@ -25,7 +25,7 @@ _LOGICAL_DATE_SCHEMA: Final = 18
 
 @dataclass(frozen=True, slots=True)
 class StartRequest:
-    """The fields are those of `Origin`. `input` is canonical JSON."""
+    """Describes a run to start, with the fields of `Origin`. `input` is canonical JSON."""
 
     namespace: str
     workflow: str
@@ -87,7 +87,8 @@ def require_cause(version: WorkflowVersion, cause: str) -> None:
 
 
 def _run_dates(state: State, version: WorkflowVersion, request: StartRequest) -> timetable.RunDates:
-    """A timetable gives a run its logical date. So does the user of a workflow that has no schedule."""
+    """Returns a new run's logical date and interval: from the timetable, or from the user if the workflow has no
+    schedule."""
     schedule, stated = (
         graph_of(version).definition.schedule,
         timetable.RunDates(request.logical_ms, request.interval_ms),
@@ -105,7 +106,8 @@ def _run_dates(state: State, version: WorkflowVersion, request: StartRequest) ->
 
 
 def _utc_offset_ms(state: State, version: WorkflowVersion, date_ms: int) -> int:
-    """0 during an upgrade: an older member would drop the offset, and `run.date` would change in mid-run."""
+    """Returns the UTC offset of the schedule's time zone at that date. It is 0 during an upgrade: an older member would
+    drop the offset, and `run.date` would change in mid-run."""
     schedule = graph_of(version).definition.schedule
     if schedule is None or versions.schema_of_all(state) < _LOCAL_DATE_SCHEMA:
         return 0
@@ -113,7 +115,8 @@ def _utc_offset_ms(state: State, version: WorkflowVersion, date_ms: int) -> int:
 
 
 def _interval_ms(state: State, version: WorkflowVersion, date_ms: int) -> tuple[int, ...]:
-    """Of a schedule without a timetable. Empty during an upgrade, for the same reason."""
+    """Returns the data interval of a schedule without a timetable. It is empty during an upgrade: an older member would
+    drop it."""
     schedule = graph_of(version).definition.schedule
     if schedule is None or schedule.timetable or versions.schema_of_all(state) < _LOCAL_DATE_SCHEMA:
         return ()
@@ -132,7 +135,7 @@ def version_in(state: State, namespace: str, workflow: str) -> WorkflowVersion:
 
 
 def run_with_key(view: View, request: StartRequest) -> int:
-    """The lookup for `start_once`: the id of the kept run that has the request's key, or 0."""
+    """Returns the id of the kept run that has the request's key, or 0. It is the lookup for `start_once`."""
     rows = view.query(
         "SELECT id FROM workflow_runs WHERE namespace = ? AND workflow = ? AND start_key = ? LIMIT 1",
         (request.namespace, request.workflow, request.key),
@@ -141,7 +144,8 @@ def run_with_key(view: View, request: StartRequest) -> int:
 
 
 def start_once(transaction: Transaction, request: StartRequest, found: int) -> tuple[int, Run | None]:
-    """The id of the run with the request's key, and the run if this call started it."""
+    """Starts a run unless `found` is one with the request's key. Returns its id, and the run if this call started
+    it."""
     if found:
         return found, None
     transaction.guard(f"key/{request.namespace}/{request.workflow}/{request.key}")

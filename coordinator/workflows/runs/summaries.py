@@ -1,4 +1,4 @@
-"""What a change of a run shows outside the run: its row in lists, and the fabric's events."""
+"""Derives what a change of a run shows outside the run: its row in lists, and the fabric's events."""
 
 from __future__ import annotations
 
@@ -53,7 +53,8 @@ def summary(graph: Graph, run: Run) -> StoredRun:
 
 
 def events(run: Run, history: Sequence[HistoryRecord]) -> tuple[RunEvent, ...]:
-    """They name the run and the step, but no message or value, which may be personal data."""
+    """Returns the fabric events for new history records. They name the run and the step, but no message or value, which
+    may be personal data."""
     found = []
     for record in history:
         if record.type in _EVENTS:
@@ -63,14 +64,15 @@ def events(run: Run, history: Sequence[HistoryRecord]) -> tuple[RunEvent, ...]:
             found.append(RunEvent(type_, f"run {run.id} {what}" + (f" at step {step}" if step else ""), warning))
     steps = dict.fromkeys(undelivered_step(record) for record in history if record.type == Type.HOOK_FAILED)
     names = [f"the notification of step {step}" if step else "a lineage event" for step in list(steps)[:_EVENTS_MAX]]
-    missed = (RunEvent("workflow.not_delivered", f"run {run.id} could not deliver {each}", True) for each in names)
+    missed = (RunEvent("workflow.not_delivered", f"run {run.id} could not deliver {name}", True) for name in names)
     return (*missed, *found[-_EVENTS_MAX:])
 
 
 def waiting_events(graph: Graph, before: Run | None, run: Run) -> tuple[RunEvent, ...]:
-    """Only a step's first visit and attempt is reported, so that loops and sensors cannot flood the event log."""
+    """Returns an event for each step that has begun to wait. Only a step's first visit and attempt is reported, so that
+    loops and sensors cannot flood the event log."""
     waits = islice(_new_waits(graph, before, run), _EVENTS_MAX)
-    return tuple(RunEvent("workflow.run_waiting", f"run {run.id} waits for {each}") for each in waits)
+    return tuple(RunEvent("workflow.run_waiting", f"run {run.id} waits for {wait}") for wait in waits)
 
 
 def _new_waits(graph: Graph, before: Run | None, run: Run) -> Iterator[str]:
@@ -87,5 +89,5 @@ def _new_waits(graph: Graph, before: Run | None, run: Run) -> Iterator[str]:
 
 
 def undelivered_step(record: HistoryRecord) -> str:
-    """Takes a HOOK_FAILED record. Empty for a lineage event."""
+    """Returns the step of a HOOK_FAILED record, or "" for a lineage event."""
     return str(json_values.decode(record.detail)["error"]["step"])

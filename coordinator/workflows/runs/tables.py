@@ -1,4 +1,4 @@
-"""The on-disk tables of workflow runs."""
+"""Defines the on-disk tables of workflow runs."""
 
 from __future__ import annotations
 

@@ -57,12 +57,12 @@ Observer: TypeAlias = Callable[["Transaction", Graph, Run | None, Advanced], Non
 
 
 class Outdated(Exception):
-    """What was looked up on disk may have changed since: look it up and decide again."""
+    """Signals that a lookup on disk may be outdated, so that it and the decision must be repeated."""
 
 
 @dataclass(slots=True)
 class PendingRun:
-    """The changes of one run in a transaction."""
+    """Holds the changes of one run in a transaction."""
 
     version: WorkflowVersion
     before: Run | None
@@ -75,7 +75,7 @@ class PendingRun:
 
 @dataclass(eq=False)
 class Batch:
-    """The transactions of one log entry. `member` is the id of this coordinator. `tally` is that of `state`."""
+    """Holds the transactions of one log entry. `member` is the id of this coordinator. `tally` is that of `state`."""
 
     state: State
     now_ms: int
@@ -106,7 +106,8 @@ class Batch:
 
 
 class Transaction:
-    """`read_index`: the on-disk tables were looked up at this index or a later one; see `guard`.
+    """Collects changes of runs and records that are applied together. The on-disk tables were looked up at `read_index`
+    or later; see `guard`.
 
     With an `allowance`, what advances a run or computes may raise Deferred or Held: see `deferral`.
     """
@@ -130,6 +131,7 @@ class Transaction:
 
     @property
     def writes(self) -> bool:
+        """Returns whether the transaction has changed a run or a record."""
         return bool(self.runs or self.written)
 
     @property
@@ -138,13 +140,14 @@ class Transaction:
 
     @property
     def full(self) -> bool:
-        """Whether a loop over many runs should leave the rest to another transaction. That includes when a further
-        start would be refused, which would undo the earlier ones."""
+        """Returns whether a loop over many runs should leave the rest to another transaction. That includes when a
+        further start would be refused, which would undo the earlier ones."""
         if self.size_bytes > limits.BYTES_PER_ADVANCE or self.cost > limits.COST_PER_ADVANCE:
             return True
         return any(count and self.refusal(namespace) for namespace, count in self.started.items())
 
     def refusal(self, namespace: str, *, called: bool = False) -> ResourceExhausted | None:
+        """Returns the error that would refuse one more run in the namespace, or None."""
         return admission.refusal(self._use(namespace), runs_limit(self.state, namespace), called=called)
 
     def admit(self, namespace: str, *, called: bool = False) -> None:
@@ -157,6 +160,7 @@ class Transaction:
             self.put_record("", name, "1")
 
     def _use(self, namespace: str) -> admission.RunUsage:
+        """Returns the usage of live runs, including the changes of this batch and this transaction."""
         batch, tally = self.batch, self.batch.tally
         return admission.RunUsage(
             namespace,
@@ -168,6 +172,7 @@ class Transaction:
         )
 
     def _find(self, namespace: str, run_id: int) -> PendingRun | None:
+        """Returns a live run's latest state from this transaction, its batch or the store, or None."""
         found = self.runs.get(run_id)
         if found is None and run_id in self.batch.runs:
             earlier, position = self.batch.runs[run_id]
@@ -179,12 +184,12 @@ class Transaction:
         return None if found is None or found.run.done or found.version.namespace != namespace else found
 
     def run(self, namespace: str, run_id: int) -> Run | None:
-        """The run, while it is live."""
+        """Returns the run if it is live, and None otherwise."""
         found = self._find(namespace, run_id)
         return None if found is None else found.run
 
     def version(self, run: Run) -> WorkflowVersion:
-        """`run` must come from this transaction."""
+        """Returns the version of a run, which must come from this transaction."""
         found = self.runs.get(run.id) or self._find(run.header.origin.namespace, run.id)
         assert found is not None
         return found.version
@@ -200,7 +205,8 @@ class Transaction:
         return self._keep(found, found.run, self._advance(found.version, found.run, event))
 
     def migrate(self, run: Run, target: WorkflowVersion, event: events.Migrate) -> Run:
-        """`run` is live, and must come from this transaction. `revive` takes a finished one."""
+        """Moves a live run, which must come from this transaction, to another version. `revive` takes a finished
+        one."""
         found = self._find(target.namespace, run.id)
         assert found is not None
         advanced = self._advance(target, run, event)
@@ -208,7 +214,7 @@ class Transaction:
         return self._keep(found, run, advanced)
 
     def begin(self, version: WorkflowVersion, event: events.Start) -> Run:
-        """Use `starts.start`, which calls `admit` first."""
+        """Creates a run. Use `starts.start` instead, which calls `admit` first."""
         advanced = self._advance(version, None, event)
         return self._keep(PendingRun(version, None, advanced.run, 0), None, advanced)
 
@@ -238,7 +244,7 @@ class Transaction:
         return advanced
 
     def _repeatable(self, event: events.Event) -> events.Event:
-        """The event without the fields that change when its decision is repeated."""
+        """Returns the event without the fields that change when its decision is repeated."""
         if not isinstance(event, events.Start):
             return event
         date_ms = 0 if event.origin.date_ms == self.now_ms else event.origin.date_ms
@@ -249,6 +255,8 @@ class Transaction:
         return self._computed((function, *args), lambda _now_ms: function(*args), 0)
 
     def _computed(self, key: tuple[object, ...], work: Callable[[int], T], run_id: int) -> T:
+        """Returns the result of `work`, from the memo or computed within the allowance. Raises Deferred if that is
+        exceeded."""
         if self.allowance is None:
             return work(self.now_ms)
         if self._memo is not None and (found := self._memo.find(key)) is not None:
@@ -263,6 +271,7 @@ class Transaction:
         return value
 
     def _keep(self, pending: PendingRun, before: Run | None, advanced: Advanced) -> Run:
+        """Adds the result of an advance to the transaction, calls the observers, and returns the run."""
         run = advanced.run
         if not advanced.changed and not advanced.removed:
             return run
@@ -274,7 +283,7 @@ class Transaction:
         written_bytes = sum(len(key) + json_values.size(text) for key, text in advanced.changed.items())
         self.grown[namespace] += written_bytes
         self.size_bytes += written_bytes
-        self.size_bytes += sum(_OVERHEAD_BYTES + json_values.size(each.detail) for each in advanced.history)
+        self.size_bytes += sum(_OVERHEAD_BYTES + json_values.size(record.detail) for record in advanced.history)
         self.size_bytes += _OVERHEAD_BYTES + sum(map(len, advanced.removed))
         if run.done and _was_rerun(run):
             self.put_record("", guard_name(f"run/{run.id}"), "1")  # its earlier final state is outdated
@@ -288,7 +297,8 @@ class Transaction:
         return self.run_ids[-1]
 
     def _draw_run_id(self) -> int:
-        """Each coordinator draws from its own block of numbers, so that their starts do not conflict."""
+        """Takes the next run id. Each coordinator draws from its own block of numbers, so that their starts do not
+        conflict."""
         name = f"ids/{self.batch.member}"
         number = int(self.record("", name) or 0)
         if number % _ID_BLOCK == 0:
@@ -303,7 +313,7 @@ class Transaction:
     # Records. Empty data means that there is none.
 
     def peek(self, namespace: str, name: str) -> str:
-        """The data of a record, without a check that it stays the same."""
+        """Returns the data of a record, or "", without a check that it stays the same."""
         key = (namespace, name)
         if key in self.written:
             return self.written[key]
@@ -315,6 +325,7 @@ class Transaction:
         return "" if found is None else found.data
 
     def record(self, namespace: str, name: str) -> str:
+        """Returns the data of a record, or "". The transaction is applied only if the record stays the same."""
         key = (namespace, name)
         if key not in self.written and key not in self.batch.records:
             found = self.state.table(EngineRecord).get(key)
@@ -322,7 +333,7 @@ class Transaction:
         return self.peek(namespace, name)
 
     def put_record(self, namespace: str, name: str, data: str) -> None:
-        """Overwrites whatever is there, unless `record` has read it."""
+        """Writes a record; empty data deletes it. The write is unconditional unless `record` has read it."""
         self.written[namespace, name] = data
         self.size_bytes += _OVERHEAD_BYTES + len(name) + json_values.size(data)
 
@@ -336,7 +347,7 @@ class Transaction:
         self.put_record("", name, "1")
 
     def emit(self, version: WorkflowVersion, type_: str, description: str, *, warning: bool = False) -> None:
-        """An event of the fabric about a workflow. It is stored only if the transaction also writes something."""
+        """Adds a fabric event about a workflow. It is stored only if the transaction also writes something."""
         self.events.append(WorkflowEvent(version.namespace, version.name, RunEvent(type_, description, warning)))
         self.size_bytes += _OVERHEAD_BYTES + len(description)
 
@@ -354,7 +365,8 @@ def _was_rerun(run: Run) -> bool:
 
 
 def guard_name(subject: str) -> str:
-    """Subjects share a fixed number of records; a collision costs a retry. Every release must compute the same."""
+    """Returns the name of a subject's guard record. Subjects share a fixed number of records; a collision costs a
+    retry. Every release must compute the same name."""
     return f"guard/{int.from_bytes(hashlib.blake2b(subject.encode(), digest_size=4).digest()) % GUARDS}"
 
 
@@ -372,7 +384,7 @@ def _change(pending: PendingRun) -> RunChange:
         history=tuple(pending.history),
         summary=summary if pending.before is None or summary != summaries.summary(graph, pending.before) else None,
         archive=run.done,
-        migrated=Type.RUN_MIGRATED in {each.type for each in pending.history},
+        migrated=Type.RUN_MIGRATED in {record.type for record in pending.history},
         restored=version if pending.restored else None,
         events=summaries.events(run, pending.history) + summaries.waiting_events(graph, pending.before, run),
     )

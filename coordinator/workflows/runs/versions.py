@@ -12,7 +12,7 @@ from cloudless.core.quick import replace
 def publish(
     t: Transition, namespace: str, name: str, *, generation: int, graph: bytes, spec: bytes, author_role: str = ""
 ) -> WorkflowVersion:
-    """Makes a new version the current one. At most once in an entry, whose index becomes its uid."""
+    """Makes a new version the current one. Call it at most once in an entry, whose index becomes its uid."""
     before = current_version(t.state, namespace, name)
     retire(t, namespace, name)
     first_uid = t.index if before is None else before.first_uid
@@ -25,7 +25,7 @@ def publish(
 
 
 def retire(t: Transition, namespace: str, name: str) -> None:
-    """No new run starts on the current version, if there is one."""
+    """Retires the current version, if there is one, so that no new run starts on it."""
     version = current_version(t.state, namespace, name)
     if version is not None:
         t.remove(VERSIONS, (namespace, name))
@@ -34,6 +34,7 @@ def retire(t: Transition, namespace: str, name: str) -> None:
 
 
 def count_runs(t: Transition, version: WorkflowVersion, more: int) -> None:
+    """Adds `more` to a version's count of live runs, and drops a retired version that has none left."""
     versions, version = t.state.table(WorkflowVersion), replace(version, live_runs=version.live_runs + more)
     key = VERSIONS.key(version)
     t.rewrite(

@@ -10,7 +10,8 @@ from cloudless.workflow.engine.model.graph import Executor
 
 
 def count_steps(engine: RunEngine, keys: Iterable[tuple[str, str]]) -> dict[tuple[str, str], int]:
-    """For each (namespace, worker type). Running steps count too: workers that just keep up have an empty queue."""
+    """Returns the number of queued and running steps for each (namespace, worker type). Running ones count because
+    workers that just keep up have an empty queue."""
     counts = {key: len(engine.index.members((WORKER, *key))) for key in keys}
     for namespace in {namespace for namespace, _ in counts}:
         for _, run_id, token_id in engine.index.members((LEASED, namespace, Executor.WORKER.value)):

@@ -1,4 +1,4 @@
-"""The leader's loop that keeps each built or imported image of a workflow on several nodes."""
+"""Keeps each built or imported image of a workflow on several nodes. Runs on the leader."""
 
 from __future__ import annotations
 
@@ -75,7 +75,7 @@ class ImageKeeper(LeaderLoop):
         state, now_s = self._backend.state, asyncio.get_running_loop().time()
         needs = await asyncio.to_thread(self._needs, state) if state.table(WorkflowVersion) else _Needs()
         watched = state.nodes.values() if needs.jobs else ()
-        nodes = {(each.id, each.state, each.state_since_ms, each.draining) for each in watched}
+        nodes = {(node.id, node.state, node.state_since_ms, node.draining) for node in watched}
         uids = {version.uid for key in needs.images if (version := current_version(state, *key))}
         seen = ((set(needs.jobs), uids), nodes)
         if seen == self._seen and now_s < self._due_s:
@@ -86,15 +86,21 @@ class ImageKeeper(LeaderLoop):
         self._tried_s = {key: at_s for key, at_s in self._tried_s.items() if now_s < at_s + AGAIN_S}
         try:
             found = await self._survey(state, needs)
-            waiting = {image for image, each in found.items() if self._replicate(state, needs, image, each)}
+            waiting = {image for image, copies in found.items() if self._replicate(state, needs, image, copies)}
             await self._record(state, needs, found, waiting)
         except CloudlessError:
             self._seen = None
             raise
 
     def _needs(self, state: State) -> _Needs:
-        versions = [each for each in state.table(WorkflowVersion).values() if each.live_runs or not each.retired]
-        self._jobs = {x.uid: self._jobs[x.uid] if x.uid in self._jobs else jobs_of(x.spec) for x in versions}
+        """Returns the built and imported images that current or still running versions use."""
+        versions = [
+            stored for stored in state.table(WorkflowVersion).values() if stored.live_runs or not stored.retired
+        ]
+        self._jobs = {
+            version.uid: self._jobs[version.uid] if version.uid in self._jobs else jobs_of(version.spec)
+            for version in versions
+        }
         needs, imported = _Needs(), state.table(ImportedImage)
         for version in versions:
             for image, job in self._jobs[version.uid].items():
@@ -104,14 +110,21 @@ class ImageKeeper(LeaderLoop):
         return needs
 
     async def _survey(self, state: State, needs: _Needs) -> dict[str, image_copies.Copies]:
-        ready = [(x.id, x.state_since_ms) for x in state.nodes.values() if x.state is NodeState.READY and needs.jobs]
+        """Asks the ready nodes for their images, and returns the copies of each needed one."""
+        ready = [
+            (node.id, node.state_since_ms)
+            for node in state.nodes.values()
+            if node.state is NodeState.READY and needs.jobs
+        ]
         slots = asyncio.Semaphore(_ASKED_AT_ONCE)
-        asked = [each for each in ready if each not in self._lists]
+        asked = [key for key in ready if key not in self._lists]
         said = await asyncio.gather(*(self._listed(node, slots) for node, _ in asked))
-        self._lists |= {each: listed for each, listed in zip(asked, said, strict=True) if listed is not None}
-        lists = {each[0]: self._lists.get(each) for each in ready}
+        self._lists |= {key: listed for key, listed in zip(asked, said, strict=True) if listed is not None}
+        lists = {key[0]: self._lists.get(key) for key in ready}
         before = {
-            image: each for key in needs.images for image, each in image_copies.record_of(state, *key).images.items()
+            image: copies
+            for key in needs.images
+            for image, copies in image_copies.record_of(state, *key).images.items()
         }
         found = {}
         for image, (namespace, job) in needs.jobs.items():
@@ -125,24 +138,24 @@ class ImageKeeper(LeaderLoop):
         return found
 
     async def _listed(self, node: str, slots: asyncio.Semaphore) -> set[str] | None:
-        """The names and digests of its images. None: it does not answer."""
+        """Returns the names and digests of a node's images, or None if it does not answer."""
         order = pb.OpenChannel(list_images=pb.ListImagesOpen())
         try:
             async with slots, asyncio.timeout(_ANSWER_S), await self._backend.hub.open_channel(node, order) as channel:
                 images = [frame.image async for frame in frames(channel) if frame.HasField("image")]
         except (CloudlessError, TimeoutError):
             return None
-        return {name for each in images for name in (each.digest, str(image_name(each.reference)))}
+        return {name for image in images for name in (image.digest, str(image_name(image.reference)))}
 
     def _replicate(self, state: State, needs: _Needs, image: str, found: image_copies.Copies) -> bool:
-        """Only to nodes that may run its job. Returns whether a copy is under way."""
+        """Starts copies of an image to nodes that may run its job. Returns whether a copy is under way."""
         namespace, job = needs.jobs[image]
         usages = self._backend.hub.usages()
         willing = [
-            each
-            for each in eligible_nodes(state, Metadata("", namespace), defaults.spec_of(job))
-            if (image, each) not in self._tried_s and state.nodes[each].device.spec_schema >= REVISIONS_SCHEMA
-            if each not in usages or not (usages[each].metered or usages[each].pressure)
+            candidate
+            for candidate in eligible_nodes(state, Metadata("", namespace), defaults.spec_of(job))
+            if (image, candidate) not in self._tried_s and state.nodes[candidate].device.spec_schema >= REVISIONS_SCHEMA
+            if candidate not in usages or not (usages[candidate].metered or usages[candidate].pressure)
         ]
         busy = [node for name, node in self._fetching if name == image]
         wanted = image_copies.receivers(state, found, willing, busy=busy)
@@ -152,7 +165,7 @@ class ImageKeeper(LeaderLoop):
         return bool(busy or wanted)
 
     async def _fetch(self, image: str, node: str, namespace: str, job: WorkloadSpec) -> None:
-        is_module = any(each.module == image for each in all_containers(job))
+        is_module = any(entry.module == image for entry in all_containers(job))
         container = {"name": "main", "module" if is_module else "image": image}
         request = pb.PullImageOpen(reference=image, container=container, pull_secrets={"namespace": namespace})
         try:
@@ -175,8 +188,12 @@ class ImageKeeper(LeaderLoop):
     async def _record(
         self, state: State, needs: _Needs, found: Mapping[str, image_copies.Copies], waiting: set[str]
     ) -> None:
+        """Writes each workflow's record of image copies if it has changed, and deletes those that are no longer
+        needed."""
         stored = {
-            key: each.data for key, each in state.table(EngineRecord).items() if key[1].startswith(image_copies.PREFIX)
+            key: entry.data
+            for key, entry in state.table(EngineRecord).items()
+            if key[1].startswith(image_copies.PREFIX)
         }
         wanted = dict.fromkeys(stored, "")
         for (namespace, name), images in needs.images.items():
@@ -186,10 +203,10 @@ class ImageKeeper(LeaderLoop):
             )
             # The only node of a fabric is no problem, and is none while the second one fetches its copy.
             known = {
-                x: image_copies.Copies(
-                    found[x].nodes, found[x].is_alone or (x in waiting and before.get(x, _NEW).is_alone)
+                image: image_copies.Copies(
+                    found[image].nodes, found[image].is_alone or (image in waiting and before.get(image, _NEW).is_alone)
                 )
-                for x in sorted(images & found.keys())
+                for image in sorted(images & found.keys())
             }
             record = image_copies.Record(uid=version.uid if version else 0, images=known)
             wanted[namespace, image_copies.PREFIX + name] = msgspec.json.encode(record).decode()

@@ -1,4 +1,4 @@
-"""Whether a workflow's import is stale, and where its images are."""
+"""Reports whether a workflow's import is stale, and where its images are."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from cloudless.workflow.step_jobs import EARLY_VARIABLE
 
 
 class Sources:
-    """Of one state. It reads each namespace's settings once."""
+    """Describes the sources of workflows in one state. It reads each namespace's settings once."""
 
     def __init__(self, state: State) -> None:
         self._state = state
@@ -27,7 +27,7 @@ class Sources:
         return imports.changed(record, self._settings_of(namespace)) if record else []
 
     def of(self, namespace: str, name: str) -> pb.WorkflowSource | None:
-        """None if there is nothing to tell."""
+        """Returns a workflow's stale settings and image copies, or None if there is nothing to report."""
         found = pb.WorkflowSource(stale_settings=self.stale_settings(namespace, name))
         record, workflow = (
             image_copies.record_of(self._state, namespace, name),
@@ -36,16 +36,16 @@ class Sources:
         # Decoding each spec would be slow. Newer tasks that mount the workspace all start early.
         spec = workflow.spec if workflow else b""
         found.copies_files = layout.ROOT.encode() in spec and EARLY_VARIABLE.encode() not in spec
-        for image, each in record.images.items() if workflow and workflow.version == record.uid else ():
-            nodes = image_copies.living(self._state, each.nodes)
-            lost = [node for node in each.nodes if node not in nodes and node in self._state.nodes]
-            at_risk = len(nodes) < (1 if each.is_alone else 2)
+        for image, copies in record.images.items() if workflow and workflow.version == record.uid else ():
+            nodes = image_copies.living(self._state, copies.nodes)
+            lost = [node for node in copies.nodes if node not in nodes and node in self._state.nodes]
+            at_risk = len(nodes) < (1 if copies.is_alone else 2)
             found.images.add(reference=image, nodes=nodes, lost_nodes=lost, at_risk=at_risk)
         return found if found.stale_settings or found.copies_files or found.images else None
 
     def needing_attention(self, namespace: str, name: str) -> pb.WorkflowSource | None:
         found = self.of(namespace, name)
-        if found and (found.stale_settings or found.copies_files or any(each.at_risk for each in found.images)):
+        if found and (found.stale_settings or found.copies_files or any(image.at_risk for image in found.images)):
             return found
         return None
 

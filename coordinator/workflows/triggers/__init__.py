@@ -1,4 +1,4 @@
-"""What starts and continues workflow runs, and what runs leave behind. All of its state is in engine records.
+"""Starts and continues workflow runs, and records what runs leave behind. All of its state is in engine records.
 
 records                       the stored formats
 agenda, catalog               derived on every coordinator: one sorted index of times, and lookups

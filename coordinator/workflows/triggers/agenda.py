@@ -1,4 +1,4 @@
-"""The one sorted index of the times at which triggers have work."""
+"""Keeps the one sorted index of the times at which triggers have work."""
 
 from __future__ import annotations
 
@@ -22,7 +22,8 @@ class Subject(NamedTuple):
 
 
 class Agenda:
-    """A time may be too early, never too late: looking at a subject gives the time of its next work."""
+    """Orders subjects by the time of their next work. A time may be too early, never too late: looking at a subject
+    gives its next time."""
 
     def __init__(self) -> None:
         self.changed = asyncio.Event()
@@ -35,7 +36,7 @@ class Agenda:
             heapq.heappush(self._heap, (time_ms, subject))
             self.changed.set()
         if len(self._heap) > 2 * len(self._times) + 1000:
-            self._heap = [(time_ms, each) for each, time_ms in self._times.items()]
+            self._heap = [(time_ms, pending) for pending, time_ms in self._times.items()]
             heapq.heapify(self._heap)
 
     def discard(self, subject: Subject) -> None:

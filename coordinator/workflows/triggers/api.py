@@ -1,4 +1,4 @@
-"""TriggerService and LineageService."""
+"""Implements TriggerService and LineageService."""
 
 from __future__ import annotations
 
@@ -61,7 +61,7 @@ class Triggers:
         self._catalog = loop.catalog_of(self._engine)
 
     async def _version(self, request: Any) -> WorkflowVersion:
-        """On return, the catalog matches the state."""
+        """Returns the current version of the request's workflow. On return, the catalog matches the state."""
         await self._engine.index.settle()
         namespace, name = namespace_or_default(request.namespace), required(request.workflow, "workflow")
         version = starts.version_in(self._backend.state, namespace, name)
@@ -91,19 +91,23 @@ class Triggers:
         versions = [table[key] for key in keys[:size] if not table[key].retired]
         waits = pools.long_waits(self._backend.state, self._catalog, self._engine.store.now_ms())
         found = {
-            each.uid: pipelines.status_of(self._engine, self._catalog, each, waits.get((each.namespace, each.name), ()))
-            for each in versions
+            version.uid: pipelines.status_of(
+                self._engine, self._catalog, version, waits.get((version.namespace, version.name), ())
+            )
+            for version in versions
         }
         statuses = {uid: status for uid, status in found.items() if status is not None}
         automatic = {uid for uid, status in statuses.items() if status.scheduled or status.triggered}
-        if watched := [each for each in versions if each.uid in automatic]:
+        if watched := [version for version in versions if version.uid in automatic]:
             failed = await self._backend.store.tables.read(lambda tables: pipelines.failed_runs(tables, watched))
             for uid, (run_id, code) in failed.items():
                 statuses[uid].failed_run, statuses[uid].error_code = run_id, code
         sources = Sources(self._backend.state)
-        for each in versions:
-            if source := sources.needing_attention(each.namespace, each.name):
-                status = statuses.setdefault(each.uid, pb.Pipeline(namespace=each.namespace, workflow=each.name))
+        for version in versions:
+            if source := sources.needing_attention(version.namespace, version.name):
+                status = statuses.setdefault(
+                    version.uid, pb.Pipeline(namespace=version.namespace, workflow=version.name)
+                )
                 status.source.CopyFrom(source)
         token = "/".join(keys[size - 1]) if len(keys) > size else ""
         return pb.ListPipelinesResponse(pipelines=statuses.values(), next_page_token=token)
@@ -140,9 +144,9 @@ class Triggers:
         if request.dry_run:
             logical = await work_pool.run(namespace, dates.logical_dates, backfills.schedule_of(wanted, version), due)
             found = await store.tables.read(lambda tables: dates.look_up(tables, version, logical, manual=True))
-            dates_ms = [each for each in due if backfills.gets_run(wanted.reprocess, found[each])]
+            dates_ms = [due_ms for due_ms in due if backfills.gets_run(wanted.reprocess, found[due_ms])]
             preview = replace(wanted, skipped=len(due) - len(dates_ms))
-            shown = [logical[each] for each in dates_ms] if wanted.timetable else []
+            shown = [logical[due_ms] for due_ms in dates_ms] if wanted.timetable else []
             return pb.CreateBackfillResponse(
                 backfill=_backfill(version, preview), dates_ms=dates_ms, logical_dates_ms=shown
             )
@@ -154,7 +158,7 @@ class Triggers:
     async def ListBackfills(self, request: pb.ListBackfillsRequest, context: object) -> pb.ListBackfillsResponse:
         version = await self._version(request)
         found = backfills.listed(self._backend.state, self._catalog, version)
-        return pb.ListBackfillsResponse(backfills=[_backfill(version, each) for each in found])
+        return pb.ListBackfillsResponse(backfills=[_backfill(version, backfill) for backfill in found])
 
     async def CancelBackfill(self, request: pb.CancelBackfillRequest, context: object) -> pb.CancelBackfillResponse:
         known = await self._version_for_write(request)
@@ -272,7 +276,7 @@ async def _message(request: pb.CorrelateMessageRequest | pb.PublishMessageReques
 
 
 def _receivers(receipt: Receipt) -> list[pb.MessageReceiver]:
-    return [pb.MessageReceiver(**asdict(each)) for each in receipt.receivers]
+    return [pb.MessageReceiver(**asdict(receiver)) for receiver in receipt.receivers]
 
 
 class Datasets:
@@ -344,7 +348,7 @@ class Datasets:
 
 
 def _described(known: lineage.Lineage, names: list[str]) -> list[lineage_pb2.Dataset]:
-    """The leading datasets that fit into one response."""
+    """Returns the messages of the leading datasets that fit into one response."""
     found, size_bytes = [], 0
     for name in names:
         if size_bytes > _DATASETS_BYTES_MAX:

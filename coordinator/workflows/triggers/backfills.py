@@ -1,4 +1,4 @@
-"""Backfills: a cursor walks over past due times, and the transaction that starts a run also moves it."""
+"""Runs backfills: a cursor walks over past due times, and the transaction that starts a run also moves it."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ _DATES_PER_TURN: Final = 100
 
 
 def plan(current: WorkflowVersion, start: str, end: str, *, now_ms: int) -> tuple[Backfill, list[int]]:
-    """A backfill without id and options, and its due times. It can take a second."""
+    """Returns a backfill without id and options, and its due times. It can take a second."""
     schedule = schedules.schedule_of(current)
     if schedule is None:
         raise FailedPrecondition(
@@ -83,7 +83,8 @@ def plan(current: WorkflowVersion, start: str, end: str, *, now_ms: int) -> tupl
 
 
 def _of_logical_dates(schedule: Schedule, from_ms: int, to_ms: int, now_ms: int) -> Iterator[int]:
-    """As in Airflow, the bounds of the schedule do not apply, and the range is one of due times if it has a window."""
+    """Yields the due times whose logical dates are in the range. As in Airflow, the bounds of the schedule do not
+    apply, and the range is one of due times if it has a window."""
     schedule = replace(schedule, window_ms=0)
     if (first_ms := timetable.first_due_from(schedule, from_ms)) is not None:
         beyond_ms = timetable.first_due_from(schedule, min(to_ms, now_ms) + 1) or now_ms + 1
@@ -100,7 +101,8 @@ def schedule_of(backfill: Backfill, current: WorkflowVersion) -> Schedule:
 
 
 def doubt_about(backfill: Backfill, current: WorkflowVersion) -> str:
-    """Release 0.2 took the range of a DAG's backfill as one of due times, which are the ends of data intervals."""
+    """Returns a warning if release 0.2 may have shifted a DAG backfill's range, or "". That release took the range as
+    one of due times, which are the ends of data intervals."""
     schedule = schedules.schedule_of(current)
     if backfill.timetable or schedule is None or not identity.stated(graph_of(current).root, "dag"):
         return ""
@@ -112,6 +114,7 @@ def doubt_about(backfill: Backfill, current: WorkflowVersion) -> str:
 
 
 def _remaining(backfill: Backfill, current: WorkflowVersion) -> Iterator[int]:
+    """Yields the due times from the backfill's cursor on."""
     schedule, last_ms = schedule_of(backfill, current), backfill.last_ms or backfill.to_ms
     if backfill.next_ms:
         yield backfill.next_ms
@@ -120,7 +123,7 @@ def _remaining(backfill: Backfill, current: WorkflowVersion) -> Iterator[int]:
 
 
 def gets_run(reprocess: Reprocess, phases: set[Phase]) -> bool:
-    """For a due time whose runs have these phases. One with an unfinished run never gets another."""
+    """Returns whether a due time whose runs have these phases gets a new run. One with an unfinished run never does."""
     if reprocess is Reprocess.NONE or not all(phase.finished for phase in phases):
         return not phases
     return reprocess is Reprocess.ALL or Phase.SUCCEEDED not in phases
@@ -128,20 +131,20 @@ def gets_run(reprocess: Reprocess, phases: set[Phase]) -> bool:
 
 def listed(state: State, catalog: Catalog, current: WorkflowVersion) -> list[Backfill]:
     found = (records.data_of(state, current, BACKFILL, item) for item in catalog.items(current, BACKFILL))
-    return sorted((records.decode(data, Backfill) for data in found if data), key=lambda each: each.id)
+    return sorted((records.decode(data, Backfill) for data in found if data), key=lambda backfill: backfill.id)
 
 
 def create(transaction: Transaction, catalog: Catalog, planned_on: WorkflowVersion, backfill: Backfill) -> Backfill:
-    """A repeated request gets the backfill that it has created."""
+    """Stores a new backfill and returns it. A repeated request gets the backfill that it has created."""
     current = starts.version_in(transaction.state, planned_on.namespace, planned_on.name)
     store = Records(transaction, current)
     last_id = int(store.text(BACKFILLS) or 0)
     indexed = [int(item) for item in catalog.items(current, BACKFILL)]
     ids = sorted({*indexed, *range(max(indexed, default=0) + 1, last_id + 1)})  # the latter are in this entry
     others = [each for number in ids if (each := store.get(Backfill, BACKFILL, str(number))) is not None]
-    if repeated := [each for each in others if backfill.request and each.request == backfill.request]:
+    if repeated := [other for other in others if backfill.request and other.request == backfill.request]:
         return repeated[0]
-    finished = [each for each in others if not _has_work(each)]
+    finished = [other for other in others if not _has_work(other)]
     if len(others) - len(finished) >= RUNNING_MAX:
         cause = f"workflow {current.name} has {RUNNING_MAX} running backfills"
         raise ResourceExhausted(cause, reason="TooManyBackfills", remedy="wait for one, or cancel one")
@@ -174,7 +177,8 @@ def _has_work(backfill: Backfill) -> bool:
 
 
 async def work(engine: RunEngine, catalog: Catalog, subject: Subject) -> None:
-    """A change of a backfill's record, and the end of a run, put it on the agenda again."""
+    """Advances each of a workflow's backfills that can go on. A change of a backfill's record, and the end of a run,
+    put it on the agenda again."""
     await engine.index.settle()
     state = engine.store.snapshot.state
     if (current := current_version(state, subject.namespace, subject.name)) is None:
@@ -207,6 +211,7 @@ async def _take_turn(engine: RunEngine, current: WorkflowVersion, backfill: Back
 def _advance(
     transaction: Transaction, known: WorkflowVersion, number: int, found: dates.Dates, phases: Mapping[int, Phase]
 ) -> None:
+    """Counts a backfill's ended runs, starts or cancels others, and stores its new state."""
     current = successor(transaction.state, known)
     if current is None or (before := Records(transaction, current).get(Backfill, BACKFILL, str(number))) is None:
         return
@@ -237,6 +242,7 @@ def _advance(
 
 
 def _start_runs(transaction: Transaction, current: WorkflowVersion, backfill: Backfill, found: dates.Dates) -> Backfill:
+    """Starts runs for the next due times as far as the limits allow, and returns the updated backfill."""
     schedule = schedule_of(backfill, current)
     for date_ms in _remaining(backfill, current):
         if date_ms not in found or len(backfill.active) >= backfill.max_active_runs or transaction.full:

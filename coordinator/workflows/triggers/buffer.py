@@ -1,4 +1,4 @@
-"""The index of buffered messages and receipts, which each coordinator derives from its state."""
+"""Indexes buffered messages and receipts. Each coordinator derives the index from its state."""
 
 from __future__ import annotations
 
@@ -36,12 +36,12 @@ class Buffer:
         return topic in self._topics
 
     def of(self, topic: Topic) -> Iterator[tuple[int, Envelope]]:
-        """The messages with their numbers, oldest first."""
+        """Yields a topic's messages with their numbers, oldest first."""
         for *_, number in self._topics.get(topic, ()):
             yield number, self._held[topic[0], number].envelope
 
     def update_message(self, state: State, namespace: str, number: int) -> Envelope | None:
-        """Returns the message as it is, or as it was if it is gone."""
+        """Reindexes a message from the state. Returns it as it is, or as it was if it is gone."""
         table, before = state.table(EngineRecord), self._held.pop((namespace, number), None)
         if before is not None:
             topic = (namespace, before.envelope.name, before.envelope.key)
@@ -61,12 +61,12 @@ class Buffer:
         return envelope
 
     def _count(self, namespace: str, more: int, size_bytes: int) -> None:
-        for each in (namespace, FABRIC):
-            self.messages[each] += more
-            self.bytes[each] += more * size_bytes
+        for scope in (namespace, FABRIC):
+            self.messages[scope] += more
+            self.bytes[scope] += more * size_bytes
 
     def update_receipt(self, namespace: str, name: str, *, exists: bool) -> None:
         more = exists - ((namespace, name) in self._receipts)
         (self._receipts.add if exists else self._receipts.discard)((namespace, name))
-        for each in (namespace, FABRIC):
-            self.receipts[each] += more
+        for scope in (namespace, FABRIC):
+            self.receipts[scope] += more

@@ -46,7 +46,7 @@ _EXPIRY_STEP_MS: Final = 5000  # records that expire within one step go in one e
 
 @dataclass(slots=True)
 class Workflow:
-    """It exists while the workflow has a current version, records or unfinished runs."""
+    """Holds a workflow's lookups, for as long as it has a current version, records or unfinished runs."""
 
     declarations: Declarations | None = None
     records: dict[str, dict[str, None]] = field(default_factory=dict)  # their names, by kind
@@ -56,7 +56,7 @@ class Workflow:
 
 
 def is_needed(current: WorkflowVersion | None, name: records.Name) -> bool:
-    """Whether a workflow's record is still of use."""
+    """Returns whether a workflow's record is still of use."""
     if current is None or current.first_uid != name.first_uid:
         return False
     if name.kind == previous.KIND:
@@ -69,7 +69,7 @@ def is_needed(current: WorkflowVersion | None, name: records.Name) -> bool:
 
 
 class Catalog:
-    """It matches the state whenever `engine.index` does."""
+    """Holds the lookups of triggers, which match the state whenever `engine.index` does."""
 
     def __init__(self, engine: RunEngine) -> None:
         self.agenda, self.buffer, self.index = Agenda(), Buffer(), engine.index
@@ -103,12 +103,13 @@ class Catalog:
         return self._workflows.get((namespace, name)) or Workflow()
 
     def items(self, current: WorkflowVersion, kind: str) -> list[str]:
-        """The items of the workflow's records of that kind, unordered."""
+        """Returns the items of the workflow's records of that kind, unordered."""
         names = map(records.parse, self.workflow(current.namespace, current.name).records.get(kind, ()))
         return [name.item for name in names if name is not None and name.first_uid == current.first_uid]
 
     def recheck_times(self) -> None:
-        """After a jump of the clock, the times on the agenda may be too late."""
+        """Puts all time-based triggers on the agenda again, because after a jump of the clock its times may be too
+        late."""
         for key in self._workflows:
             self._wake(key, records.SCHEDULE, records.TIMERS, records.CONSUMED, FRESHNESS)
 
@@ -127,14 +128,14 @@ class Catalog:
         workflow = self._workflows.setdefault(key, Workflow())
         if (before := workflow.declarations) is not None:
             _unlist(self.started_by, ((namespace, message) for message in before.messages), name)
-            _unlist(self.webhooks, ((namespace, each) for each in before.webhooks), name)
+            _unlist(self.webhooks, ((namespace, webhook) for webhook in before.webhooks), name)
             _unlist(self.datasets, before.datasets, key)
         workflow.declarations = None if current is None else declared(current)
         if (after := workflow.declarations) is not None:
             for message in after.messages:
                 self.started_by.setdefault((namespace, message), set()).add(name)
-            for each in after.webhooks:
-                self.webhooks.setdefault((namespace, each), set()).add(name)
+            for webhook in after.webhooks:
+                self.webhooks.setdefault((namespace, webhook), set()).add(name)
             for dataset in after.datasets:
                 self.datasets.setdefault(dataset, set()).add(key)
         self._wake(key, *_OF_WORKFLOW)
@@ -149,7 +150,8 @@ class Catalog:
         self._wake_pools(namespace, run_id, added)
 
     def _wake_pools(self, namespace: str, run_id: int, added: Collection[Entry]) -> None:
-        """Any change of a run may have freed a slot."""
+        """Wakes each pool that a run has used and that has waiters, since any change of the run may have freed a
+        slot."""
         names = self._pools_of.pop((namespace, run_id), set())
         names.update(bucket[2] for bucket, _ in added if bucket[0] in (POOL_HOLDER, POOL_WAITER))
         for name in sorted(names):
@@ -159,6 +161,7 @@ class Catalog:
             self._pools_of[namespace, run_id] = names
 
     def _track(self, namespace: str, run_id: int) -> None:
+        """Updates the counts of its workflow's running and queued runs for a run that has changed."""
         if (before := self._runs.pop((namespace, run_id), None)) is not None:
             self._untrack((namespace, before[0]), run_id, before[1])
         live = live_run(self._state, namespace, run_id)
@@ -224,6 +227,7 @@ class Catalog:
             self._wake((namespace, name), records.POOL)
 
     def _expire(self, namespace: str, name: str, time_ms: int | None) -> None:
+        """Schedules a record's expiry, or cancels it for None."""
         if time_ms is None:
             self.agenda.discard(Subject(EXPIRY, namespace, name))
         else:
@@ -270,7 +274,7 @@ class Catalog:
                 self._wake(watcher, records.CONSUMED)
 
     def workflow_of(self, namespace: str, run_id: int) -> str:
-        """Empty unless the run is unfinished."""
+        """Returns the workflow of an unfinished run, and "" for any other run."""
         return self._runs.get((namespace, run_id), ("", 0))[0]
 
 

@@ -35,7 +35,8 @@ RETRY_MS: Final = 5000  # after a run has refused a message, for lack of room
 
 
 class Correlation:
-    """`refusal`: why a run or a workflow did not take a message. `cut_short`: the transaction was full."""
+    """Delivers one topic's messages in a transaction. `refusal` is why a run or a workflow did not take a message, and
+    `cut_short` means that the transaction was full."""
 
     def __init__(self, transaction: Transaction, catalog: Catalog, topic: Topic) -> None:
         self.refusal: CloudlessError | None = None
@@ -46,6 +47,7 @@ class Correlation:
         self._subscriptions: dict[str, tuple[int, int]] | None = None
 
     def drain(self) -> None:
+        """Offers each buffered message of the topic to its receivers, until the transaction is full."""
         transaction, namespace = self._transaction, self._namespace
         for number, indexed in self._catalog.buffer.of(self._topic):
             if self.cut_short:
@@ -63,10 +65,11 @@ class Correlation:
         return subscribed or any(self._startable(workflow) for workflow in envelope.starts)
 
     def offer(self, envelope: Envelope, payload: str) -> tuple[Envelope, list[Receiver]]:
-        """The message as it is afterwards, and who received it. Raises ResourceExhausted if no run can start."""
+        """Delivers a message to subscribers and start events. Returns it as it is afterwards, and its receivers. Raises
+        ResourceExhausted if no run can start."""
         receivers: list[Receiver] = []
         taken, pending, refused = list(envelope.taken), list(envelope.starts), list(envelope.refused)
-        while (workflow := next((each for each in self._subscribed() if each not in taken), None)) and self._room():
+        while (workflow := next((name for name in self._subscribed() if name not in taken), None)) and self._room():
             if run_id := self._deliver(workflow, envelope, payload, report=workflow not in refused):
                 receivers.append(Receiver(workflow, run_id))
                 taken.append(workflow)
@@ -83,11 +86,12 @@ class Correlation:
         return replace(envelope, taken=tuple(taken), starts=tuple(pending), refused=tuple(refused)), receivers
 
     def _room(self) -> bool:
+        """Returns whether the transaction can take more work, and sets `cut_short` if not."""
         self.cut_short = self.cut_short or (self._transaction.writes and self._transaction.full)
         return not self.cut_short
 
     def _subscribed(self) -> dict[str, tuple[int, int]]:
-        """The run and the token of each workflow's oldest subscription."""
+        """Returns the run and the token of each workflow's oldest subscription."""
         if self._subscriptions is None:
             self._subscriptions = found = {}
             for workflow, run_id in self._candidates():
@@ -103,16 +107,18 @@ class Correlation:
         for namespace, run_id, _ in members:
             yield self._catalog.workflow_of(namespace, run_id), run_id
         # The index does not show what this entry has changed.
-        for pending in (*(each for each, _ in transaction.batch.runs.values()), *transaction.runs.values()):
+        for pending in (*(changed for changed, _ in transaction.batch.runs.values()), *transaction.runs.values()):
             if pending.version.namespace == self._namespace and self._waiting(graph_of(pending.version), pending.run):
                 yield pending.version.name, pending.run.id
 
     def _waiting(self, graph: Graph, run: Run) -> int:
+        """Returns the id of the run's token that waits for this topic, or 0."""
         waiting = (token for token in run.tokens.values() if token.status is Status.WAITING)
         bucket = (MESSAGE, *self._topic)
         return next((token.id for token in waiting if bucket_of(graph, self._namespace, token) == bucket), 0)
 
     def _deliver(self, workflow: str, envelope: Envelope, payload: str, *, report: bool) -> int:
+        """Sends the message to the workflow's oldest subscription. Returns the run's id, or 0 if it refused."""
         run_id, token = self._subscribed()[workflow]
         self._subscriptions = None
         try:
@@ -128,6 +134,7 @@ class Correlation:
             return 0
 
     def _startable(self, workflow: str) -> WorkflowVersion | None:
+        """Returns the workflow's current version if the message can start a run of it now, or else None."""
         current = current_version(self._transaction.state, self._namespace, workflow)
         if current is None or self._name not in declared(current).messages:
             return None
@@ -162,6 +169,7 @@ def delivery_of(transaction: Transaction, catalog: Catalog, topic: Topic) -> Cor
 
 
 def decide(transaction: Transaction, catalog: Catalog, subject: Subject) -> int | None:
+    """Delivers a topic's buffered messages, and returns when to try again, or None."""
     correlation = delivery_of(transaction, catalog, (subject.namespace, subject.name, subject.item))
     correlation.drain()
     if correlation.cut_short:

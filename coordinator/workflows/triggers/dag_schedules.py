@@ -1,4 +1,4 @@
-"""The due times that get a run under Airflow's rules, which `schedule.timetable` selects. Pure.
+"""Computes the due times that get a run under Airflow's rules, which `schedule.timetable` selects. Pure.
 
 The cursor only follows the runs. A new workflow, a pause, an outage and `maxActiveRuns` all leave it behind. With
 catchup, every due time after it then gets a run, and without catchup the latest one does.
@@ -28,7 +28,8 @@ _RECENT_MS: Final = 300_000  # Airflow's least margin for the first run of a DAG
 
 
 def lacks_timetable(version: WorkflowVersion) -> bool:
-    """Whether release 0.2 has compiled it from a DAG file. Only its tasks then know the logical date of a due time."""
+    """Returns whether release 0.2 has compiled the version from a DAG file. Only its tasks then know the logical date
+    of a due time."""
     graph = graph_of(version)
     schedule = graph.definition.schedule
     return schedule is not None and not schedule.timetable and bool(identity.stated(graph.root, "dag"))
@@ -39,7 +40,7 @@ def catches_up(schedule: Schedule) -> bool:
 
 
 def keeps_cursor(version: WorkflowVersion) -> bool:
-    """Whether due times from before a resume or a new version can still get a run."""
+    """Returns whether due times from before a resume or a new version can still get a run."""
     schedule = graph_of(version).definition.schedule
     if schedule is None or not schedule.timetable:
         return schedule is not None and catches_up(schedule) and lacks_timetable(version)
@@ -47,14 +48,15 @@ def keeps_cursor(version: WorkflowVersion) -> bool:
 
 
 def first_records(definition: Definition, *, paused: bool) -> dict[str, str]:
-    """For `PutWorkflow`."""
+    """Returns the records that `PutWorkflow` stores with a new workflow that is paused or runs once."""
     once = definition.schedule is not None and definition.schedule.timetable == ONCE
     state = ScheduleState(timing=ONCE if once else "", paused_by=PAUSED_AT_CREATION if paused else "")
     return {SCHEDULE: records.encode(state)} if once or paused else {}
 
 
 def warnings(state: State, metadata: Metadata, definition: Definition) -> Iterator[str]:
-    """Release 0.2 kept no record of the one run, so a workflow that exists may have had it."""
+    """Yields a warning if an existing workflow changes to @once, which starts only new ones. Release 0.2 kept no record
+    of the one run, so it may have had it."""
     stored = current_version(state, metadata.namespace, metadata.name)
     if stored is not None and definition.schedule is not None and definition.schedule.timetable == ONCE:
         before = graph_of(stored).definition.schedule
@@ -63,7 +65,7 @@ def warnings(state: State, metadata: Metadata, definition: Definition) -> Iterat
 
 
 def next_due(schedule: Schedule, state: ScheduleState, now_ms: int) -> int | None:
-    """The next due time that gets a run. It may be in the past."""
+    """Returns the next due time that gets a run, which may be in the past, or None."""
     due_ms: int | None
     if schedule.timetable == ONCE:
         due_ms = None if state.last_due_ms else schedule.start_ms or now_ms - now_ms % 1000
@@ -77,7 +79,8 @@ def next_due(schedule: Schedule, state: ScheduleState, now_ms: int) -> int | Non
 
 
 def _next_period(schedule: Schedule, state: ScheduleState, now_ms: int) -> int:
-    """A period counts from the last run. After a gap, a data interval counts from 1970, and a trigger from now."""
+    """Returns the next due time of a periodic schedule. A period counts from the last run. After a gap, a data interval
+    counts from 1970, and a trigger from now."""
     last_ms = min(state.last_due_ms, state.until_ms)  # a wrong clock has set the cursor back
     due_ms = max(schedule.start_ms, last_ms and last_ms + schedule.every_ms)
     if catches_up(schedule):
@@ -88,7 +91,7 @@ def _next_period(schedule: Schedule, state: ScheduleState, now_ms: int) -> int:
 
 
 def _given_up_ms(schedule: Schedule, state: ScheduleState, now_ms: int) -> int:
-    """Without catchup, the due times up to this one get no run."""
+    """Returns the time up to which due times get no run without catchup."""
     latest_ms = timetable.last_due(schedule, now_ms)
     if schedule.start_ms or state.last_due_ms or schedule.times_ms or schedule.timetable == DATA_INTERVAL:
         return latest_ms - 1

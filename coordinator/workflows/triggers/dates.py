@@ -23,13 +23,16 @@ _OF_DATE: Final = (
 
 
 def logical_dates(schedule: Schedule, dates_ms: Sequence[int]) -> dict[int, int]:
-    """By due time; 0 without a timetable. Ten thousand can take seconds."""
-    return {each: timetable.run_dates(schedule, each).logical_ms if schedule.timetable else 0 for each in dates_ms}
+    """Returns the logical date of each due time, or 0 without a timetable. Ten thousand can take seconds."""
+    return {
+        due_ms: timetable.run_dates(schedule, due_ms).logical_ms if schedule.timetable else 0 for due_ms in dates_ms
+    }
 
 
 def look_up(view: View, current: WorkflowVersion, logical: Mapping[int, int], *, manual: bool) -> Dates:
-    """`manual`: a run counts too if a user started it for that date. Runs of a deleted namesake do not.
-    `logical` is from `logical_dates`: with a timetable, a run counts by its logical date too."""
+    """Returns the phases of the runs that each due time has. With `manual`, a run counts too if a user started it for
+    that date. Runs of a deleted namesake do not. `logical` is from `logical_dates`: with a timetable, a run counts by
+    its logical date too."""
     found: dict[int, set[Phase]] = {}
     for date_ms, logical_ms in logical.items():
         dates = date_ms, logical_ms or date_ms, manual, logical_ms or -1
@@ -43,5 +46,5 @@ def guard(transaction: Transaction, current: WorkflowVersion) -> None:
 
 
 def start_key(prefix: str, date_ms: int) -> str:
-    """It has the form of Airflow's run ids, and is the run's id in that API."""
+    """Returns a run's key for a date, in the form of Airflow's run ids. It is the run's id in that API."""
     return f"{prefix}__{(datetime(1970, 1, 1, tzinfo=UTC) + timedelta(milliseconds=date_ms)).isoformat()}"

@@ -13,6 +13,7 @@ from cloudless.workflow.engine.tokens.variables import timestamp
 
 
 def observe(transaction: Transaction, graph: Graph, before: Run | None, advanced: Advanced) -> None:
+    """Stores a new run's deadline, and removes it when the run finishes, after reporting it if it was missed."""
     run, finished = advanced.run, advanced.run.header.phase.finished
     if not graph.definition.due_ms or (before is None or before.header.phase.finished) == finished:
         return
@@ -30,6 +31,7 @@ def observe(transaction: Transaction, graph: Graph, before: Run | None, advanced
 
 
 def decide(transaction: Transaction, subject: Subject) -> int | None:
+    """Reports a run whose deadline has passed, or returns the deadline if it is still ahead."""
     current = current_version(transaction.state, subject.namespace, subject.name)
     if current is None:
         return None

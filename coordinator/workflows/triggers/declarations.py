@@ -1,4 +1,4 @@
-"""What a graph declares about messages, timers and datasets, in the form that lookups need."""
+"""Collects what a graph declares about messages, timers and datasets, in the form that lookups need."""
 
 from __future__ import annotations
 
@@ -29,12 +29,12 @@ class Declarations:
 
 
 def constant(value: Value | None, now_ms: int = 0) -> Any:
-    """Raises ExpressionError."""
+    """Evaluates an expression without variables; None stays None. Raises ExpressionError."""
     return None if value is None else evaluation.evaluate(value, Detached(now_ms, {}))
 
 
 def no_input(version: WorkflowVersion) -> str:
-    """The default input of a run: null, or an empty object if the workflow's schema refuses null."""
+    """Returns the default input of a run: null, or an empty object if the workflow's schema refuses null."""
     schema = graph_of(version).root.schema
     return "{}" if schema and schemas.violation(schema, json_values.NULL) is not None else json_values.NULL
 
@@ -74,7 +74,7 @@ def _declared(graph: Graph) -> Declarations:
     datasets = {*readers, *writers, *mappers, *definition.freshness}.union(*definition.start_datasets)
     return Declarations(
         messages,
-        frozenset(each.id for each in definition.webhooks),
+        frozenset(hook.id for hook in definition.webhooks),
         timers,
         readers,
         writers,

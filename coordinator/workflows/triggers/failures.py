@@ -17,6 +17,7 @@ ACTOR: Final = "system/failures"
 
 
 def observe(transaction: Transaction, _graph: Graph, before: Run | None, advanced: Advanced) -> None:
+    """Counts a workflow's consecutive failed runs as each ends, and pauses the workflow at the limit."""
     run, phase = advanced.run, advanced.run.header.phase
     if phase not in (Phase.SUCCEEDED, Phase.FAILED) or (before is not None and before.header.phase.finished):
         return

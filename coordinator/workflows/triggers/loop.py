@@ -1,4 +1,4 @@
-"""`TriggerLoop`: connects triggers to an engine, and on the leader does the work that is due.
+"""Connects triggers to an engine, and on the leader does the work that is due.
 
 It is level-triggered, like `RunScheduler`. Every decision checks the revisions of its records, so a former leader can
 only lose.
@@ -43,7 +43,8 @@ RETRY_MS: Final = 1000
 
 
 def catalog_of(engine: RunEngine) -> Catalog:
-    """The first call also connects triggers to the engine. It must come before the engine's first transaction."""
+    """Returns the engine's catalog. The first call also connects triggers to the engine, and must come before its first
+    transaction."""
     if isinstance(engine.publish, _Publisher):
         return engine.publish.catalog
     catalog = Catalog(engine)
@@ -61,7 +62,8 @@ class _Publisher:
 
 
 async def publish(engine: RunEngine, message: messages.Message) -> tuple[records.Receipt, bool]:
-    """As `messages.publish`. The message finds every subscription that was opened before this call."""
+    """Validates and commits a message as `messages.publish` does. It finds every subscription that was opened before
+    this call."""
     messages.validate(message)
     catalog = catalog_of(engine)
     await engine.store.read_barrier()
@@ -91,12 +93,13 @@ class TriggerLoop(LeaderLoop):
         return sleep_s(self._catalog.agenda.next_ms(), now_ms=now_ms)
 
     def _take_work(self, now_ms: int) -> Iterator[Subject]:
-        """Namespaces take turns, and each gets only its share of the work in flight."""
+        """Yields the due subjects and marks them as busy. Namespaces take turns, and each gets only its share of the
+        work in flight."""
         for _ in range(DUE_PER_PASS):
             if (subject := self._catalog.agenda.take_due(now_ms)) is None:
                 break
             self._due.add(subject.namespace, subject)
-        busy = Counter(each.namespace for each in self._busy)
+        busy = Counter(active.namespace for active in self._busy)
         while subject := self._due.pop_if(lambda namespace: shares.has_room(IN_FLIGHT_MAX, busy, namespace)):
             again = self._busy[subject] = subject in self._busy
             if not again:
@@ -127,7 +130,7 @@ class TriggerLoop(LeaderLoop):
         self.wake()
 
     async def _reconcile(self, subject: Subject) -> int | None:
-        """Does the subject's work. Returns when it is next due; None: only after a change."""
+        """Does the subject's work. Returns when it is next due, or None if only a change makes it due."""
         engine, catalog = self._engine, self._catalog
         if subject.kind == records.SCHEDULE:
             return await schedules.work(engine, catalog, subject)

@@ -38,8 +38,8 @@ OVERFLOW_KEPT_MS: Final = 60_000  # a message with more receivers than one entry
 
 @dataclass(frozen=True, slots=True)
 class Message:
-    """`payload` is canonical JSON. `request` identifies the call and its caller, and stands in for a missing `id`.
-    `must_correlate`: it is an error if nothing takes the message now."""
+    """Describes a message to publish. `payload` is canonical JSON. `request` identifies the call and its caller, and
+    stands in for a missing `id`. `must_correlate`: it is an error if nothing takes the message now."""
 
     namespace: str
     name: str
@@ -71,7 +71,8 @@ def validate(message: Message) -> None:
 
 
 def publish(transaction: Transaction, catalog: Catalog, message: Message) -> tuple[Receipt, bool]:
-    """The receipt, and whether it is that of an earlier publication. Raises ResourceExhausted at a limit."""
+    """Delivers a message, and buffers it if needed. Returns the receipt, and whether it is that of an earlier
+    publication. Raises ResourceExhausted at a limit."""
     namespace, now_ms, name = message.namespace, transaction.now_ms, _receipt_name(message)
     if name and (data := transaction.record(namespace, name)):
         earlier = records.decode(data, Receipt)
@@ -118,7 +119,7 @@ def _envelope(catalog: Catalog, message: Message, now_ms: int) -> Envelope:
 
 
 def publish_effect(catalog: Catalog, transaction: Transaction, run: Run, effect: PublishMessage) -> None:
-    """It needs no id: the same transaction removes it from the run's outbox."""
+    """Publishes a run's message. It needs no id, because the same transaction removes it from the run's outbox."""
     origin, ttl_ms = run.header.origin, min(effect.ttl_ms, TTL_MAX_MS)
     message = Message(
         origin.namespace,
@@ -164,6 +165,7 @@ def _no_subscription(message: Message, *, held: bool) -> NotFound:
 
 
 def expire(transaction: Transaction, subject: Subject) -> int | None:
+    """Deletes a message or receipt that has expired, or returns its expiry time."""
     namespace, name = subject.namespace, subject.name
     if not (data := transaction.record(namespace, name)):
         return None

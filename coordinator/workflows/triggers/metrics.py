@@ -1,4 +1,5 @@
-"""The metrics of triggers. Every coordinator reports the same gauges; each counts what it has committed itself."""
+"""Defines the metrics of triggers. Every coordinator reports the same gauges; each counts what it has committed
+itself."""
 
 from __future__ import annotations
 
@@ -24,7 +25,8 @@ PUBLISHED = from_zero(
 
 
 def count_records(kind: str, namespace: str, workflow: str, count: int) -> None:
-    """A series exists only while it is above zero, so deleted workflows leave none behind."""
+    """Sets a workflow's gauge of overdue runs or stale datasets. A series exists only while it is above zero, so
+    deleted workflows leave none behind."""
     if kind in _BY_KIND and count:
         _BY_KIND[kind].labels(namespace, workflow).set(count)
     elif kind in _BY_KIND:

@@ -1,4 +1,4 @@
-"""The health of automatically started workflows, whose failures would otherwise go unnoticed."""
+"""Reports the health of automatically started workflows, whose failures would otherwise go unnoticed."""
 
 from __future__ import annotations
 
@@ -33,7 +33,8 @@ _LAST_OUTCOME: Final = (
 def status_of(
     engine: RunEngine, catalog: Catalog, current: WorkflowVersion, pool_waits: Sequence[pb.PoolWait] = ()
 ) -> pb.Pipeline | None:
-    """All but the failed run, which is on disk. None without an active trigger, a stale dataset or a warning."""
+    """Returns a workflow's status without the failed run, which is on disk. Returns None without an active trigger, a
+    stale dataset or a warning."""
     state = schedules.stored_state(engine.store.snapshot.state, current)
     schedule = schedules.schedule_of(current) if state.timing and not state.paused_by else None
     stale = sorted(catalog.items(current, records.STALE))[:LISTED_MAX]
@@ -70,12 +71,12 @@ def _warned_checks(state: State, current: WorkflowVersion) -> Iterator[str]:
 
 
 def failed_runs(view: View, versions: Iterable[WorkflowVersion]) -> dict[int, tuple[int, str]]:
-    """By the version's uid: the id and error code of the last automatically started run, if it failed."""
+    """Returns, by version uid, the id and error code of the last automatically started run if it failed."""
     return {
-        each.uid: (run_id, code)
-        for each in versions
+        version.uid: (run_id, code)
+        for version in versions
         for run_id, phase, code in view.query(
-            _LAST_OUTCOME, (each.namespace, each.name, RUNS_SEARCHED_MAX, each.first_uid)
+            _LAST_OUTCOME, (version.namespace, version.name, RUNS_SEARCHED_MAX, version.first_uid)
         )
         if phase == "Failed"
     }

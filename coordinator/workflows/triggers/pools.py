@@ -1,4 +1,4 @@
-"""Pools: limits on the tasks that run at a time, shared by the workflows of a namespace.
+"""Implements pools: limits on the tasks that run at a time, shared by the workflows of a namespace.
 
 Only a pool's size is stored. Its use is derived from the live tokens, so no slot can leak. Each grant rewrites the
 size, so that of two leaders who saw the same free slot only one succeeds.
@@ -37,13 +37,13 @@ _REPORT_PAUSE_MS: Final = 86_400_000
 
 
 def size_of(state: State, namespace: str, name: str) -> int | None:
-    """None: the pool has no limit."""
+    """Returns a pool's number of slots, or None if it has no limit."""
     found = state.table(EngineRecord).get((namespace, POOL + name))
     return None if found is None else int(found.data)
 
 
 def resize(transaction: Transaction, catalog: Catalog, namespace: str, name: str, slots: int | None) -> bool:
-    """None removes the limit. Returns whether that is a change. Running tasks keep their slots."""
+    """Sets a pool's size; None removes the limit. Returns whether that is a change. Running tasks keep their slots."""
     if not re.fullmatch(limits.POOL_NAME, name):
         cause = f"{name[:70]!r} is not the name of a pool"
         raise InvalidArgument(cause, reason="InvalidPool", remedy=limits.POOL_NAME_REMEDY)
@@ -105,17 +105,23 @@ class _Limits:
         return found
 
     def allow(self, run: Run, token: Token) -> bool:
+        """Returns whether the limits of its run and its step let the token begin an attempt."""
         nodes = self._transaction.graph(run).nodes
         if (pool := nodes[token.node].pool) is None:
             return True
         if pool.run_limit and run.id not in self._of_runs:
-            busy = (nodes[x.node].pool for x in run.tokens.values() if x.status in (Status.QUEUED, Status.RUNNING))
-            self._of_runs[run.id] = sum(each is not None and each.run_limit > 0 for each in busy)
+            busy = (
+                nodes[other.node].pool
+                for other in run.tokens.values()
+                if other.status in (Status.QUEUED, Status.RUNNING)
+            )
+            self._of_runs[run.id] = sum(claim is not None and claim.run_limit > 0 for claim in busy)
         if pool.run_limit and self._of_runs[run.id] >= pool.run_limit:
             return False
         return not pool.step_limit or self._of_steps[run.header.origin.workflow, token.node] < pool.step_limit
 
     def count(self, run: Run, token: Token) -> None:
+        """Counts a granted attempt against the limits of its run and its step."""
         transaction, origin = self._transaction, run.header.origin
         if (pool := transaction.graph(run).nodes[token.node].pool) is None:
             return
@@ -144,7 +150,8 @@ def _report_wait(transaction: Transaction, pool: str, run: Run, token: Token) ->
 
 
 def long_waits(state: State, catalog: Catalog, now_ms: int) -> dict[tuple[str, str], list[pb.PoolWait]]:
-    """By namespace and workflow. Only the next task of each pool counts, so that one cause gives one problem."""
+    """Returns the long waits for pools, by namespace and workflow. Only the next task of each pool counts, so that one
+    cause gives one problem."""
     found: dict[tuple[str, str], list[pb.PoolWait]] = {}
     for namespace, name in sorted((namespace, name) for namespace, names in catalog.pools.items() for name in names):
         for _, run_id, token_id in islice(catalog.index.members((POOL_WAITER, namespace, name)), 1):
@@ -172,9 +179,11 @@ def used_slots(state: State, index: RunIndex, namespace: str, name: str) -> int:
 
 
 def listed(state: State, catalog: Catalog, namespace: str) -> Iterable[pb.Pool]:
-    """The pools that have a size or a task."""
+    """Yields the pools that have a size or a task."""
     index = catalog.index
-    in_use = (each[2] for kind in (POOL_HOLDER, POOL_WAITER) for each in index.buckets(kind) if each[1] == namespace)
+    in_use = (
+        bucket[2] for kind in (POOL_HOLDER, POOL_WAITER) for bucket in index.buckets(kind) if bucket[1] == namespace
+    )
     for name in sorted({*catalog.pools.get(namespace, ()), *in_use} - {""}):
         yield pb.Pool(
             name=name,

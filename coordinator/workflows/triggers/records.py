@@ -1,4 +1,4 @@
-"""The engine records of this package: their names and their data, which is a stored format.
+"""Defines the engine records of this package: their names and their data, which is a stored format.
 
     workflow/NAME/FIRST_UID/KIND/ITEM   belongs to a workflow; the kinds are below
     message/NUMBER, payload/NUMBER      a buffered message, and its payload as canonical JSON
@@ -87,7 +87,8 @@ class Reprocess(StrEnum):
 
 
 class Backfill(Stored, frozen=True):
-    """It keeps the schedule that it began with. `next_ms` is its cursor; 0: every due time is decided."""
+    """Holds a backfill, with the schedule that it began with. `next_ms` is its cursor; 0 means that every due time is
+    decided."""
 
     id: int
     cron: str
@@ -123,7 +124,8 @@ class Consumed(Stored, frozen=True):
 
 
 class Outbox(Stored, frozen=True):
-    """Written partitions. They go to the consumers in the order of their names; the last three fields are a cursor."""
+    """Holds written partitions. They go to the consumers in the order of their names; the last three fields are a
+    cursor."""
 
     dataset: Annotated[str, Since(17)] = ""
     keys: Annotated[tuple[tuple[str, str], ...], Since(17)] = ()  # each with its time, which may be empty
@@ -149,7 +151,8 @@ class Write(Stored, frozen=True):
 
 
 class Broadcast(Stored, frozen=True):
-    """How far a signal has come. It goes through runs, and through the tokens of each, in the order of their ids."""
+    """Records how far a signal has come. It goes through runs, and through the tokens of each, in the order of their
+    ids."""
 
     sent_ms: int
     sender: tuple[int, int] = (0, 0)  # the run that threw it, and its last id at that moment
@@ -159,7 +162,7 @@ class Broadcast(Stored, frozen=True):
 
 
 class Envelope(Stored, frozen=True):
-    """A message without its payload."""
+    """Holds a message without its payload."""
 
     name: str
     key: str
@@ -189,7 +192,7 @@ class Receipt(Stored, frozen=True):
 
 
 class Name(NamedTuple):
-    """The parts of `record_name`."""
+    """Holds the parts of `record_name`."""
 
     workflow: str
     first_uid: int
@@ -220,7 +223,8 @@ def data_of(state: State, current: WorkflowVersion, kind: str, item: str = "") -
 
 
 class Records:
-    """The records of one workflow in a transaction, which is applied only if those that it read are unchanged."""
+    """Reads and writes one workflow's records in a transaction, which is applied only if those that it read are
+    unchanged."""
 
     def __init__(self, transaction: Transaction, current: WorkflowVersion) -> None:
         self._transaction, self._current = transaction, current
@@ -233,6 +237,6 @@ class Records:
         return decode(data, type_) if data else None
 
     def put(self, kind: str, item: str, value: Stored | int | None) -> None:
-        """None removes the record."""
+        """Writes a record; None removes it."""
         data = "" if value is None else encode(value) if isinstance(value, Stored) else str(value)
         self._transaction.put_record(self._current.namespace, record_name(self._current, kind, item), data)

@@ -52,7 +52,8 @@ def stored_state(state: State, current: WorkflowVersion) -> ScheduleState:
 
 
 def for_version(state: ScheduleState, current: WorkflowVersion) -> ScheduleState:
-    """A new or changed schedule counts from the version that brought it; a new one that catches up, from its start."""
+    """Returns the schedule's state adapted to the current version. A new or changed schedule counts from the version
+    that brought it; a new one that catches up, from its start."""
     schedule = schedule_of(current)
     timing = "" if schedule is None or schedule.suspend else _timing(schedule)
     if timing == timetable.ONCE and timing != state.timing:  # it has not had this timetable since its creation
@@ -68,6 +69,7 @@ def for_version(state: ScheduleState, current: WorkflowVersion) -> ScheduleState
 
 
 def _timing(schedule: Schedule) -> str:
+    """Returns a text that changes whenever the schedule's due times do."""
     if schedule.timetable == timetable.ONCE:
         return timetable.ONCE
     if schedule.times_ms:  # a new list must not make up for its past times
@@ -83,8 +85,8 @@ def next_due(schedule: Schedule, state: ScheduleState, now_ms: int) -> int | Non
 
 
 def set_paused(transaction: Transaction, current: WorkflowVersion, actor: str, *, paused: bool) -> bool:
-    """Returns whether that is a change. As in a suspended cron, the due times of a pause get no run,
-    unless the workflow is a DAG."""
+    """Pauses or resumes a workflow, and returns whether that is a change. As in a suspended cron, the due times of a
+    pause get no run, unless the workflow is a DAG."""
     state, now_ms = state_of(transaction, current), transaction.now_ms
     if bool(state.paused_by) == paused:
         return False
@@ -99,11 +101,12 @@ def set_paused(transaction: Transaction, current: WorkflowVersion, actor: str, *
 
 
 def clock_was_wrong(stored_ms: int, now_ms: int, clock_stability: ClockStability) -> bool:
-    """Whether a stored time lies far ahead of a clock that has run long enough to be trusted."""
+    """Returns whether a stored time lies far ahead of a clock that has run long enough to be trusted."""
     return stored_ms > now_ms + FAR_MS and 0 < clock_stability.since_ms <= now_ms - rules.SURE_MS
 
 
 async def work(engine: RunEngine, catalog: Catalog, subject: Subject) -> int | None:
+    """Moves a schedule's cursor and starts the runs that are due. Returns when to look again, or None."""
     wake_ms, current, startable = await engine.transact(
         lambda transaction: _decide(transaction, catalog, subject, engine.store.clock_stability),
         namespace=subject.namespace,
@@ -123,7 +126,8 @@ async def work(engine: RunEngine, catalog: Catalog, subject: Subject) -> int | N
 def _decide(
     transaction: Transaction, catalog: Catalog, subject: Subject, clock_stability: ClockStability
 ) -> tuple[int | None, WorkflowVersion | None, tuple[int, ...]]:
-    """When to look again, and the due times whose runs can start."""
+    """Moves the schedule's cursor. Returns when to look again, the current version, and the due times whose runs can
+    start."""
     current, now_ms = current_version(transaction.state, subject.namespace, subject.name), transaction.now_ms
     if current is None:
         return None, None, ()
@@ -160,7 +164,8 @@ def _with_dag_runs(
     state: ScheduleState,
     competing: Collection[int],
 ) -> ScheduleState:
-    """It queues no run, so that a pause takes effect at once, and a late run is for the latest interval."""
+    """Returns the state with the DAG's due times that can run now marked as waiting. It queues no run, so that a pause
+    takes effect at once, and a late run is for the latest interval."""
     now_ms, before = transaction.now_ms, state
     limit = graph_of(current).definition.max_active_runs or UNFINISHED_MAX
     if schedule.concurrency != ConcurrencyPolicy.ALLOW:  # under Replace, a due time ends the other runs
@@ -188,6 +193,7 @@ def _with_due(
     state: ScheduleState,
     competing: Collection[int],
 ) -> ScheduleState:
+    """Returns the state with the cursor moved over the past due times, each of which is now waiting or skipped."""
     now_ms, next_ms = transaction.now_ms, timetable.next_due(schedule, state.until_ms)
     if next_ms is None or next_ms > now_ms:
         return state
@@ -212,6 +218,7 @@ def _with_due(
 def _report_due(
     transaction: Transaction, current: WorkflowVersion, schedule: Schedule, last_ms: int, *, starting: Sequence[int]
 ) -> None:
+    """Emits a warning if the due runs must wait for admission, and one after the last of `schedule.times`."""
     if starting and (refusal := transaction.refusal(current.namespace)) is not None:
         text = f"the run for {timetable.in_words(schedule, starting[-1])} waits: {refusal.message}"
         transaction.emit(current, "workflow.run_delayed", text, warning=True)
@@ -233,7 +240,9 @@ def _is_catching_up(
         return False
     runs = (transaction.run(current.namespace, run_id) for run_id in itertools.islice(live, UNFINISHED_MAX))
     headers = (run.header for run in runs if run is not None and run.header.origin.cause == "schedule")
-    return bool(state.waiting) or any(each.created_ms - each.origin.date_ms > rules.ON_TIME_MS for each in headers)
+    return bool(state.waiting) or any(
+        header.created_ms - header.origin.date_ms > rules.ON_TIME_MS for header in headers
+    )
 
 
 def _skip(
@@ -264,6 +273,7 @@ def _startable(catalog: Catalog, current: WorkflowVersion, state: ScheduleState)
 
 
 def _start(transaction: Transaction, catalog: Catalog, current: WorkflowVersion, found: dates.Dates) -> None:
+    """Starts the runs of the waiting due times that have none yet, and removes these times from the state."""
     latest = current_version(transaction.state, current.namespace, current.name)
     if latest is None or latest.uid != current.uid:
         return  # the change has put the schedule on the agenda again
@@ -275,7 +285,7 @@ def _start(transaction: Transaction, catalog: Catalog, current: WorkflowVersion,
     for date_ms in startable:
         if transaction.full:
             break
-        state = replace(state, waiting=tuple(each for each in state.waiting if each != date_ms))
+        state = replace(state, waiting=tuple(due_ms for due_ms in state.waiting if due_ms != date_ms))
         if found[date_ms]:  # from a backfill, or from before a clock was set back
             continue
         key = dates.start_key("scheduled", date_ms)

@@ -29,7 +29,8 @@ _PAST_ALL_RUNS: Final = 2**63 - 1
 
 
 class Broadcaster:
-    """Has the interface of `Correlation`. A receiver's refusal is an event of its workflow, and is not retried."""
+    """Delivers signals, with the interface of `Correlation`. A receiver's refusal is an event of its workflow, and is
+    not retried."""
 
     def __init__(self, transaction: Transaction, catalog: Catalog, topic: Topic) -> None:
         self.refusal: CloudlessError | None = None
@@ -48,7 +49,8 @@ class Broadcaster:
                     transaction.put_record(namespace, payload, "")
 
     def offer(self, envelope: Envelope, payload: str) -> tuple[Envelope, list[Receiver]]:
-        """Raises ResourceExhausted if no run can start."""
+        """Delivers a signal until the transaction is full. Returns it with its new position, and its receivers. Raises
+        ResourceExhausted if no run can start."""
         at, receivers = envelope.broadcast, list[Receiver]()
         assert at is not None
         for run_id in self._candidates(at.run):
@@ -68,15 +70,16 @@ class Broadcaster:
         return replace(envelope, starts=tuple(pending), broadcast=replace(at, run=_PAST_ALL_RUNS)), receivers
 
     def _room(self) -> bool:
+        """Returns whether the transaction can take more work, and sets `cut_short` if not."""
         self.cut_short = self.cut_short or (self._transaction.writes and self._transaction.full)
         return not self.cut_short
 
     def _candidates(self, first: int) -> list[int]:
         found = {run_id for _, run_id, _ in self._catalog.index.members((MESSAGE, *self._topic))}
         # The index does not show what this entry has changed.
-        changed = (*(each for each, _ in self._transaction.batch.runs.values()), *self._transaction.runs.values())
-        found |= {each.run.id for each in changed if each.version.namespace == self._namespace}
-        return sorted(each for each in found if each >= first)
+        changed = (*(entry for entry, _ in self._transaction.batch.runs.values()), *self._transaction.runs.values())
+        found |= {entry.run.id for entry in changed if entry.version.namespace == self._namespace}
+        return sorted(candidate for candidate in found if candidate >= first)
 
     def _subscriptions(self, run: Run, at: Broadcast, *, buffered: bool) -> list[Token]:
         graph, bucket = self._transaction.graph(run), (MESSAGE, *self._topic)

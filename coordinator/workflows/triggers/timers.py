@@ -22,6 +22,7 @@ INTERVAL_MIN_MS: Final = 1000  # between two runs of one timer
 
 
 def decide(transaction: Transaction, subject: Subject, clock_stability: ClockStability) -> int | None:
+    """Fires a workflow's due timers and sets them again. Returns when to look again, or None."""
     current, now_ms = current_version(transaction.state, subject.namespace, subject.name), transaction.now_ms
     if current is None:
         return None
@@ -58,6 +59,7 @@ def _key(event: StartEvent) -> str:
 def _armed(
     transaction: Transaction, current: WorkflowVersion, event: StartEvent, since_ms: int, fired: int
 ) -> TimerState:
+    """Returns a timer's state with its next due time after `since_ms`."""
     assert event.wait.timer is not None
     try:
         due_ms = timers.due_ms(event.wait.timer, constant(event.wait.time, since_ms), since_ms=since_ms, fired=fired)

@@ -1,1 +1,1 @@
-"""The Autoscaler kind: storage and API."""
+"""Stores and serves the Autoscaler kind."""

@@ -1,4 +1,4 @@
-"""AutoscalerService."""
+"""Implements AutoscalerService."""
 
 from __future__ import annotations
 

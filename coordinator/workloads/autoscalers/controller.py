@@ -56,7 +56,9 @@ class AutoscalerLoop(LeaderLoop):
 
     async def _evaluate_all(self, term: int, *, sample_ms: int) -> None:
         state = self._backend.state
-        autoscalers = {key: each for key, each in state.table(Autoscaler).items() if not why_inactive(state, each)}
+        autoscalers = {
+            key: scaler for key, scaler in state.table(Autoscaler).items() if not why_inactive(state, scaler)
+        }
         present = set(map(_identity, autoscalers.values()))
         self._histories = {key: history for key, history in self._histories.items() if key in present}
         if not autoscalers:
@@ -85,14 +87,15 @@ class AutoscalerLoop(LeaderLoop):
             measure(self._backend, autoscalers, interval_ms=sample_ms),
         )
         used = {
-            (each.replica_id, each.container): ResourceAmounts(max(0, each.cpu_millis), max(0, each.memory_bytes))
+            (usage.replica_id, usage.container): ResourceAmounts(max(0, usage.cpu_millis), max(0, usage.memory_bytes))
             for answer in answers
-            for each in answer.containers
-            if not each.error and each.replica_id in answer.replica_ids  # a node may report only on its own replicas
+            for usage in answer.containers
+            if not usage.error and usage.replica_id in answer.replica_ids  # a node may report only on its own replicas
         }
         return Sample(used, began_at_ms, demand)
 
     async def _evaluate(self, autoscaler: Autoscaler, sample: Sample, term: int) -> None:
+        """Decides one autoscaler's replica count, scales its workload if allowed, and records the status."""
         state, metadata, identity = self._backend.state, autoscaler.metadata, _identity(autoscaler)
         monotonic_ms = self._backend.clock.monotonic_ms()
         decision = decide(
@@ -122,4 +125,5 @@ class AutoscalerLoop(LeaderLoop):
 
 
 def _identity(autoscaler: Autoscaler) -> tuple[Key, int, str]:
+    """Returns the key of an autoscaler's history: its own key, its creation time and its workload."""
     return (autoscaler.metadata.namespace, autoscaler.metadata.name), autoscaler.created_at_ms, autoscaler.spec.workload

@@ -18,35 +18,38 @@ from cloudless.resources.ingress.model import INGRESS_LABEL
 
 
 async def measure(backend: Backend, autoscalers: Collection[Autoscaler], *, interval_ms: int) -> Demand:
-    """Measures only what the autoscalers' metrics need."""
+    """Measures the requests in flight and the workflow steps, as far as the autoscalers' metrics need them."""
     nodes = []
-    if any(metric.resource == REQUESTS for each in autoscalers for metric in each.spec.metrics):
-        labelled = (each.id for each in backend.state.nodes.values() if each.labels.get(INGRESS_LABEL) == "true")
-        nodes = [each for each in sorted(labelled) if backend.state.is_ready(each)]
+    if any(metric.resource == REQUESTS for scaler in autoscalers for metric in scaler.spec.metrics):
+        labelled = (node.id for node in backend.state.nodes.values() if node.labels.get(INGRESS_LABEL) == "true")
+        nodes = [node_id for node_id in sorted(labelled) if backend.state.is_ready(node_id)]
     requests: Counter[str] = Counter()
     incomplete = ""
-    for answer in await asyncio.gather(*(_ask(backend.hub, each, interval_ms) for each in nodes)):
+    for answer in await asyncio.gather(*(_ask(backend.hub, node_id, interval_ms) for node_id in nodes)):
         if isinstance(answer, str):
             incomplete = answer
         else:
             requests.update(answer)
-    return Demand(requests_by_workload(backend.state, requests), incomplete, _steps(backend, autoscalers))
+    return Demand(requests_by_workload(backend.state, requests), incomplete, _count_steps(backend, autoscalers))
 
 
 def steps_of(backend: Backend, autoscaler: Autoscaler) -> int | None:
-    """The waiting and running steps of the autoscaler's worker types; None if it has no such metric."""
-    counts = _steps(backend, (autoscaler,))
+    """Returns the number of waiting and running steps of the autoscaler's worker types; None without such a metric."""
+    counts = _count_steps(backend, (autoscaler,))
     return sum(counts.values()) if counts else None
 
 
-def _steps(backend: Backend, autoscalers: Collection[Autoscaler]) -> dict[tuple[str, str], int]:
+def _count_steps(backend: Backend, autoscalers: Collection[Autoscaler]) -> dict[tuple[str, str], int]:
     return backend.worker_steps(
-        (each.metadata.namespace, m.worker_type) for each in autoscalers for m in each.spec.metrics if m.worker_type
+        (scaler.metadata.namespace, metric.worker_type)
+        for scaler in autoscalers
+        for metric in scaler.spec.metrics
+        if metric.worker_type
     )
 
 
 async def _ask(hub: SessionHub, node_id: str, interval_ms: int) -> Mapping[str, int] | str:
-    """As `RequestsInFlight.millis`, or why the node gave no answer."""
+    """Returns an ingress node's requests in flight, as `RequestsInFlight.millis`, or why it gave no answer."""
     opening = session_pb2.OpenChannel(usage=session_pb2.UsageOpen(interval_ms=interval_ms, requests=True))
     found, cause = None, "upgrade its agent"
     try:

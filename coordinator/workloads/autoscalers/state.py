@@ -71,8 +71,8 @@ def report_autoscaler(t: Transition, command: ReportAutoscaler) -> ApplyResult:
 
 
 def _schema_of(command: PutAutoscaler) -> int:
-    """An older leader would take an unknown resource for memory."""
-    return 17 if any(each.resource in OF_DEMAND for each in command.spec.metrics) else 14
+    """Returns the log schema that the command needs: an older leader would take an unknown resource for memory."""
+    return 17 if any(metric.resource in OF_DEMAND for metric in command.spec.metrics) else 14
 
 
 COMMANDS: Final = (

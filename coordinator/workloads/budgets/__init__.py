@@ -1,1 +1,1 @@
-"""The DisruptionBudget kind: storage and API."""
+"""Stores and serves the DisruptionBudget kind."""

@@ -1,4 +1,4 @@
-"""DisruptionBudgetService."""
+"""Implements DisruptionBudgetService."""
 
 from __future__ import annotations
 

@@ -1,1 +1,1 @@
-"""The ConfigMap kind: storage and API."""
+"""Stores and serves the ConfigMap kind."""

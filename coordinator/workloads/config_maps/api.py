@@ -1,4 +1,4 @@
-"""ConfigMapService."""
+"""Implements ConfigMapService."""
 
 from __future__ import annotations
 

@@ -54,7 +54,10 @@ def put_config_map(t: Transition, command: PutConfigMap) -> ApplyResult:
         )
     created_at_ms = t.now_ms if before is None else before.created_at_ms
     record = ConfigMap(metadata, spec, created_at_ms=created_at_ms, updated_at_ms=t.now_ms, size_bytes=size_bytes(spec))
-    if _cost(record) + sum(_cost(each) for each in configmaps.values() if each is not before) > TOTAL_BYTES_MAX:
+    if (
+        _memory_bytes(record) + sum(_memory_bytes(other) for other in configmaps.values() if other is not before)
+        > TOTAL_BYTES_MAX
+    ):
         raise ResourceExhausted(
             f"the fabric's config maps would exceed the limit of {TOTAL_BYTES_MAX >> 20} MiB in all",
             reason="TooManyConfigMaps",
@@ -64,7 +67,7 @@ def put_config_map(t: Transition, command: PutConfigMap) -> ApplyResult:
     return t.accepted("created" if before is None else "updated")
 
 
-def _cost(record: ConfigMap) -> int:
+def _memory_bytes(record: ConfigMap) -> int:
     return record.size_bytes + _KEY_BYTES * (len(record.spec.data) + len(record.spec.binary_data))
 
 

@@ -40,7 +40,7 @@ from cloudless.resources.hostgrant.model import HostGrant
 
 
 def assignments_for(state: State, node_id: str) -> tuple[Assignment, ...]:
-    """The node's replicas, sorted by id, each with the spec of its generation.
+    """Returns the node's assignments, sorted by replica id, each with the spec of its generation.
 
     Stopping and lost replicas are included, so that a returning node stops them gracefully. A node also stops anything
     that is not assigned to it. The spec omits the replica count and the rollout: nodes do not need them, and scaling a
@@ -51,14 +51,14 @@ def assignments_for(state: State, node_id: str) -> tuple[Assignment, ...]:
     """
     assignments = []
     node = state.nodes.get(node_id)
-    has_proot = node is not None and any(each.name == unsandboxed.RUNTIME for each in node.device.runtimes)
+    has_proot = node is not None and any(runtime.name == unsandboxed.RUNTIME for runtime in node.device.runtimes)
     for replica in state.replicas_on(node_id):
         spec = with_volume_lease(state, replica, state.spec_of(replica) or WorkloadSpec())
         if replica.stop_reason == STOPPED:
             spec = _with_stop_grace(state.workloads[replica.namespace, replica.workload].stop_grace_ms, spec)
         record = state.workloads.get((replica.namespace, replica.workload))
         used = grants.grants_used(state, record.metadata, spec) if record else ()
-        grant = next((each for each in used if each.node == node_id), None)
+        grant = next((entry for entry in used if entry.node == node_id), None)
         assignments.append(
             Assignment(
                 replica_id=replica.id,
@@ -69,7 +69,7 @@ def assignments_for(state: State, node_id: str) -> tuple[Assignment, ...]:
                 spec=_with_index(replica, _spec_for_node(spec)),
                 stopping=replica.stopping,
                 stop_reason=replica.stop_reason,
-                signatures=_signatures(state, replica, spec),
+                signatures=_required_signatures(state, replica, spec),
                 name="" if replica.ordinal is None or replica.run else replica_name(replica),
                 volumes=current_attachments(state, replica),
                 labels=_labels(state, replica, spec),
@@ -92,6 +92,7 @@ def _with_stop_grace(grace_ms: int, spec: WorkloadSpec) -> WorkloadSpec:
 
 @remembered  # the replicas of a generation then share one spec, which is compared and encoded once
 def _spec_for_node(spec: WorkloadSpec) -> WorkloadSpec:
+    """Returns the spec without the replica count, the rollout and the ordinals' settings, which nodes do not need."""
     return replace(spec, replicas=0, rollout=Rollout(), ordinals=spec.ordinals and Ordinals())
 
 
@@ -102,7 +103,8 @@ def _with_index(replica: Replica, spec: WorkloadSpec) -> WorkloadSpec:
     variable = EnvVar(INDEX_VARIABLE, str(replica.ordinal))
 
     def told(container: Container) -> Container:
-        is_set = any(each.name == variable.name for each in container.env)
+        """Returns the container with the index variable, unless it sets that variable itself."""
+        is_set = any(own.name == variable.name for own in container.env)
         return container if is_set else replace(container, env=(*container.env, variable))
 
     return replace(
@@ -115,18 +117,22 @@ def _with_index(replica: Replica, spec: WorkloadSpec) -> WorkloadSpec:
 
 
 def _granted_paths(state: State, node_id: str) -> tuple[str, ...]:
-    on_node = (each for grant in state.table(HostGrant).values() for each in grant.spec.nodes if each.node == node_id)
-    return tuple(sorted({path for each in on_node for path in each.host_paths}))
+    on_node = (
+        entry for grant in state.table(HostGrant).values() for entry in grant.spec.nodes if entry.node == node_id
+    )
+    return tuple(sorted({path for entry in on_node for path in entry.host_paths}))
 
 
 def _more_capabilities(state: State, metadata: Metadata, spec: WorkloadSpec) -> tuple[str, ...]:
-    """They are not in the spec, so that deployed projects get them without a new generation."""
+    """Returns the extra capabilities that policies allow a Compose service. They are not in the spec, so that deployed
+    projects get them without a new generation."""
     return (
         policies_of(state).addable(metadata, spec, COMPOSE_CAPABILITIES) if COMPOSE_SERVICE in metadata.labels else ()
     )
 
 
 def _labels(state: State, replica: Replica, spec: WorkloadSpec) -> Mapping[str, str]:
+    """Returns the labels that go into an assignment: only the batch label, unless the spec reads its labels."""
     record = state.workloads.get((replica.namespace, replica.workload))
     own = record.metadata.labels if record else {}
     batch = {BATCH_LABEL: own[BATCH_LABEL]} if BATCH_LABEL in own else {}
@@ -136,7 +142,7 @@ def _labels(state: State, replica: Replica, spec: WorkloadSpec) -> Mapping[str, 
     return {**batch, **labels, **ordinal_labels(replica)}
 
 
-def _signatures(state: State, replica: Replica, spec: WorkloadSpec) -> tuple[SignatureDemand, ...]:
+def _required_signatures(state: State, replica: Replica, spec: WorkloadSpec) -> tuple[SignatureDemand, ...]:
     record = state.workloads.get((replica.namespace, replica.workload))
     if record is None or replica.stopping or not state.table(Policy):
         return ()
@@ -144,13 +150,13 @@ def _signatures(state: State, replica: Replica, spec: WorkloadSpec) -> tuple[Sig
 
 
 def may_have_secrets(state: State, node_id: str, *, namespace: str, names: Iterable[str]) -> bool:
-    """Whether the node's assignments name all of these secrets as image pull secrets."""
+    """Returns whether the node's assignments name all of these secrets as image pull secrets."""
     return _secrets(state, node_id, namespace, _pull_secrets).issuperset(names)
 
 
 def may_have_data(state: State, node_id: str, *, namespace: str, name: str, replica_id: str = "") -> bool:
-    """Whether a replica assigned to the node (`replica_id`, if given) uses the secret in a volume or a variable.
-    Without `replica_id`, also whether the node mounts a share with it."""
+    """Returns whether a replica assigned to the node (`replica_id`, if given) uses the secret in a volume or a
+    variable. Without `replica_id`, a share that the node mounts with the secret counts too."""
     if not replica_id and name and (namespace, name) in share_secrets(state, node_id):
         return True
     return name in _secrets(state, node_id, namespace, secret_names, replica_id)
@@ -163,6 +169,7 @@ def _pull_secrets(spec: WorkloadSpec) -> Iterator[str]:
 def _secrets(
     state: State, node_id: str, namespace: str, named: Callable[[WorkloadSpec], Iterable[str]], replica_id: str = ""
 ) -> set[str]:
+    """Returns the secrets that `named` finds in the specs of the node's active replicas of the namespace."""
     return {
         name
         for replica in state.replicas_on(node_id)
@@ -173,7 +180,7 @@ def _secrets(
 
 
 def nodes_to_notify(before: State, after: State, changes: Sequence[Change]) -> tuple[str, ...]:
-    """The nodes, by id, whose assignments may differ between two states. Status reports change no assignments."""
+    """Returns the ids of the nodes whose assignments may differ between two states. Status reports change none."""
     nodes = nodes_with_new_tasks(before, after, changes)
     config_maps: dict[str, set[str]] = {}  # by namespace
     for change in changes:
@@ -187,9 +194,9 @@ def nodes_to_notify(before: State, after: State, changes: Sequence[Change]) -> t
         elif change.kind == "policy" and _is_read_by_nodes(before, after, change):
             nodes.update(after.replicas_by_node)
         elif change.kind == grants.KIND:
-            versions = (each.table(HostGrant).get((change.namespace, change.key)) for each in (before, after))
+            versions = (state.table(HostGrant).get((change.namespace, change.key)) for state in (before, after))
             nodes.update(
-                each.node for grant in versions if grant for each in grant.spec.nodes if each.node in after.nodes
+                entry.node for grant in versions if grant for entry in grant.spec.nodes if entry.node in after.nodes
             )
         elif change.kind == "volume":
             key = (change.namespace, change.key)
@@ -202,37 +209,39 @@ def nodes_to_notify(before: State, after: State, changes: Sequence[Change]) -> t
 
 
 def same_for_nodes(before: State, after: State, key: WorkloadKey) -> bool:
-    """Whether a workload change leaves its replicas' assignments unchanged. True for scaling, rollout progress, and a
-    new generation that no replica runs yet.
-    """
+    """Returns whether a workload change leaves its replicas' assignments unchanged, as do scaling, rollout progress,
+    and a new generation that no replica runs yet."""
     old, new = before.workloads.get(key), after.workloads.get(key)
     if old is None or new is None or old.metadata != new.metadata or old.stop_grace_ms != new.stop_grace_ms:
         return False
     if old.stopped_containers != new.stopped_containers:
         return False
     if any(
-        each.image_digests != digests_of(old, each.generation)
-        for each in new.history
-        if each.generation <= old.generation
+        revision.image_digests != digests_of(old, revision.generation)
+        for revision in new.history
+        if revision.generation <= old.generation
     ):
         return False
-    specs = ((each.spec, spec_of_generation(new, each.generation)) for each in old.history)
+    specs = ((revision.spec, spec_of_generation(new, revision.generation)) for revision in old.history)
     if after.table(Policy):  # a policy may require signatures based on any field
         return all(now is None or now == was for was, now in specs)
     return all(now is None or now is was or _spec_for_node(now) == _spec_for_node(was) for was, now in specs)
 
 
 def _is_read_by_nodes(before: State, after: State, change: Change) -> bool:
+    """Returns whether the changed policy affects assignments: by signatures, capabilities or `allowUnsandboxed`."""
     key = (change.namespace, change.key)
     versions = filter(None, (before.table(Policy).get(key), after.table(Policy).get(key)))
     return any(
-        asks_for_signatures(each) or each.spec.allow_unsandboxed or any(rule.capabilities for rule in each.spec.rules)
-        for each in versions
+        asks_for_signatures(policy)
+        or policy.spec.allow_unsandboxed
+        or any(rule.capabilities for rule in policy.spec.rules)
+        for policy in versions
     )
 
 
 def _same_assignment(before: Replica | None, after: Replica | None) -> bool:
-    """Whether a replica's change leaves its assignment unchanged."""
+    """Returns whether a replica's change leaves its assignment unchanged."""
     if before is None or after is None:
         return before is after
     return (before.node_id, before.generation, before.stopping, before.stop_reason) == (

@@ -40,14 +40,15 @@ def budget_status(state: State, budget: DisruptionBudget) -> DisruptionBudgetSta
 
 
 class AllowedDisruptions:
-    """The disruptions that the budgets of one state still allow, while one plan uses them up."""
+    """Tracks the disruptions that the budgets of one state still allow, while one plan uses them up."""
 
     def __init__(self, state: State) -> None:
         self._state = state
         self._left: dict[tuple[str, str], int] = {}
 
     def take(self, replica: Replica, reason: str) -> bool:
-        """Whether the replica may stop for this reason. If so, the stop counts against each budget that covers it."""
+        """Returns whether the replica may stop for this reason, and if so counts the stop against each of its
+        budgets."""
         if reason not in VOLUNTARY or not self._state.table(DisruptionBudget) or not _is_healthy(self._state, replica):
             return True
         record = self._state.workloads[replica.namespace, replica.workload]
@@ -61,6 +62,7 @@ class AllowedDisruptions:
         return True
 
     def _covering(self, replica: Replica) -> Iterator[tuple[str, str]]:
+        """Yields the key of each budget that covers the replica, and computes its allowance on first use."""
         for key, budget in self._state.table(DisruptionBudget).items():
             if key[0] == replica.namespace and _covers(self._state, budget, replica):
                 if key not in self._left:

@@ -20,8 +20,8 @@ _FAILURE_MAX: Final = 300  # characters
 def next_generation(
     t: Transition, record: WorkloadRecord, spec: WorkloadSpec, *, image_digests: Mapping[str, str], cause: str = ""
 ) -> WorkloadRecord:
-    """The record with a new generation. The history keeps the generations that replicas run, the most recent ones, and
-    the rollout's stable one."""
+    """Returns the record with a new generation. The history keeps the generations that replicas run, the most recent
+    ones, and the rollout's stable one."""
     generation = record.generation + 1
     in_use = {replica.generation for replica in t.state.replicas_of(record.metadata.namespace, record.metadata.name)}
     if record.rollout is not None:
@@ -31,7 +31,9 @@ def next_generation(
     if versions.level(t.state) >= REVISIONS_SCHEMA:
         record = with_failure(record, failure_of(t.state, record))
     recent = {revision.generation for revision in record.history[-(HISTORY_KEPT - 1) :]}
-    kept = tuple(r for r in record.history if r.generation in in_use or r.generation in recent)
+    kept = tuple(
+        revision for revision in record.history if revision.generation in in_use or revision.generation in recent
+    )
     return replace(
         record,
         spec=spec,
@@ -41,15 +43,15 @@ def next_generation(
 
 
 def with_failure(record: WorkloadRecord, failure: str) -> WorkloadRecord:
-    """The record, with its newest revision marked as failed if there is a `failure`."""
+    """Returns the record, with its newest revision marked as failed if there is a `failure`."""
     if not failure:
         return record
     return replace(record, history=(*record.history[:-1], replace(record.history[-1], failure=failure[:_FAILURE_MAX])))
 
 
 def failure_of(state: State, record: WorkloadRecord) -> str:
-    """Why the newest generation does not work; empty if it does, or may still. A completed rollout proves little: a
-    container without a probe is ready until it exits."""
+    """Returns why the newest generation does not work, or "" if it does or still may. A completed rollout proves
+    little: a container without a probe is ready until it exits."""
     if record.preparation is not None:
         return record.preparation.message if record.preparation.reason else ""
     if record.spec.type in (WorkloadType.JOB, WorkloadType.CRON):
@@ -59,12 +61,14 @@ def failure_of(state: State, record: WorkloadRecord) -> str:
     if progress is not None and (progress.generation, progress.phase) == (record.generation, RolloutPhase.FAILED):
         return progress.message
     why = ""
-    for each in state.replicas_of(record.metadata.namespace, record.metadata.name):
-        if each.generation == record.generation and not each.stopping:
-            phase = each.status.phase
-            has_crashed = phase is not ReplicaPhase.READY and any(c.exit_code for c in each.status.containers)
-            if phase is ReplicaPhase.FAILED or failing.failing_reason(each) or has_crashed:
-                why = why or failing.describe_failure(each)
+    for replica in state.replicas_of(record.metadata.namespace, record.metadata.name):
+        if replica.generation == record.generation and not replica.stopping:
+            phase = replica.status.phase
+            has_crashed = phase is not ReplicaPhase.READY and any(
+                status.exit_code for status in replica.status.containers
+            )
+            if phase is ReplicaPhase.FAILED or failing.failing_reason(replica) or has_crashed:
+                why = why or failing.describe_failure(replica)
             elif phase in (ReplicaPhase.READY, ReplicaPhase.SUCCEEDED):
                 return ""
     return why

@@ -15,7 +15,8 @@ GPUS: Final = "gpus"  # the name of the filter for GPUs that are in use
 
 
 def claims_on(state: State, node_id: str, *, without: Collection[str] = ()) -> list[gpus.Claim]:
-    """A stopping or lost replica may still run, so it keeps its devices until its node reports that it is gone."""
+    """Returns the device claims of the node's replicas, except `without`. A stopping or lost replica may still run, so
+    it keeps its devices until its node reports that it is gone."""
     return [
         gpus.claim_of(spec, replica.placement.gpus)
         for replica in state.replicas_on(node_id)
@@ -25,10 +26,10 @@ def claims_on(state: State, node_id: str, *, without: Collection[str] = ()) -> l
 
 
 def gpu_obstacle(state: State, spec: WorkloadSpec, decision: PlacementDecision) -> FilterRejection | None:
-    """Why a decision that was made on an earlier state cannot have its devices; None if it can."""
+    """Returns why a decision that was made on an earlier state cannot have its devices, or None if it can."""
     if not gpus.uses_devices(spec):
         return None
     lent = state.nodes[decision.node_id].device.cdi_devices
-    name = next((each.device.name for each in decision.gpus if each.device not in lent), "")
+    name = next((gpu.device.name for gpu in decision.gpus if gpu.device not in lent), "")
     name = name or gpus.contested(gpus.claim_of(spec, decision.gpus), claims_on(state, decision.node_id))
     return FilterRejection(GPUS, f"{name} is no longer free", (decision.node_id,), 1) if name else None

@@ -20,7 +20,7 @@ from cloudless.core.syntax.labels import APP, COMPOSE_ONE_OFF
 
 
 def digests_of(record: WorkloadRecord, generation: int | None = None) -> Mapping[str, str]:
-    """The known digests of a generation (None: the current one), by reference as written in the spec."""
+    """Returns the known digests of a generation (None: the current one), by reference as written in the spec."""
     revision = rollouts.revision_of(record, record.generation if generation is None else generation)
     return {} if revision is None else revision.image_digests
 
@@ -31,26 +31,27 @@ def digests_of_replica(state: State, replica: Replica) -> Mapping[str, str]:
 
 
 def used_by(spec: WorkloadSpec, digests: Mapping[str, str]) -> dict[str, str]:
-    """The part of `digests` that applies to the spec."""
+    """Returns the part of `digests` that applies to the spec."""
     return {tag: digests[tag] for tag in pinnable_tags(spec) if tag in digests} if digests else {}
 
 
 def inherited(record: WorkloadRecord, spec: WorkloadSpec) -> dict[str, str]:
-    """The digests that the next generation starts with. A workload resolves its tags again, but the member of an app
-    keeps the app's images unless its pull policy is Always."""
+    """Returns the digests that the next generation starts with. A workload resolves its tags again, but the member of
+    an app keeps the app's images unless its pull policy is Always."""
     if APP not in record.metadata.labels:
         return {}
-    moving = {each.image for each in all_containers(spec) if pull_policy(each) is ImagePullPolicy.ALWAYS}
+    moving = {container.image for container in all_containers(spec) if pull_policy(container) is ImagePullPolicy.ALWAYS}
     return {tag: digest for tag, digest in used_by(spec, digests_of(record)).items() if tag not in moving}
 
 
 def of_service(state: State, metadata: Metadata, spec: WorkloadSpec) -> dict[str, str]:
-    """The digests for the job of a `compose run`. A newer image than its service's could migrate the service's data."""
+    """Returns, for the job of a `compose run`, its service's digests: a newer image could migrate the service's
+    data."""
     if metadata.labels.get(COMPOSE_ONE_OFF) != "True":
         return {}
     own = {key: value for key, value in metadata.labels.items() if key != COMPOSE_ONE_OFF}
     records = (state.workloads[key] for key in sorted(key for key in state.workloads if key[0] == metadata.namespace))
-    return next((used_by(spec, digests_of(each)) for each in records if each.metadata.labels == own), {})
+    return next((used_by(spec, digests_of(record)) for record in records if record.metadata.labels == own), {})
 
 
 def set_digests(t: Transition, namespace: str, name: str, digests: Mapping[str, str], *, cause: str = "") -> bool:
@@ -77,16 +78,16 @@ def learn(t: Transition, replica: Replica, status: ReplicaStatus) -> bool:
     Nodes that start at the same time may resolve a tag differently. The replica that reports later is then replaced.
     One that was already running, as after an upgrade, continues until its next start.
     """
-    reported = [each for each in status.containers if is_digest(each.tag_digest)]
+    reported = [container for container in status.containers if is_digest(container.tag_digest)]
     spec = t.state.spec_of(replica) if reported else None
     if spec is None or replica.stopping or spec.type is WorkloadType.CRON or spec.step is not None:
         return False
     record = t.state.workloads[replica.namespace, replica.workload]
     digests, tags = dict(digests_of(record, replica.generation)), pinnable_tags(spec)
-    images = {each.name: each.image for each in all_containers(spec) if each.image in tags}
-    started = {each.name: each.started_at_ms for each in replica.status.containers}
+    images = {member.name: member.image for member in all_containers(spec) if member.image in tags}
+    started = {earlier.name: earlier.started_at_ms for earlier in replica.status.containers}
     deviates = False
-    for container in (each for each in reported if each.name in images):
+    for container in (report for report in reported if report.name in images):
         differs = digests.setdefault(images[container.name], container.tag_digest) != container.tag_digest
         deviates |= differs and container.started_at_ms != started.get(container.name)
     _record(t, record, replica.generation, digests)
@@ -97,6 +98,10 @@ def learn(t: Transition, replica: Replica, status: ReplicaStatus) -> bool:
 
 
 def _record(t: Transition, record: WorkloadRecord, generation: int, digests: Mapping[str, str]) -> None:
+    """Stores the digests in a generation's revision if they differ, without starting a new generation."""
     if digests != digests_of(record, generation):
-        history = (replace(r, image_digests=digests) if r.generation == generation else r for r in record.history)
+        history = (
+            replace(revision, image_digests=digests) if revision.generation == generation else revision
+            for revision in record.history
+        )
         t.note_workload(replace(record, history=tuple(history)))

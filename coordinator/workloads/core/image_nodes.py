@@ -17,37 +17,43 @@ _RESOLVERS_MAX: Final = 8
 
 
 def resolvers(state: State, namespace: str, spec: WorkloadSpec, tag: str, *, among: Collection[str]) -> list[str]:
-    """The nodes to ask, best first: those with the pull secrets, then those that run the tag in this namespace, then
-    others that could run the spec. `among` has the connected nodes."""
-    users = (name for (each, name), r in state.workloads.items() if each == namespace and tag in pinnable_tags(r.spec))
-    running = {node_id for name in users for node_id in _hosts(state, namespace, name)}
+    """Returns the nodes to ask for a tag's digest, best first: those with the pull secrets, then those that run the tag
+    in this namespace, then others that could run the spec. `among` has the connected nodes."""
+    users = (
+        name
+        for (space, name), record in state.workloads.items()
+        if space == namespace and tag in pinnable_tags(record.spec)
+    )
+    running = {node_id for name in users for node_id in _nodes_with_replicas(state, namespace, name)}
     found = {*running, *_eligible(state, namespace, spec)}
-    secrets = [each.name for each in spec.image_pull_secrets]
+    secrets = [secret.name for secret in spec.image_pull_secrets]
 
     def rank(node_id: str) -> tuple[bool, bool, str]:
         lacks_secrets = bool(secrets) and not may_have_secrets(state, node_id, namespace=namespace, names=secrets)
         return lacks_secrets, node_id not in running, node_id
 
-    able = (each for each in found if each in among and state.nodes[each].device.spec_schema >= DIGESTS_SCHEMA)
+    able = (
+        node_id for node_id in found if node_id in among and state.nodes[node_id].device.spec_schema >= DIGESTS_SCHEMA
+    )
     return sorted(able, key=rank)[:_RESOLVERS_MAX]
 
 
 def nodes_needing(state: State, namespace: str, name: str, spec: WorkloadSpec, *, among: Collection[str]) -> list[str]:
-    """The connected nodes that have a replica of the workload. If there is none, the node that is asked first for its
-    tags: other nodes can then get the image from it."""
-    if hosts := sorted(each for each in _hosts(state, namespace, name) if each in among):
+    """Returns the connected nodes that have a replica of the workload. Without any, it returns the node that is asked
+    first for its tags, from which others can get the image, or for a system workload all eligible nodes."""
+    if hosts := sorted(node_id for node_id in _nodes_with_replicas(state, namespace, name) if node_id in among):
         return hosts
-    eligible = [each for each in _eligible(state, namespace, spec) if each in among]
+    eligible = [node_id for node_id in _eligible(state, namespace, spec) if node_id in among]
     return eligible if spec.type is WorkloadType.SYSTEM else eligible[:1]
 
 
 def _eligible(state: State, namespace: str, spec: WorkloadSpec) -> list[str]:
-    """The nodes that could run the spec. Its app is not known here, so any grant of the namespace that covers it
+    """Returns the nodes that could run the spec. Its app is unknown here, so any covering grant of the namespace
     counts."""
-    apps = (Metadata(name, namespace) for each, name in state.table(HostGrant) if each == namespace)
+    apps = (Metadata(name, namespace) for space, name in state.table(HostGrant) if space == namespace)
     granted = [app for app in apps if grants_used(state, app, spec)] or [Metadata("", namespace)]
     return sorted({node_id for app in granted for node_id in eligible_nodes(state, app, spec)})
 
 
-def _hosts(state: State, namespace: str, name: str) -> set[str]:
-    return {each.node_id for each in state.replicas_of(namespace, name) if each.node_id in state.nodes}
+def _nodes_with_replicas(state: State, namespace: str, name: str) -> set[str]:
+    return {replica.node_id for replica in state.replicas_of(namespace, name) if replica.node_id in state.nodes}

@@ -31,18 +31,18 @@ _OWN: Final = (f"{BUILT_REGISTRY}/", "builtin.cloudless.invalid/")  # with a nod
 
 
 def images_of(spec: WorkloadSpec) -> list[str]:
-    """Those that nodes are asked about."""
-    named = (each.image for each in all_containers(spec)) if Source.IMAGE in sources_for(spec) else ()
-    return [each for each in dict.fromkeys(named) if not each.startswith(_OWN)]
+    """Returns the spec's images whose platforms nodes are asked about: all but the fabric's own."""
+    named = (container.image for container in all_containers(spec)) if Source.IMAGE in sources_for(spec) else ()
+    return [image for image in dict.fromkeys(named) if not image.startswith(_OWN)]
 
 
 def is_mixed(state: State) -> bool:
-    """Whether the fabric may have several platforms. It costs nothing for each node."""
+    """Returns whether the fabric may have several platforms. Its cost does not depend on the number of nodes."""
     return len({platform for platform, _ in nodes_of(state).facet(PLATFORM).values}) > 1
 
 
 def nodes_to_ask(state: State, record: WorkloadRecord) -> dict[str, str]:
-    """One node of each platform that could otherwise run the workload, by platform."""
+    """Returns, by platform, one node of each platform that could otherwise run the workload."""
     found: dict[str, str] = {}
     for node_id in eligible_nodes(state, record.metadata, record.spec, any_platform=True):
         device = state.nodes[node_id].device
@@ -52,64 +52,74 @@ def nodes_to_ask(state: State, record: WorkloadRecord) -> dict[str, str]:
 
 
 def is_unchecked(state: State, record: WorkloadRecord) -> bool:
-    """Whether nodes must be asked before the first placement. Without volumes, a step loses less by a failed pull than
-    all steps would by waiting, and a system workload tries every node anyway."""
+    """Returns whether nodes must be asked before the first placement. Without volumes, a step loses less by a failed
+    pull than all steps would by waiting, and a system workload tries every node anyway."""
     spec, history = record.spec, record.history
-    if not history or history[-1].platforms_checked or any(each.completed_at_ms for each in history):
+    if not history or history[-1].platforms_checked or any(revision.completed_at_ms for revision in history):
         return False
     is_cheap_to_try = (spec.step is not None or spec.type is WorkloadType.SYSTEM) and not has_volumes(spec)
     if is_cheap_to_try or not is_mixed(state) or not images_of(spec):
         return False
-    if any(each.node_id for each in state.replicas_of(record.metadata.namespace, record.metadata.name)):
+    if any(replica.node_id for replica in state.replicas_of(record.metadata.namespace, record.metadata.name)):
         return False
     return versions.schema_of_all(state) >= SCHEMA and len(nodes_to_ask(state, record)) > 1
 
 
 def checks_with_secrets(state: State, record: WorkloadRecord, node_id: str) -> bool:
-    """Whether the node may have the pull secrets for its check. Only the binding of a volume is worth that."""
+    """Returns whether the node may have the pull secrets for its check. Only the binding of a volume is worth that."""
     is_due = has_volumes(record.spec) and (record.metadata.namespace, record.metadata.name) in state.pending
     return is_due and is_unchecked(state, record) and node_id in nodes_to_ask(state, record).values()
 
 
 def answered(record: WorkloadRecord, answers: Mapping[str, str]) -> RecordPlatforms | None:
-    """`answers`: the image that each platform lacks, or an empty string. None if they change nothing."""
+    """Returns the command that records `answers` (the image that each platform lacks, or ""); None if nothing
+    changes."""
     missing = {platform: image for platform, image in {**missing_platforms(record), **answers}.items() if image}
     is_known = record.history[-1].platforms_checked and missing == missing_platforms(record)
     return None if is_known else _command(record, missing)
 
 
 def correction(state: State, record: WorkloadRecord, placed: Iterable[Replica]) -> RecordPlatforms | None:
-    """Records what the `placed` replicas of the newest generation show, and stops those that can start elsewhere. A
-    platform on which one of them has started is never missing."""
+    """Returns the command that records which platforms the `placed` replicas of the newest generation lack, or stops
+    those that can start elsewhere; None if nothing changes. A platform on which one has started is never missing."""
     known, placed = missing_platforms(record), list(placed)
-    waiting = [each for each in placed if each.status.containers and each.status.phase is not ReplicaPhase.READY]
-    lacking = {each.id: image for each in waiting if (image := lacking_image(record.spec, each))}
+    waiting = [
+        replica for replica in placed if replica.status.containers and replica.status.phase is not ReplicaPhase.READY
+    ]
+    lacking = {replica.id: image for replica in waiting if (image := lacking_image(record.spec, replica))}
     if not (known or lacking) or record.deleting or versions.schema_of_all(state) < SCHEMA:
         return None
-    missing = {**{_platform(state, each): lacking[each.id] for each in placed if each.id in lacking}, **known}
-    for each in placed:
-        if each.status.containers and all(one.started_at_ms for one in each.status.containers):
-            missing.pop(_platform(state, each), None)
+    missing = {
+        **{_platform(state, replica): lacking[replica.id] for replica in placed if replica.id in lacking},
+        **known,
+    }
+    for replica in placed:
+        if replica.status.containers and all(status.started_at_ms for status in replica.status.containers):
+            missing.pop(_platform(state, replica), None)
     if missing != known:
         return _command(record, missing)
-    stops = () if record.spec.step else misplaced(state, record, (each for each in placed if each.id in lacking))
-    return replace(_command(record, missing), stops=tuple(each.id for each in stops)) if stops else None
+    stops = (
+        () if record.spec.step else misplaced(state, record, (replica for replica in placed if replica.id in lacking))
+    )
+    return replace(_command(record, missing), stops=tuple(replica.id for replica in stops)) if stops else None
 
 
 def lacking_image(spec: WorkloadSpec, replica: Replica) -> str:
-    """The image for want of which a container has never started on the replica's node; empty if there is none."""
+    """Returns the image whose missing platform has kept a container from ever starting on its node, or ""."""
     if replica.status.phase is not ReplicaPhase.READY:
-        for each in replica.status.containers:
-            if each.reason == PLATFORM_MISSING and not (each.started_at_ms or each.restart_count):
-                return next((one.image for one in all_containers(spec) if one.name == each.name), "")
+        for status in replica.status.containers:
+            if status.reason == PLATFORM_MISSING and not (status.started_at_ms or status.restart_count):
+                return next(
+                    (container.image for container in all_containers(spec) if container.name == status.name), ""
+                )
     return ""
 
 
 def misplaced(state: State, record: WorkloadRecord, replicas: Iterable[Replica]) -> list[Replica]:
-    """The replicas that lack their image, and that another node could take. Any other keeps trying where it is, so
-    that it starts once the image is pushed for its platform."""
+    """Returns the replicas that lack their image and that another node could take. Any other keeps trying where it is,
+    so that it starts once the image is pushed for its platform."""
     missing, spec, metadata = missing_platforms(record), record.spec, record.metadata
-    stuck = [each for each in replicas if lacking_image(spec, each) and _platform(state, each) in missing]
+    stuck = [replica for replica in replicas if lacking_image(spec, replica) and _platform(state, replica) in missing]
     others = set(eligible_nodes(state, metadata, spec)) if stuck else set()
 
     def can_move(replica: Replica) -> bool:

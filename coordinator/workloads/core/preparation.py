@@ -30,7 +30,7 @@ _RUNS: Final = (ReplicaPhase.RUNNING, ReplicaPhase.READY)
 
 
 class Upload(NamedTuple):
-    """A small bind mount of a Compose service."""
+    """Describes a small bind mount of a Compose service."""
 
     volume: PersistentVolume
     files: CopiedFiles
@@ -38,7 +38,7 @@ class Upload(NamedTuple):
 
 
 def prepared(t: Transition, before: WorkloadRecord, after: WorkloadRecord) -> WorkloadRecord:
-    """`after`, which has a new generation, with the preparation that it needs."""
+    """Returns `after`, which has a new generation, with the preparation that it needs."""
     pending, keeps_data = before.preparation, has_volumes(after.spec) or APP in after.metadata.labels
     running = running_generation(t.state, before)
     is_asleep = before.stopped_by == (SLEEP,)
@@ -55,30 +55,33 @@ def prepared(t: Transition, before: WorkloadRecord, after: WorkloadRecord) -> Wo
 
 
 def of_one_off(t: Transition, job: WorkloadRecord) -> Preparation | None:
-    """`compose run` is how a new image migrates the data before `compose up`, so snapshots precede it too."""
+    """Returns the preparation for a `compose run` job whose images differ from its service's, or else None. That is how
+    a new image migrates the data before `compose up`, so snapshots precede it too."""
     labels = job.metadata.labels
     if labels.get(COMPOSE_ONE_OFF) != "True" or versions.level(t.state) < REVISIONS_SCHEMA:
         return None
     service = {key: value for key, value in labels.items() if key != COMPOSE_ONE_OFF}
-    peers = (each for key, each in t.state.workloads.items() if key[0] == job.metadata.namespace)
-    is_new = any(e.metadata.labels == service and has_other_images(e.history[-1], job.history[-1]) for e in peers)
+    peers = (record for key, record in t.state.workloads.items() if key[0] == job.metadata.namespace)
+    is_new = any(
+        peer.metadata.labels == service and has_other_images(peer.history[-1], job.history[-1]) for peer in peers
+    )
     return of_first_start(t) if is_new else None
 
 
 def of_first_start(t: Transition) -> Preparation:
-    """No replica would stop for a new workload, so it pulls for itself."""
+    """Returns a preparation that begins with snapshots. No replica stops for a new workload, so it pulls for itself."""
     return Preparation(t.index, SNAPSHOTTING, t.now_ms)
 
 
 def of_uploads(t: Transition, record: WorkloadRecord) -> Preparation | None:
-    """For a new workload whose images need no snapshot."""
+    """Returns a waiting preparation for a new workload whose images need no snapshot, if uploads are at stake."""
     is_due = uploads_at_stake(t.state, record) and versions.level(t.state) >= REVISIONS_SCHEMA
     return Preparation(t.index, WAITING, t.now_ms) if is_due else None
 
 
 def uploads_at_stake(state: State, record: WorkloadRecord) -> list[Upload]:
-    """Those whose volume may have other versions of `paths`. A path that the app's previous revision had is left out,
-    because a rollback brings it back."""
+    """Returns the uploads whose volume may have other versions of `paths`. A path that the app's previous revision had
+    is left out, because a rollback brings it back."""
     namespace, labels = record.metadata.namespace, record.metadata.labels
     if COMPOSE_SERVICE not in labels or labels.get(COMPOSE_ONE_OFF) == "True":
         return []
@@ -95,29 +98,29 @@ def uploads_at_stake(state: State, record: WorkloadRecord) -> list[Upload]:
 
 
 def restarted(t: Transition, preparation: Preparation) -> Preparation:
-    """`since_ms` always changes, which makes the leader ask the nodes again."""
+    """Returns the preparation reset to pulling. `since_ms` always changes, so the leader asks the nodes again."""
     since_ms = t.now_ms + (t.now_ms == preparation.since_ms)
     return replace(preparation, step=PULLING, since_ms=since_ms, reason="", message="", volumes=())
 
 
 def live_replicas(state: State, record: WorkloadRecord) -> list[Replica]:
     replicas = state.replicas_of(record.metadata.namespace, record.metadata.name)
-    return [each for each in replicas if each.node_id and not (each.stopping or each.finished)]
+    return [replica for replica in replicas if replica.node_id and not (replica.stopping or replica.finished)]
 
 
 def running_generation(state: State, record: WorkloadRecord) -> int:
-    """The generation of a service that a rollout would interrupt, preferably the stable one; 0 if there is none."""
+    """Returns the generation of a service that a rollout would interrupt, preferably the stable one, or 0."""
     if record.stopped_by or record.spec.type not in rollouts.ROLLED:
         return 0
     stable, replicas = record.rollout.stable_generation if record.rollout else 0, live_replicas(state, record)
     known = state.replicas_of(record.metadata.namespace, record.metadata.name)  # also one that waits for its node
-    if any(each.generation == stable and not (each.stopping or each.finished) for each in known):
+    if any(replica.generation == stable and not (replica.stopping or replica.finished) for replica in known):
         return stable
-    return max((each.generation for each in replicas if each.status.phase in _RUNS), default=0)
+    return max((replica.generation for replica in replicas if replica.status.phase in _RUNS), default=0)
 
 
 def stops_first(spec: WorkloadSpec) -> bool:
-    """Whether a rollout to this spec stops a replica before its successor is available."""
+    """Returns whether a rollout to this spec stops a replica before its successor is available."""
     if spec.type not in (WorkloadType.SERVICE, None) or spec.ordinals is not None or has_volumes(spec):
         return True
     return spec.rollout.strategy is RolloutStrategy.RECREATE or spec.rollout.max_unavailable > 0
@@ -131,10 +134,14 @@ def has_other_images(old: WorkloadRevision | None, new: WorkloadRevision) -> boo
 
 
 def moving_tags(revision: WorkloadRevision) -> set[str]:
-    """The tags that a start resolves at their registry."""
-    always = (each for each in all_containers(revision.spec) if pull_policy(each) is ImagePullPolicy.ALWAYS)
-    return {each.image for each in always if is_pinnable(each)} - revision.image_digests.keys()
+    """Returns the tags that a start resolves at their registry."""
+    always = (
+        container for container in all_containers(revision.spec) if pull_policy(container) is ImagePullPolicy.ALWAYS
+    )
+    return {container.image for container in always if is_pinnable(container)} - revision.image_digests.keys()
 
 
 def is_running(state: State, record: WorkloadRecord) -> bool:
-    return any(each.status.phase in _RUNS and state.is_ready(each.node_id) for each in live_replicas(state, record))
+    return any(
+        replica.status.phase in _RUNS and state.is_ready(replica.node_id) for replica in live_replicas(state, record)
+    )

@@ -16,7 +16,7 @@ _GONE = (ReplicaPhase.FAILED, ReplicaPhase.SUCCEEDED, ReplicaPhase.LOST)
 
 
 def may_replace(state: State, record: WorkloadRecord, planned: PlannedReplica) -> bool:
-    """Whether the planned replica may still replace its predecessor. The predecessor must be a live replica of the same
+    """Returns whether the planned replica may still replace its predecessor. That must be a live replica of the same
     workload and generation, on another node, with no other replacement."""
     replaced = state.replicas.get(planned.replaces)
     if replaced is None or planned.replica_id in state.replicas or record.spec.type not in (WorkloadType.SERVICE, None):

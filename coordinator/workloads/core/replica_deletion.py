@@ -14,8 +14,8 @@ REASON: Final = "Deleted"
 
 
 def deletion_plan(state: State, replica: Replica) -> ApplyPlan:
-    """Stops `replica` gracefully, regardless of `minAvailable`. Raises FailedPrecondition for a finished replica of an
-    unfinished run, because the run would then repeat work or miss a failure."""
+    """Returns a plan that stops `replica` gracefully, regardless of `minAvailable`. Raises FailedPrecondition for a
+    finished replica of an unfinished run, because the run would then repeat work or miss a failure."""
     record = state.workloads.get((replica.namespace, replica.workload))
     active = {run.number for run in record.runs if runs.is_unfinished(run)} if record else set()
     if runs.is_result(replica) and replica.run in active:

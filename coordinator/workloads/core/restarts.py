@@ -18,7 +18,7 @@ from cloudless.errors import FailedPrecondition
 
 
 def require_return(state: State, namespace: str, names: Collection[str], *, now_ms: int) -> None:
-    """For `StartWorkloads` with `restart`. Raises FailedPrecondition (CannotStart)."""
+    """Raises FailedPrecondition (CannotStart) if a restart would stop a working workload that cannot start again."""
     restart = _Restart(state, frozenset(names), now_ms)
     for name in names:
         record = state.workloads.get((namespace, name))
@@ -32,8 +32,8 @@ def require_return(state: State, namespace: str, names: Collection[str], *, now_
 
 def _works(state: State, record: WorkloadRecord) -> bool:
     return bool(running_generation(state, record)) and any(
-        each.status.phase is ReplicaPhase.READY and state.is_ready(each.node_id) and not failing_reason(each)
-        for each in live_replicas(state, record)
+        replica.status.phase is ReplicaPhase.READY and state.is_ready(replica.node_id) and not failing_reason(replica)
+        for replica in live_replicas(state, record)
     )
 
 
@@ -43,7 +43,7 @@ class _Restart:
         self._known: dict[str, str] = {}
 
     def obstacle(self, record: WorkloadRecord) -> str:
-        """Why neither the newest version nor the one that would replace it could start; empty if one may."""
+        """Returns why neither the newest version nor the one that would replace it could start, or "" if one may."""
         name = record.metadata.name
         if name not in self._known:
             self._known[name] = ""  # dependencies may form a cycle
@@ -51,16 +51,19 @@ class _Restart:
         return self._known[name]
 
     def _of_either_version(self, record: WorkloadRecord) -> str:
+        """Returns why the newest version cannot start, or the obstacle of the previous one if that would replace it."""
         held = record.preparation.message if record.preparation and record.preparation.reason else ""
         why = held or self._of_spec(record) or next(self._of_dependencies(record), "")
         previous = _restored(record)
         return self._of_spec(replace(record, spec=previous.spec)) if why and previous is not None else why
 
     def _of_spec(self, record: WorkloadRecord) -> str:
+        """Returns why the record's own spec cannot start, or ""."""
         found = start_obstacle(self._state, record, now_ms=self._now_ms)
         return found.message if found else ""
 
     def _of_dependencies(self, record: WorkloadRecord) -> Iterator[str]:
+        """Yields why each dependency would keep the workload from starting after the restart."""
         for name, why in awaited_after_restart(self._state, record, self._names):
             if why:
                 yield f"it depends on {name}, which {why}"
@@ -69,7 +72,7 @@ class _Restart:
 
 
 def _restored(record: WorkloadRecord) -> WorkloadRevision | None:
-    """The previous version, if the reconciler starts it again while the newest one does not serve."""
+    """Returns the previous version if the reconciler starts it again while the newest one does not serve, or None."""
     if record.preparation is not None:
         return serving_revision(record)
     if record.rollout is None or record.spec.rollout.strategy is RolloutStrategy.RECREATE:

@@ -30,7 +30,7 @@ _RANGES_SHOWN = 10
 
 
 def runs_view(state: State, record: WorkloadRecord) -> tuple[JobRun, ...]:
-    """The retained runs, oldest first, including their replicas' results so far."""
+    """Returns the retained runs, oldest first, including their replicas' results so far."""
     if not any(map(runs.is_unfinished, record.runs)):
         return record.runs
     replicas = _replicas(state, record)
@@ -38,7 +38,7 @@ def runs_view(state: State, record: WorkloadRecord) -> tuple[JobRun, ...]:
 
 
 def next_run_at_ms(record: WorkloadRecord) -> int:
-    """A cron's next due time; 0 if it is suspended, stopped or not a cron."""
+    """Returns a cron's next due time, or 0 if it is suspended, stopped or not a cron."""
     schedule = None if record.stopped_by else record.spec.schedule
     if record.deleting or record.spec.type is not WorkloadType.CRON or schedule is None or schedule.suspend:
         return 0
@@ -46,13 +46,14 @@ def next_run_at_ms(record: WorkloadRecord) -> int:
 
 
 def run_status(state: State, record: WorkloadRecord) -> WorkloadStatus:
-    """Counts the desired and existing replicas of the active runs. Terminated replicas count only in their run."""
+    """Returns the status of a job or cron, counted over its active runs. Terminated replicas count only in their
+    run."""
     kept = [r for r in _replicas(state, record) if not r.stopping and not runs.is_result(r)]
     shown = runs_view(state, record)
     active = [run for run in shown if runs.is_unfinished(run) and run.started_at_ms]
     completion = runs.completion_of(record.spec)
     left = (completion.completions - run.succeeded - len(indexes.parse(run.failed_indexes)) for run in active)
-    wanted = sum(min(completion.parallelism, max(0, each)) for each in left)
+    wanted = sum(min(completion.parallelism, max(0, remaining)) for remaining in left)
     phase, troubled = _phase(record, shown, kept), [] if record.deleting else failing.failing(state, kept)[:1]
     # For a cron, clients take Degraded to mean that its last run has ended.
     degraded = troubled and record.spec.type is WorkloadType.JOB
@@ -75,7 +76,7 @@ def _replicas(state: State, record: WorkloadRecord) -> list[Replica]:
 
 
 def _newest(shown: Sequence[JobRun]) -> JobRun | None:
-    """The newest run that was not skipped."""
+    """Returns the newest run that was not skipped."""
     return next((run for run in reversed(shown) if run.phase is not RunPhase.SKIPPED), None)
 
 
@@ -94,7 +95,7 @@ def _phase(record: WorkloadRecord, shown: Sequence[JobRun], kept: Sequence[Repli
 
 
 def _message(state: State, record: WorkloadRecord, shown: Sequence[JobRun], kept: Sequence[Replica]) -> str:
-    """The newest run's progress and obstacles, and the next due time."""
+    """Describes the newest run's progress and obstacles, and the next due time."""
     parts = []
     if newest := _newest(shown):
         parts.append(_run_in_words(newest, runs.completion_of(record.spec).completions))

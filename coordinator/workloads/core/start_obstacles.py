@@ -1,4 +1,4 @@
-"""Finds what the state alone holds against the start of a workload's spec, and the nodes that need its images."""
+"""Finds why a workload could not start, from the stored state alone, and the nodes that need its images."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ class Obstacle(NamedTuple):
 
 
 class Fetched(NamedTuple):
-    """With neither `obstacle` nor `unanswered`, the nodes have the images."""
+    """Holds the outcome of fetching images. With neither `obstacle` nor `unanswered`, the nodes have them."""
 
     obstacle: Obstacle | None = None
     unanswered: str = ""  # why a node must be asked again
@@ -43,31 +43,34 @@ class Fetched(NamedTuple):
 
 
 def start_obstacle(state: State, record: WorkloadRecord, *, now_ms: int) -> Obstacle | None:
-    """Why no replica could start, even if the present ones stopped."""
+    """Returns why no replica could start, even if the present ones stopped, or None."""
     return next(_missing(state, record, now_ms), None) or _no_node(state, record)
 
 
 def pulling_nodes(state: State, record: WorkloadRecord) -> list[str]:
-    """The nodes whose replicas the spec would replace in place; if there is none, one that could run it."""
+    """Returns the nodes that pull images ahead: those whose replicas would be replaced, or else one that could run
+    it."""
     possible = _possible_nodes(state, record)
-    hosts = {each.node_id for each in live_replicas(state, record)}.union(record.sleep.nodes if record.sleep else ())
-    found = [each for each in possible if each in hosts] or possible[:1]
+    hosts = {replica.node_id for replica in live_replicas(state, record)}.union(
+        record.sleep.nodes if record.sleep else ()
+    )
+    found = [node_id for node_id in possible if node_id in hosts] or possible[:1]
     return found if stops_first(record.spec) else found[:_SAMPLE]
 
 
 def pulls_ahead_with(state: State, node_id: str, *, namespace: str, names: Collection[str]) -> bool:
-    """Whether the node pulls for a workload that is being prepared, or checks the platforms of a new one, and that
-    workload names all of these pull secrets."""
+    """Returns whether the node pulls for a workload that is being prepared, or checks the platforms of a new one, and
+    that workload names all of these pull secrets."""
     return any(
         (record.preparation is not None and record.preparation.serves and node_id in pulling_nodes(state, record))
         or checks_with_secrets(state, record, node_id)
         for key, record in state.workloads.items()
-        if key[0] == namespace and {each.name for each in record.spec.image_pull_secrets}.issuperset(names)
+        if key[0] == namespace and {secret.name for secret in record.spec.image_pull_secrets}.issuperset(names)
     )
 
 
 def missing_configuration(state: State, record: WorkloadRecord, *, now_ms: int) -> Iterator[Obstacle]:
-    """The secrets, config maps and keys that a new replica would wait for."""
+    """Yields an obstacle for each secret, config map or key that a new replica would wait for."""
     workload = Resource("Workload", record.metadata, record.spec)
     for lack in dependencies.lacks(partial(_configuration, state), workload, now_ms=now_ms):
         if (noun := _NOUNS.get(lack.key[0])) is not None:  # the demand for volumes says more about those
@@ -75,6 +78,7 @@ def missing_configuration(state: State, record: WorkloadRecord, *, now_ms: int) 
 
 
 def _missing(state: State, record: WorkloadRecord, now_ms: int) -> Iterator[Obstacle]:
+    """Yields the obstacles from missing secrets and config maps, and from volumes that no replica could use."""
     spec = record.spec
     yield from missing_configuration(state, record, now_ms=now_ms)
     own = range(spec.ordinals.start, spec.ordinals.start + spec.replicas) if spec.ordinals else ()
@@ -86,12 +90,13 @@ def _missing(state: State, record: WorkloadRecord, now_ms: int) -> Iterator[Obst
 def _volume_obstacle(state: State, record: WorkloadRecord, ordinal: int | None) -> str:
     namespace, workload, spec = record.metadata.namespace, record.metadata.name, record.spec
     held = (state.table(PersistentVolume).get((namespace, name)) for _, name in claims(workload, spec, ordinal))
-    if any(each and undecided(each) for each in held):  # a move ends
+    if any(volume and undecided(volume) for volume in held):  # a move ends
         return ""
     return volume_demand(state, namespace=namespace, workload=workload, spec=spec, ordinal=ordinal).blocked
 
 
 def _configuration(state: State, key: Key) -> Resource | None:
+    """Returns the stored secret or config map with this key as a Resource, or None."""
     if key[0] == "Secret" and (record := state.table(SecretRecord).get(key[1:])) is not None:
         return secret_resource(record.secret)
     if key[0] == "ConfigMap" and (found := state.table(ConfigMap).get(key[1:])) is not None:
@@ -100,15 +105,17 @@ def _configuration(state: State, key: Key) -> Resource | None:
 
 
 def _demand(state: State, record: WorkloadRecord) -> VolumeDemand:
+    """Returns what the workload's volumes demand of a node."""
     return volume_demand(state, namespace=record.metadata.namespace, workload=record.metadata.name, spec=record.spec)
 
 
 def _possible_nodes(state: State, record: WorkloadRecord) -> list[str]:
     home = _demand(state, record).node_id
-    return [each for each in eligible_nodes(state, record.metadata, record.spec) if home in ("", each)]
+    return [node_id for node_id in eligible_nodes(state, record.metadata, record.spec) if home in ("", node_id)]
 
 
 def _no_node(state: State, record: WorkloadRecord) -> Obstacle | None:
+    """Returns an obstacle if no node would accept a new replica or has the capacity for one, or else None."""
     if record.spec.type is WorkloadType.SYSTEM:  # a selector that matches nothing is the way to turn it off
         return None
     lack: tuple[str, ...] = ()
@@ -126,14 +133,14 @@ def _no_node(state: State, record: WorkloadRecord) -> Obstacle | None:
 
 
 def _lack(state: State, record: WorkloadRecord, node_id: str) -> tuple[str, ...]:
-    """Replicas that are about to be replaced, or could be preempted, count as gone."""
+    """Returns the resources that the node lacks for a replica. Those being replaced or preemptible count as gone."""
     if _demand(state, record).bytes_on(state, state.nodes[node_id]) > free_bytes(state, state.nodes[node_id]):
         return ("space for its new volumes",)
     used = resources.fragment_of(record.spec)
-    for each in state.replicas_on(node_id):
-        other = state.workloads[each.namespace, each.workload]
-        is_own = (each.namespace, each.workload) == (record.metadata.namespace, record.metadata.name)
-        is_going = is_own or each.stopping or each.generation != other.generation
+    for replica in state.replicas_on(node_id):
+        other = state.workloads[replica.namespace, replica.workload]
+        is_own = (replica.namespace, replica.workload) == (record.metadata.namespace, record.metadata.name)
+        is_going = is_own or replica.stopping or replica.generation != other.generation
         if not is_going and record.spec.priority - other.spec.priority < PRIORITY_GAP:
-            used = resources.plus(used, each.fragment)
+            used = resources.plus(used, replica.fragment)
     return tuple(name.partition("_")[0] for name in resources.exceeded(used, state.nodes[node_id].device.capacity))

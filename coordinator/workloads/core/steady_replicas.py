@@ -22,7 +22,7 @@ _ID: Final = attrgetter("id")
 
 
 class Partition:
-    """The replicas of one workload in one state. `steady` and `others` are ordered by id; `ready`, `by_node` and
+    """Splits the replicas of one workload in one state. `steady` and `others` are ordered by id; `ready`, `by_node` and
     `phases` describe the steady ones."""
 
     def __init__(self, state: State, terms: Hashable, now_ms: int) -> None:
@@ -36,13 +36,15 @@ class Partition:
         self._note(state, now_ms)
 
     def _note(self, state: State, now_ms: int) -> None:
+        """Remembers the state and the time that the partition describes."""
         self._now_ms = now_ms
         self._nodes = state.nodes
         self._touched_nodes = state.touched_nodes
         self._touched_replicas = state.touched_replicas
 
     def changed(self, state: State, terms: Hashable, now_ms: int, *, links_max: int) -> set[str] | None:
-        """The ids of all changed replicas and all replicas on changed nodes, of any workload; None if unknown."""
+        """Returns the ids of all changed replicas and all replicas on changed nodes, of any workload; None if
+        unknown."""
         if terms != self._terms or now_ms < self._now_ms:
             return None
         replica_ids = touched_since(state.touched_replicas, self._touched_replicas, links_max=links_max)
@@ -96,7 +98,7 @@ class Partition:
 
 
 class SteadyIndex:
-    """The partitions of the largest workloads, for one meaning of "steady". Any thread may use it."""
+    """Caches the partitions of the largest workloads, for one meaning of "steady". Any thread may use it."""
 
     def __init__(self) -> None:
         self._kept: dict[WorkloadKey, Partition] = {}

@@ -49,13 +49,13 @@ def stop_containers(t: Transition, namespace: str, containers: Collection[str], 
     """Stops each WORKLOAD/CONTAINER until a user's start, while its replicas run. Raises as `stop_workloads` does."""
     named = by_workload(containers)
     for record in _records(t, namespace, named, USER):
-        own, others = named[record.metadata.name], {each.name for each in record.spec.containers[1:]}
+        own, others = named[record.metadata.name], {container.name for container in record.spec.containers[1:]}
         if record.spec.type not in rollouts.ROLLED or not own <= others:
             what = f"workload {namespace}/{record.metadata.name} cannot stop {', '.join(sorted(own))} alone"
             remedy = "name a container of a service other than its first, or stop the workload"
             raise InvalidArgument(what, reason="BadContainer", remedy=remedy)
-        graces = {each.name: each.grace_ms for each in record.stopped_containers if each.name in others}
-        stopped = tuple(StoppedContainer(*each) for each in sorted((graces | dict.fromkeys(own, grace_ms)).items()))
+        graces = {entry.name: entry.grace_ms for entry in record.stopped_containers if entry.name in others}
+        stopped = tuple(StoppedContainer(*pair) for pair in sorted((graces | dict.fromkeys(own, grace_ms)).items()))
         if stopped != record.stopped_containers:
             t.put_workload(replace(record, stopped_containers=stopped, updated_at_ms=t.now_ms))
             t.emit_workload(
@@ -84,10 +84,10 @@ def start_workloads(
     """
     named = by_workload(containers)
     for before in _records(t, namespace, names, reason):
-        record = replace(before, stopped_by=tuple(each for each in before.stopped_by if each not in (reason, SLEEP)))
+        record = replace(before, stopped_by=tuple(stop for stop in before.stopped_by if stop not in (reason, SLEEP)))
         if reason == USER and record.stopped_containers:
             own = named.get(record.metadata.name)
-            staying = tuple(each for each in record.stopped_containers if own and each.name not in own)
+            staying = tuple(container for container in record.stopped_containers if own and container.name not in own)
             record = replace(record, stopped_containers=staying)
         ended = _end_replicas(t, record, exited=rerun or restart, running=restart)
         if restart:
@@ -101,7 +101,9 @@ def start_workloads(
         if is_unchanged:
             continue
         if not record.stopped_by:
-            record = _resumed(t, record, waits=any(each.workload in names for each in record.spec.depends_on))
+            record = _resumed(
+                t, record, waits=any(dependency.workload in names for dependency in record.spec.depends_on)
+            )
             if reason == SLEEP and not restart and not rerun:  # no user's change, so the revision stays
                 t.emit_workload("workload.woken", record.metadata, cause or "on request")
                 t.note_workload(record)
@@ -120,24 +122,25 @@ def restart_dependents(t: Transition, namespace: str, name: str) -> None:
 
 
 def restarting_with(state: State, namespace: str, name: str) -> list[WorkloadRecord]:
-    """The workloads whose dependency on this one has Compose's `restart: true`, by name."""
+    """Returns the active workloads whose dependency on this one has Compose's `restart: true`, sorted by name."""
     records = (state.workloads[key] for key in sorted(key for key in state.near_workloads if key[0] == namespace))
     return [
         record
         for record in records
         if name in record.metadata.annotations.get(COMPOSE_RESTART_WITH, "").split()
-        and any(each.workload == name for each in record.spec.depends_on)
+        and any(dependency.workload == name for dependency in record.spec.depends_on)
         and not (record.deleting or record.stopped_by)
     ]
 
 
 def has_stopped(state: State, record: WorkloadRecord) -> bool:
-    """Whether the workload is stopped and no replica may still run. A replica on an unreachable node may."""
+    """Returns whether the workload is stopped and no replica may still run. A replica on an unreachable node may."""
     replicas = state.replicas_of(record.metadata.namespace, record.metadata.name)
-    return bool(record.stopped_by) and all(runs.is_result(each) and not may_run(each) for each in replicas)
+    return bool(record.stopped_by) and all(runs.is_result(replica) and not may_run(replica) for replica in replicas)
 
 
 def _records(t: Transition, namespace: str, names: Collection[str], reason: str) -> list[WorkloadRecord]:
+    """Returns the named workloads' records. Raises for an invalid reason, a missing workload or a workflow's step."""
     if not is_dns_label(reason):
         raise InvalidArgument(f"{reason[:70]!r} is not a valid reason", reason="BadReason", remedy="use a DNS label")
     records = [t.workload(namespace, name) for name in sorted(set(names))]
@@ -153,7 +156,7 @@ def _has_finished(job: WorkloadRecord) -> bool:
 
 
 def _end_replicas(t: Transition, record: WorkloadRecord, *, exited: bool, running: bool) -> bool:
-    """Returns whether it stopped any. The replicas of runs are left to their run."""
+    """Stops the workload's exited or running replicas, except those of runs, and returns whether it stopped any."""
     replicas = t.state.replicas_of(record.metadata.namespace, record.metadata.name)
     ended = [r for r in replicas if r.node_id and not (r.stopping or r.run) and (exited if r.finished else running)]
     for replica in ended:
@@ -162,7 +165,7 @@ def _end_replicas(t: Transition, record: WorkloadRecord, *, exited: bool, runnin
 
 
 def _resumed(t: Transition, record: WorkloadRecord, *, waits: bool) -> WorkloadRecord:
-    """The record with a rollout that begins now, or with a schedule that omits the runs that were due meanwhile."""
+    """Returns the record with a rollout that begins now, or with a schedule that omits the runs due meanwhile."""
     if record.spec.type is WorkloadType.CRON:
         return replace(record, scheduled_until_ms=max(t.now_ms, record.scheduled_until_ms))
     if record.spec.type not in rollouts.ROLLED:

@@ -58,7 +58,7 @@ def workload_view(state: State, record: WorkloadRecord) -> Workload:
 
 
 def _rollout_view(state: State, record: WorkloadRecord) -> RolloutProgress | None:
-    """A generation that cannot start is shown as a failed rollout, which ends the wait of every client."""
+    """Returns the rollout to show. A generation that cannot start shows as failed, which ends every client's wait."""
     pending = record.preparation
     if pending is None or record.spec.type in RUN_TYPES:
         return record.rollout
@@ -80,12 +80,12 @@ def _describe_preparation(state: State, record: WorkloadRecord, pending: Prepara
 
 
 def node_reserved(state: State, node_id: str) -> ResourceAmounts:
-    """The sum of the fragments that replicas hold on the node."""
+    """Returns the sum of the fragments that replicas hold on the node."""
     return state.reserved.get(node_id, resources.NOTHING)
 
 
 def wanted(state: State, record: WorkloadRecord) -> int:
-    """The desired replica count: the spec's, or one per matching node that accepts work or already has a replica."""
+    """Returns the desired replica count: the spec's, or one per matching node that accepts work or has a replica."""
     if record.deleting or record.stopped_by:
         return 0
     if record.spec.type is WorkloadType.SYSTEM:
@@ -154,7 +154,7 @@ def _active_status(state: State, record: WorkloadRecord) -> WorkloadStatus:
 
 
 def _stopped_status(state: State, record: WorkloadRecord) -> WorkloadStatus:
-    """Unless it sleeps, a workload is Progressing until its last replica has ended."""
+    """Returns a stopped workload's status. Unless it sleeps, it is Progressing until its last replica has ended."""
     if record.sleep is not None and record.sleep.phase is SleepPhase.ASLEEP:
         if record.sleep.generation != record.generation:
             return WorkloadStatus(WorkloadPhase.PROGRESSING, message="wakes for its new version")
@@ -170,7 +170,7 @@ def _stopped_status(state: State, record: WorkloadRecord) -> WorkloadStatus:
 
 
 def _is_steady(state: State, record: WorkloadRecord, replica: Replica) -> bool:
-    """Whether the status needs only the replica's phase, because no message mentions the replica."""
+    """Returns whether the status needs only the replica's phase, because no message mentions the replica."""
     status = replica.status
     if replica.generation != record.generation or replica.stopping or replica.finished:
         return False
@@ -188,7 +188,7 @@ def _exit_code(replica: Replica) -> int:
 
 
 def _rollout(record: WorkloadRecord) -> str:
-    """The rollout's message, for anything that the counts do not show."""
+    """Returns the current rollout's message, which covers anything that the counts do not show, or ""."""
     progress = record.rollout
     if record.deleting or progress is None or progress.generation != record.generation:
         return ""
@@ -209,7 +209,7 @@ def _phase(
     ready: int,
     updated: int,
 ) -> WorkloadPhase:
-    """`steady` has the phases of the steady replicas, and `replicas` are the others."""
+    """Returns the workload's phase. `steady` has the phases of the steady replicas, and `replicas` are the others."""
     phases = {*steady, *(replica.status.phase for replica in replicas)}
     if record.deleting:
         return WorkloadPhase.TERMINATING
@@ -225,7 +225,7 @@ def _phase(
 
 
 def _message(state: State, replicas: Sequence[Replica]) -> str:
-    """The main reason why the workload is not available; empty if there is none."""
+    """Returns the main reason why the workload is not available, or "" if there is none."""
     failed = [r for r in replicas if r.status.phase is ReplicaPhase.FAILED]
     if failed:
         why = failed[0].status.message or failed[0].status.reason or "no reason given"

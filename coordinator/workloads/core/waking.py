@@ -24,31 +24,31 @@ def is_asleep(record: WorkloadRecord) -> bool:
 
 
 def wake_up(state: State, namespace: str, names: Iterable[str], cause: str) -> ChangeSleep | None:
-    """Wakes these workloads, their groups and their dependencies. None if all are awake."""
+    """Returns the command that wakes these workloads, their groups and their dependencies; None if all are awake."""
     found: dict[str, WorkloadRecord] = {}
     unvisited = list(names)
     while unvisited:
         name = unvisited.pop()
         if name not in found and (record := state.workloads.get((namespace, name))) is not None:
             found[name] = record
-            unvisited += [each.workload for each in record.spec.depends_on]
+            unvisited += [dependency.workload for dependency in record.spec.depends_on]
             unvisited += record.sleep.members if record.sleep else ()
     dormant = tuple(sorted(name for name, record in found.items() if phase_of(record) in DORMANT))
     return ChangeSleep(namespace, dormant, SleepPhase.WAKING, cause=cause) if dormant else None
 
 
 def sleep_of_service(state: State, selected: Iterable[WorkloadKey]) -> ServiceSleep | None:
-    """None unless one of the service's workloads may sleep."""
+    """Returns the combined sleep state of a service's workloads, or None unless one of them may sleep."""
     records = [record for key in selected if phase_of(record := state.workloads[key])]
     sleeps = [record.sleep for record in records if record.sleep]
     if not sleeps:
         return None
-    images = {each.image for record in records for each in all_containers(record.spec) if each.image}
+    images = {container.image for record in records for container in all_containers(record.spec) if container.image}
     images |= {f"{tag}@{digest}" for record in records for tag, digest in digests_of(record).items()}
     return ServiceSleep(
-        phase=min((each.phase for each in sleeps), key=_PRECEDENCE.index),
-        epoch=max(each.epoch for each in sleeps),
-        members=tuple(sorted({name for each in sleeps for name in each.members})),
-        nodes=tuple(sorted({node for each in sleeps for node in each.nodes})),
+        phase=min((sleep.phase for sleep in sleeps), key=_PRECEDENCE.index),
+        epoch=max(sleep.epoch for sleep in sleeps),
+        members=tuple(sorted({name for sleep in sleeps for name in sleep.members})),
+        nodes=tuple(sorted({node for sleep in sleeps for node in sleep.nodes})),
         images=tuple(sorted(images)),
     )

@@ -1,4 +1,4 @@
-"""LastLinesService. Each write also deletes expired rows, so the table needs no loop of its own."""
+"""Implements LastLinesService. Each write also deletes expired rows, so the table needs no loop of its own."""
 
 from __future__ import annotations
 
@@ -40,11 +40,11 @@ class LastLinesHandlers(BaseHandlers):
         rows = await backend.store.tables.read(lambda view: view.query(_QUERIES[field], parameters))
         replicas, oldest_ms = backend.state.replicas, backend.clock.now_ms() - REMOVED_MS
         found = (LastLines(*row) for row in rows)
-        kept = (each for each in found if each.replica_id in replicas or each.saved_at_ms >= oldest_ms)
-        return pb.GetLastLinesResponse(items=[to_proto(each, pb.LastLines) for each in kept])
+        kept = (lines for lines in found if lines.replica_id in replicas or lines.saved_at_ms >= oldest_ms)
+        return pb.GetLastLinesResponse(items=[to_proto(lines, pb.LastLines) for lines in kept])
 
     async def SaveLastLines(self, request: pb.SaveLastLinesRequest, context: object) -> pb.SaveLastLinesResponse:
-        backend, sent = self._backend, [from_proto(each, LastLines) for each in request.items]
+        backend, sent = self._backend, [from_proto(item, LastLines) for item in request.items]
         if len(sent) > ITEMS_PER_CALL or any(map(_is_too_long, sent)):
             raise InvalidArgument(f"a call may have {ITEMS_PER_CALL} texts of 4 KiB", reason="BadReport")
         await backend.store.read_barrier()  # a follower may not know the replica yet
@@ -61,6 +61,8 @@ def _is_too_long(item: LastLines) -> bool:
 
 
 def _of_node(state: State, node_id: str, sent: Sequence[LastLines]) -> Iterator[LastLines]:
+    """Yields the items that belong to containers of the node's own replicas, masked and with their workload filled
+    in."""
     for item in sent:
         replica = state.replicas.get(item.replica_id)
         spec = state.spec_of(replica) if replica is not None and replica.node_id == node_id else None
@@ -72,8 +74,8 @@ def _of_node(state: State, node_id: str, sent: Sequence[LastLines]) -> Iterator[
 
 
 def _command(view: View, items: Sequence[LastLines], existing: Container[str], *, now_ms: int) -> RecordLastLines:
-    """Leaves out what is stored already: a crash loop usually repeats its text. In a full table, the oldest rows of
-    removed replicas go first."""
+    """Builds the command that stores the new items and deletes expired rows. It leaves out what is stored already, as a
+    crash loop usually repeats its text. In a full table, the oldest rows of removed replicas go first."""
     stored = (view.get(LAST_LINES, (item.replica_id, item.container)) for item in items)
     known = {replace(LastLines(*row), saved_at_ms=0) for row in stored if row is not None}
     new = tuple(item for item in items if item not in known)

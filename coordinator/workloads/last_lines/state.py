@@ -1,4 +1,4 @@
-"""The table of last lines, and the command that writes it."""
+"""Defines the table of last lines, and the command that writes it."""
 
 from __future__ import annotations
 

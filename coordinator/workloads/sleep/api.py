@@ -1,4 +1,4 @@
-"""SleepService."""
+"""Implements SleepService."""
 
 from __future__ import annotations
 
@@ -35,27 +35,27 @@ class SleepService:
     async def GetTraffic(self, request: pb.GetTrafficRequest, context: object) -> pb.GetTrafficResponse:
         state, namespace = self._backend.state, access.namespace_or_default(request.namespace)
         names, groups = set(request.workloads[:_WORKLOADS_MAX]), groups_of(state, Selection(state))
-        group = next((each for each in groups if each.namespace == namespace and names & set(each.names)), None)
+        group = next((known for known in groups if known.namespace == namespace and names & set(known.names)), None)
         if group is None:
             return pb.GetTrafficResponse()
         if role_in(current().caller, namespace) not in (Role.OPERATOR, Role.ADMIN):  # as for access logs
             return pb.GetTrafficResponse(sleep_after_ms=group.after_ms)
-        services = [each.metadata.name for each in group.services]
+        services = [service.metadata.name for service in group.services]
         questions: defaultdict[str, pb.TrafficOpen] = defaultdict(lambda: pb.TrafficOpen(namespace=namespace))
         for node in state.nodes.values():
             if node.labels.get(INGRESS_LABEL) == "true":
                 questions[node.id].services.extend(services)
         for replica in group.replicas(state):
             questions[replica.node_id].replica_ids.append(replica.id)
-        answers = await asyncio.gather(*(self._ask(*each) for each in list(questions.items())[:_NODES_MAX]))
-        clients = sorted((each for answer in answers for each in answer), key=lambda each: each.age_ms)
-        if any(each.path and each.age_ms < group.after_ms for each in clients):
+        answers = await asyncio.gather(*(self._ask(*pair) for pair in list(questions.items())[:_NODES_MAX]))
+        clients = sorted((client for answer in answers for client in answer), key=lambda client: client.age_ms)
+        if any(client.path and client.age_ms < group.after_ms for client in clients):
             # The replica's node saw the ingress node, which knows more about that client.
-            clients = [each for each in clients if each.path or each.address]
+            clients = [client for client in clients if client.path or client.address]
         return pb.GetTrafficResponse(sleep_after_ms=group.after_ms, clients=clients[:_CLIENTS_MAX])
 
     async def _ask(self, node_id: str, question: pb.TrafficOpen) -> list[pb.RecentClient]:
-        """A node that is away or of an earlier release names no client."""
+        """Returns the recent clients that a node reports; none if it is away or of an earlier release."""
         found = []
         with contextlib.suppress(CloudlessError, TimeoutError):
             async with asyncio.timeout(_TIMEOUT_S):
@@ -68,8 +68,9 @@ class SleepService:
 
 
 def _checked(client: pb.RecentClient) -> pb.RecentClient:
+    """Returns a copy of a node's report with its texts shortened and unprintable characters replaced."""
     address, path, user_agent = (
-        "".join(each if each.isprintable() else " " for each in text[:_TEXT_MAX])
+        "".join(char if char.isprintable() else " " for char in text[:_TEXT_MAX])
         for text in (client.address, client.path, client.user_agent)
     )
     return pb.RecentClient(address=address, path=path, user_agent=user_agent, port=client.port, age_ms=client.age_ms)

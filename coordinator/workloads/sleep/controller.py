@@ -40,21 +40,21 @@ _TEXT_MAX: Final = 300
 
 
 class Fabric(Protocol):
-    """What the loop cannot read from the state."""
+    """Answers the questions of the sleep loop that the state cannot."""
 
     async def idle_ms(self, node_id: str, question: IdleOpen) -> int:
-        """Raises CloudlessError."""
+        """Returns for how many milliseconds the node has seen no traffic of the group. Raises CloudlessError."""
 
     async def refuse_erasure(self, group: Group) -> None:
         """Raises CloudlessError if stopping the group would erase data."""
 
     def steps(self, group: Group) -> int | None:
-        """The workflow steps that wait for the group or run in it; None if it does not scale on steps."""
+        """Counts the workflow steps that wait for the group or run in it; None if it does not scale on steps."""
 
 
 @dataclass(slots=True)
 class _Progress:
-    """The leader's notes on one group. Times are the event loop's."""
+    """Holds the leader's notes on one group. Times are the event loop's."""
 
     epoch: int = -1
     epoch_seen_s: float = 0.0
@@ -85,14 +85,15 @@ class SleepLoop(LeaderLoop):
             self._groups, self._index = groups.groups_of(state, self._selection), index
         if not self._groups or versions.schema_of_all(state) < SLEEP_SCHEMA:
             return
-        self._progress = {each.key: self._progress.get(each.key) or _Progress() for each in self._groups}
-        for command in [self._decide(state, index, each, term) for each in self._groups]:
+        self._progress = {group.key: self._progress.get(group.key) or _Progress() for group in self._groups}
+        for command in [self._decide(state, index, group, term) for group in self._groups]:
             try:
                 await self._propose(command, term)
             except CloudlessError as error:  # the next step decides again
                 log.info("sleep.refused", reason=error.reason, cause=error.message)
 
     def _decide(self, state: State, index: int, group: Group, term: int) -> ChangeSleep | None:
+        """Returns the change of sleep phase that the group needs, if any, or else starts an idleness check when due."""
         progress, now_s = self._progress[group.key], asyncio.get_running_loop().time()
         if progress.attempt is not None and not progress.attempt.done():
             return None
@@ -123,6 +124,7 @@ class SleepLoop(LeaderLoop):
         return None
 
     async def _attempt(self, group: Group, progress: _Progress, index: int, term: int) -> None:
+        """Puts the group to sleep if it has been idle for long enough, and schedules the next check."""
         try:
             left_ms = group.after_ms - await self._idle_ms(group)
             if left_ms <= 0:
@@ -136,7 +138,7 @@ class SleepLoop(LeaderLoop):
         progress.due_s = asyncio.get_running_loop().time() + delay_s
 
     async def _put_to_sleep(self, group: Group, index: int, term: int) -> None:
-        """If this leaves the group closed, the next step opens it."""
+        """Closes the group, and puts it to sleep if it is still idle. If it stays closed, the next step opens it."""
         await self._fabric.refuse_erasure(group)
         await self._propose(ChangeSleep(group.namespace, group.names, SleepPhase.CLOSING, index), term)
         record = self._store.snapshot.state.workloads.get((group.namespace, group.names[0]))
@@ -148,7 +150,8 @@ class SleepLoop(LeaderLoop):
             await self._propose(asleep, term)
 
     async def _is_still_idle(self, group: Group, epoch: int) -> bool:
-        state, services = self._store.snapshot.state, [each.metadata.name for each in group.services]
+        """Has every ready node hold new connections, then returns whether the group is still idle."""
+        state, services = self._store.snapshot.state, [service.metadata.name for service in group.services]
         if services:
             hold = IdleOpen(namespace=group.namespace, services=services, epoch=epoch)
             await self._ask({node_id: hold for node_id in state.nodes if state.is_ready(node_id)})
@@ -157,13 +160,15 @@ class SleepLoop(LeaderLoop):
 
     async def _idle_ms(self, group: Group) -> int:
         replicas = group.replicas(self._store.snapshot.state)
-        own = [each.status.address for each in replicas]
+        own = [replica.status.address for replica in replicas]
         questions: defaultdict[str, IdleOpen] = defaultdict(lambda: IdleOpen(own_addresses=own))
         for replica in replicas:
             questions[replica.node_id].replica_ids.append(replica.id)
         return min(await self._ask(questions), default=0)
 
     async def _ask(self, questions: Mapping[str, IdleOpen]) -> list[int]:
+        """Asks the nodes concurrently, and returns their idle times in milliseconds."""
+
         async def ask(node_id: str) -> int:
             async with self._turns:
                 return await self._fabric.idle_ms(node_id, questions[node_id])

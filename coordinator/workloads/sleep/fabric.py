@@ -40,5 +40,7 @@ class ConnectedFabric:
         await refuse_erasure(self.backend, StopWorkloads(group.namespace, group.names, SLEEP))
 
     def steps(self, group: Group) -> int | None:
-        counts = [count for each in group.autoscalers if (count := steps_of(self.backend, each)) is not None]
+        counts = [
+            count for autoscaler in group.autoscalers if (count := steps_of(self.backend, autoscaler)) is not None
+        ]
         return sum(counts) if counts else None

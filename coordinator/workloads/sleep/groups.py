@@ -29,7 +29,7 @@ _CRASHES: Final = 3  # a server may exit once or twice until its database accept
 
 @dataclass(frozen=True, slots=True)
 class Group:
-    """The workloads of one app that may sleep, or a single workload."""
+    """Holds the workloads that sleep together: those of one app, or a single workload."""
 
     namespace: str
     records: tuple[WorkloadRecord, ...]
@@ -40,7 +40,7 @@ class Group:
 
     @property
     def names(self) -> tuple[str, ...]:
-        return tuple(each.metadata.name for each in self.records)
+        return tuple(record.metadata.name for record in self.records)
 
     @property
     def key(self) -> tuple[str, ...]:
@@ -52,14 +52,14 @@ class Group:
 
     @property
     def epoch(self) -> int:
-        return max(each.sleep.epoch if each.sleep else 0 for each in self.records)
+        return max(record.sleep.epoch if record.sleep else 0 for record in self.records)
 
     def replicas(self, state: State) -> list[Replica]:
-        return [each for name in self.names for each in _live(state, (self.namespace, name)) if each.node_id]
+        return [replica for name in self.names for replica in _live(state, (self.namespace, name)) if replica.node_id]
 
 
 def groups_of(state: State, selection: Selection) -> list[Group]:
-    scalers = {(key[0], each.spec.workload): each for key, each in state.table(Autoscaler).items()}
+    scalers = {(key[0], scaler.spec.workload): scaler for key, scaler in state.table(Autoscaler).items()}
     members: defaultdict[tuple[str, str, str], dict[WorkloadKey, int]] = defaultdict(dict)
     for key, record in state.workloads.items():
         if record.sleep is not None or SLEEP_AFTER in record.metadata.annotations or key in scalers:
@@ -80,6 +80,7 @@ def groups_of(state: State, selection: Selection) -> list[Group]:
 
 
 def _after_ms(record: WorkloadRecord, autoscaler: Autoscaler | None) -> int:
+    """Returns the idle time after which the workload sleeps, or 0 if it does not."""
     if record.deleting or record.stopped_by not in ((), (SLEEP,)) or (record.stopped_by and record.sleep is None):
         return 0
     if record.spec.type not in (WorkloadType.SERVICE, None):
@@ -89,7 +90,7 @@ def _after_ms(record: WorkloadRecord, autoscaler: Autoscaler | None) -> int:
 
 
 def _live(state: State, key: WorkloadKey) -> list[Replica]:
-    return [each for each in state.replicas_of(*key) if not each.stopping and not is_result(each)]
+    return [replica for replica in state.replicas_of(*key) if not replica.stopping and not is_result(replica)]
 
 
 class _Surroundings:
@@ -110,7 +111,7 @@ class _Surroundings:
         self._old_node = min((node.id for node in ready if node.device.spec_schema < SLEEP_SCHEMA), default="")
 
     def services_of(self, keys: Sequence[WorkloadKey]) -> tuple[Service, ...]:
-        by_name = {each.metadata.name: each for key in keys for each in self._services[key]}
+        by_name = {service.metadata.name: service for key in keys for service in self._services[key]}
         return tuple(by_name[name] for name in sorted(by_name))
 
     def obstacles(self, keys: Sequence[WorkloadKey], app_name: str) -> Iterator[str]:
@@ -133,7 +134,8 @@ class _Surroundings:
 
 
 def why_unstartable(state: State, group: Group, *, now_ms: int) -> str:
-    """Running replicas keep their secrets and config maps, but those of a wake-up would wait for them."""
+    """Returns why the group could not start after a sleep, or "". Running replicas keep their secrets and config maps,
+    but those of a wake-up would wait for them."""
     for record in group.records:
         for obstacle in missing_configuration(state, record, now_ms=now_ms):
             return f"{record.metadata.name} could not start again: {obstacle.message}"
@@ -141,7 +143,7 @@ def why_unstartable(state: State, group: Group, *, now_ms: int) -> str:
 
 
 def why_unwakeable(state: State, group: Group) -> str:
-    """Why no connection could wake the available group; empty if one could."""
+    """Returns why no connection could wake the available group, or "" if one could."""
     for replica in group.replicas(state):
         if not has_address(state.nodes[replica.node_id], replica):
             return f"{replica.workload} has no network of its own, so its traffic cannot be measured"
@@ -152,7 +154,7 @@ def why_unwakeable(state: State, group: Group) -> str:
 
 
 def why_wake(group: Group) -> str:
-    """Why the dormant members must wake although no connection waits; empty if they need not."""
+    """Returns why the dormant members must wake although no connection waits, or "" if they need not."""
     if not group.after_ms:
         return "it no longer sleeps"
     if group.obstacle:
@@ -166,12 +168,14 @@ def why_wake(group: Group) -> str:
 
 
 def is_recorded(group: Group, obstacle: str) -> bool:
+    """Returns whether each workload's record already has the group's members and this obstacle."""
     sleeps = (record.sleep for record in group.records)
-    return all(each and (each.members, each.obstacle) == (group.names, obstacle) for each in sleeps)
+    return all(sleep and (sleep.members, sleep.obstacle) == (group.names, obstacle) for sleep in sleeps)
 
 
 def why_unavailable(state: State, group: Group) -> str:
-    """Only an available group goes to sleep, because sleep would hide a failure or interrupt a rollout."""
+    """Returns why the group is not available, or "". It must be, as sleep would hide a failure or interrupt a
+    rollout."""
     for record in group.records:
         if (status := workload_status(state, record)).phase is not WorkloadPhase.AVAILABLE:
             return f"{record.metadata.name}: {status.message or 'not ready'}"
@@ -179,7 +183,7 @@ def why_unavailable(state: State, group: Group) -> str:
 
 
 def start_failure(state: State, group: Group) -> str:
-    """A failure that is not worth a client's wait; empty if there is none."""
+    """Describes a failure to start that is not worth a client's wait, or returns "" if there is none."""
     for replica in failing.failing(state, group.replicas(state)):
         if replica.status.restart_count >= _CRASHES:
             return failing.describe_failure(replica)

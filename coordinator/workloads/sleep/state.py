@@ -41,17 +41,19 @@ def change_sleep(t: Transition, command: ChangeSleep) -> ApplyResult:
 
 
 def is_outdated(record: WorkloadRecord, command: ChangeSleep) -> bool:
-    """A wake-up or a user's change between the decision and its entry takes precedence."""
+    """Returns whether the command no longer applies: a wake-up or a user's change since the decision takes
+    precedence."""
     changed_at_index = max(record.revision, record.sleep.epoch if record.sleep else 0)
     is_legal = phase_of(record) in _SOURCES[command.phase] and not record.stopped_by
     return not is_legal or changed_at_index > command.decided_at_index
 
 
 def _enter(t: Transition, record: WorkloadRecord, command: ChangeSleep) -> None:
+    """Stores a workload's new sleep phase, stops it if that is Asleep, and emits the event."""
     nodes = record.sleep.nodes if record.sleep else ()
     if command.phase is SleepPhase.ASLEEP:
         replicas = t.state.replicas_of(command.namespace, record.metadata.name)
-        nodes = tuple(sorted({each.node_id for each in replicas if each.node_id}))
+        nodes = tuple(sorted({replica.node_id for replica in replicas if replica.node_id}))
         record = replace(record, stopped_by=(SLEEP,), stop_grace_ms=0)
         t.emit_workload("workload.slept", record.metadata, command.cause)
     elif command.cause:

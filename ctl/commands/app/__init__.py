@@ -1,4 +1,4 @@
-"""`app`: the revisions, updates and sources of apps."""
+"""Implements `app`, which manages the revisions, updates and sources of apps."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`app apply` and `app delete`: apps from manifests or a Helm chart."""
+"""Implements `app apply` and `app delete`, for apps from manifests or a Helm chart."""
 
 from __future__ import annotations
 
@@ -73,7 +73,7 @@ def apply(
         raise usage("--values, --set, --version and --repo need --chart")
     if chart:
         given = {"--set": sets, "--version": [version], "--repo": [repository]}
-        flags = [f"{flag}={value}" for flag, each in given.items() for value in each if value]
+        flags = [f"{flag}={value}" for flag, stated in given.items() for value in stated if value]
         source, stored = charts.render(app, name, charts.Chart(chart, values, flags))
         sources = [Source(charts.RENDERED, source.files[charts.RENDERED])]
     else:
@@ -119,14 +119,20 @@ def delete(
     """
     request = app_pb2.DeleteAppRequest(namespace=app.namespace, name=name, volumes=volumes, dry_run=dry_run)
     deployed = app.fabric
-    present = [each.metadata.name for each in deployed.listed("Volume", [(app.namespace, "")], "") if not each.deleting]
+    present = [
+        volume.metadata.name for volume in deployed.listed("Volume", [(app.namespace, "")], "") if not volume.deleting
+    ]
     anonymous = compose_apps.anonymous_volumes_of(STUB.get(app, app.namespace, name), present)
     answer = rpc.DeleteApp(app.client, request)
     # Once a workload is gone, only their names tie its anonymous volumes to the app: too little to destroy them.
-    left = sorted(anonymous - {each.name for each in answer.changes if each.kind == "Volume"})
-    answer.changes.extend(app_pb2.AppChange(kind="Volume", name=each, changed="kept") for each in left)
-    said = [*(f"{each.kind.lower()}/{each.name} {each.changed}" for each in answer.changes), f"app/{name} deleted"]
-    formats.print_result(app, format, formats.plain(answer), *(each + " (dry run)" * dry_run for each in said))
+    left = sorted(anonymous - {change.name for change in answer.changes if change.kind == "Volume"})
+    answer.changes.extend(app_pb2.AppChange(kind="Volume", name=kept, changed="kept") for kept in left)
+    said = [
+        *(f"{change.kind.lower()}/{change.name} {change.changed}" for change in answer.changes),
+        f"app/{name} deleted",
+    ]
+    suffix = " (dry run)" if dry_run else ""
+    formats.print_result(app, format, formats.plain(answer), *(line + suffix for line in said))
     for sentence in answer.domains:
         app.note(f"note: {table.safe(sentence)}")
     if volumes and left:

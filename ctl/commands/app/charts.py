@@ -33,16 +33,17 @@ class Chart:
 
 
 def render(app: App, name: str, chart: Chart) -> tuple[app_pb2.AppSource, list[Name]]:
-    """The source, whose file RENDERED has the manifests, and the secrets that stay as they are stored."""
+    """Renders the chart. Returns the source, whose file RENDERED has the manifests, and the secrets that stay as
+    stored."""
     from cloudless.manifest.foreign.helm import stable_release
 
-    files = {f"values-{number}.yaml": _read(each) for number, each in enumerate(chart.values, 1)}
+    files = {f"values-{number}.yaml": _read(path) for number, path in enumerate(chart.values, 1)}
     with tempfile.TemporaryDirectory() as directory:  # a pipe can be read only once
         for file, data in files.items():
             (Path(directory) / file).write_bytes(data)
         arguments = [
             *chart.flags,
-            *(f"--values={Path(directory) / each}" for each in files),
+            *(f"--values={Path(directory) / file}" for file in files),
             "--",
             name,
             chart.reference,
@@ -51,7 +52,7 @@ def render(app: App, name: str, chart: Chart) -> tuple[app_pb2.AppSource, list[N
     previous = _previous(app, name)
     release = stable_release(first, second, previous)
     # Its values are unknown here if `apply -f` created it, or if it outlived its app.
-    stored = [each for each in release.new if each[0] == "Secret" and _is_unknown(app, each, previous)]
+    stored = [resource for resource in release.new if resource[0] == "Secret" and _is_unknown(app, resource, previous)]
     if stored:
         release = stable_release(first, second, previous, without=frozenset(stored))
     for _, secret in stored:
@@ -59,14 +60,14 @@ def render(app: App, name: str, chart: Chart) -> tuple[app_pb2.AppSource, list[N
             f"warning: secret/{secret} stays as it is, because the chart would generate new contents for it; "
             "to change it, give the chart its passwords"
         )
-    arguments = [*chart.flags, *(f"--values={each}" for each in files)]
+    arguments = [*chart.flags, *(f"--values={file}" for file in files)]
     origin = str(Path(chart.reference).resolve()) if Path(chart.reference).exists() else _public(chart.reference)
     files[RENDERED] = release.text.encode()
     return app_pb2.AppSource(type="helm", origin=origin, files=files, arguments=arguments), stored
 
 
 def _public(reference: str) -> str:
-    """Viewers see the origin, and a URL may have a password or a token."""
+    """Returns the chart's reference without a URL's credentials and query, because viewers see it as the origin."""
     scheme, separator, rest = reference.partition("?")[0].partition("://")
     host, slash, path = rest.partition("/")
     return scheme + separator + host.rpartition("@")[2] + slash + path
@@ -97,6 +98,7 @@ def _template(app: App, arguments: Sequence[str], *, quiet: bool) -> str:
 
 
 def _previous(app: App, name: str) -> str:
+    """Returns the rendered manifests of the app's current Helm revision, or ""."""
     request = app_pb2.GetAppContentRequest(namespace=app.namespace, name=name)
     try:
         source = rpc.GetAppContent(app.client, request).content.source
@@ -110,7 +112,7 @@ def _previous(app: App, name: str) -> str:
 
 
 def _is_unknown(app: App, secret: Name, previous: str) -> bool:
-    """Whether the secret exists, and the previous revision does not have its values."""
+    """Returns whether the secret exists, and the previous revision does not have its values."""
     from cloudless.manifest.foreign.helm import resource_names
 
     with suppress(NotFound):

@@ -31,14 +31,15 @@ class File(NamedTuple):
 
 
 def inside(top: PurePosixPath | str, path: str) -> PurePosixPath:
-    """Another user chose the path, and an included file may lie outside the project."""
+    """Returns the path below `top`, with the parts that would leave it replaced. Another user chose the path, and an
+    included file may lie outside the project."""
     parts = PurePosixPath(path.replace("\0", "_").replace("\\", "_")).parts
-    return PurePosixPath(top, *("_" if each == ".." or each.startswith("/") else each for each in parts))
+    return PurePosixPath(top, *("_" if part == ".." or part.startswith("/") else part for part in parts))
 
 
 class DockerProject:
-    """Paths are relative to the export. `manifests` are the revision's, by `kind/name`. `archived` has a name in Docker
-    for each Volume whose data is exported."""
+    """Collects the files of a Compose project for Docker. Paths are relative to the export. `manifests` are the
+    revision's, by `kind/name`. `archived` has a name in Docker for each Volume whose data is exported."""
 
     def __init__(
         self,
@@ -53,13 +54,14 @@ class DockerProject:
         self.files = {self._own(name): File(data) for name, data in source.items()}
         self._sources = frozenset(self.files)
         paths = set(self._mounted_paths())  # the archive of an outer one would overwrite an inner one
-        self._paths = {digest(str(each)): str(each) for each in paths if paths.isdisjoint(each.parents)}
+        self._paths = {digest(str(path)): str(path) for path in paths if paths.isdisjoint(path.parents)}
         self._override: dict[str, Any] = {"services": {}, "volumes": {}}
         self.destinations: dict[str, PurePosixPath | str] = {}  # by Volume: a directory, or a volume of Docker
         self.warnings: list[str] = []
 
     def add(self, metadata: Metadata, spec: WorkloadSpec) -> None:
-        volumes = {each.name: each for each in spec.volumes}
+        """Adds the mounts of a workload's services, and warnings on what is not exported."""
+        volumes = {volume.name: volume for volume in spec.volumes}
         for service, container in self._services(metadata, spec):
             self._override["services"][service] = {}
             if "build" in self._model.services[service]:
@@ -79,6 +81,7 @@ class DockerProject:
                     self._granted(service, mount, volume)
 
     def finish(self) -> None:
+        """Adds the override file and `compose.yaml`, and warnings on missing services and unused archives."""
         model, services = self._model, self._override["services"]
         for name in sorted(set(model.enabled) - services.keys()):
             self.warnings.append(f"{name} does not run in this app, so the files that it mounts are not exported")
@@ -88,7 +91,7 @@ class DockerProject:
                 "if the app is down, run `compose up` and export it again"
             )
         paths = [str(self._own(posixpath.relpath(model.directory / name, model.directory))) for name in model.sources]
-        if changed := {name: each for name, each in services.items() if each}:
+        if changed := {name: service for name, service in services.items() if service}:
             self._write_yaml(_OVERRIDE, self._override | {"services": changed})
             paths.append(_OVERRIDE)
         included = {"path": paths, "project_directory": str(self._home), "env_file": VARIABLES}
@@ -103,11 +106,11 @@ class DockerProject:
         return inside("", posixpath.normpath(f"{self._home}/{name}"))
 
     def _mounted_paths(self) -> Iterator[PurePosixPath]:
-        """Those that can stay where the files name them. A directory with files of the source cannot: it would gain
-        variables that its readers never had."""
+        """Yields the bind-mounted paths that can stay where the files name them. A directory with files of the source
+        cannot: it would gain variables that its readers never had."""
         for service in self._model.services.values():
-            for each in service.get("volumes") or ():
-                text = str(each.get("source") if isinstance(each, dict) else each).partition(":")[0]
+            for entry in service.get("volumes") or ():
+                text = str(entry.get("source") if isinstance(entry, dict) else entry).partition(":")[0]
                 path = PurePosixPath(posixpath.normpath(text))
                 is_below = text.startswith(".") and ".." not in path.parts
                 if is_below and not any(self._own(text) in file.parents for file in self._sources):
@@ -117,7 +120,9 @@ class DockerProject:
         for name, short in short_names(list(self._model.services)).items():
             if label_value(name) == metadata.labels.get(COMPOSE_SERVICE):
                 yield name, spec.containers[0]
-            yield from ((name, each) for each in spec.containers[1:] if each.name == dns_label(f"with-{short}"))
+            yield from (
+                (name, container) for container in spec.containers[1:] if container.name == dns_label(f"with-{short}")
+            )
 
     def _local(self, service: str, mount: VolumeMount, volume: Volume, volumes: Mapping[str, Volume]) -> None:
         name = volume.persistent.name if volume.persistent else ""
@@ -143,17 +148,20 @@ class DockerProject:
             self._mount(service, mount, type="volume", source=restored, **part)
 
     def _mount(self, service: str, mount: VolumeMount, **fields: Any) -> None:
-        """Compose merges mounts by their targets."""
+        """Adds a mount to the service's override. Compose merges mounts by their targets."""
         entry = {**fields, "target": mount.mount_path, "read_only": mount.read_only}
         self._override["services"][service].setdefault("volumes", []).append(entry)
 
     def _granted(self, service: str, mount: VolumeMount, volume: Volume) -> None:
-        """Docker mounts the file of a secret or config with its own mode, and the source lacks a large one."""
+        """Exports the file of a secret or config. Docker mounts it with its own mode, and the source lacks a large
+        one."""
         if volume.projected is None:
             self.warnings.append(f"{service} gets {mount.mount_path} from outside the app, so that is not exported")
             return
         section, project = volume.name.partition("-")[0] + "s", self._model.name
-        names = {each.name for each in volume.projected.secrets} | {each.name for each in volume.projected.config_maps}
+        names = {secret.name for secret in volume.projected.secrets} | {
+            config.name for config in volume.projected.config_maps
+        }
         for key, definition in self._model.section(section).items():
             name = dns_label(f"{project}_{key}", unique_by=f"{project} {section} {key}")
             if name in names and "file" in definition:
@@ -165,18 +173,18 @@ class DockerProject:
     def _uploaded(self, volume: Volume) -> Iterator[tuple[str, File]]:
         if volume.projected is None:
             return
-        stored = [(f"configmap/{each.name}", each.items) for each in volume.projected.config_maps]
-        for name, items in stored + [(f"secret/{each.name}", each.items) for each in volume.projected.secrets]:
+        stored = [(f"configmap/{config.name}", config.items) for config in volume.projected.config_maps]
+        for name, items in stored + [(f"secret/{secret.name}", secret.items) for secret in volume.projected.secrets]:
             if (manifest := self._manifests.get(name)) is None:
                 self.warnings.append(f"this revision lacks {name}, so its files are not exported")
                 continue
             spec = manifest.get("spec", {})
             encoded = manifest.get("data") or spec.get("binaryData", {})
-            for each in items:
-                data = base64.b64decode(encoded[each.key]) if each.key in encoded else spec["data"][each.key].encode()
-                yield each.path, File(data, each.mode & 0o777)
+            for item in items:
+                data = base64.b64decode(encoded[item.key]) if item.key in encoded else spec["data"][item.key].encode()
+                yield item.path, File(data, item.mode & 0o777)
 
 
 def _is_docker_volume(volume: Volume) -> bool:
-    """A named or anonymous one, whose name may begin like that of a local path."""
+    """Returns whether it is a named or anonymous Docker volume, whose name may begin like that of a local path."""
     return volume.persistent is not None and volume.persistent.name in ("", volume.name)

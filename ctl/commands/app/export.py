@@ -1,4 +1,4 @@
-"""`app export`: writes the source, the resources and the data of a revision to a directory."""
+"""Implements `app export`, which writes the source, the resources and the data of a revision to a directory."""
 
 from __future__ import annotations
 
@@ -75,20 +75,20 @@ def export(
     try:
         create(root)
         # First, so that an interrupted export has nothing that could be started.
-        archives = [export_data.download(app, each, root, timeout_ms=timeout_ms) for each in volumes if data]
+        archives = [export_data.download(app, volume, root, timeout_ms=timeout_ms) for volume in volumes if data]
         write(root, files)
     except OSError as error:
         what = f"cannot write {error.filename or root}: {error.strerror}"
         raise FailedPrecondition(what, remedy="name another directory") from None
     warnings = list(docker.warnings) if docker else []
     if volumes and not data:
-        warnings.append(f"the files in {listed([f'volume/{each}' for each in volumes])} are not exported; add --data")
+        warnings.append(f"the files in {listed([f'volume/{kept}' for kept in volumes])} are not exported; add --data")
     warnings += [f"the files in {place} (volume/{name}) are not exported" for name, place in places.items() if place]
     for warning in warnings:
         app.note(f"warning: {table.safe(warning)}")
     result: dict[str, Any] = {
         "revision": found.revision.number,
-        "files": [*(str(root / each) for each in files), *map(str, archives)],
+        "files": [*(str(root / path) for path in files), *map(str, archives)],
         "arguments": list(source.arguments),
         "images": dict(found.revision.images),
         "warnings": warnings,
@@ -97,7 +97,7 @@ def export(
     if source.arguments and source.type == "compose":  # those of a chart may hold passwords
         said.append(f"it was applied with: {shlex.join(source.arguments)}")
     if docker:
-        restore = f"sh {export_data.SCRIPT} && " * data
+        restore = f"sh {export_data.SCRIPT} && " if data else ""
         said.append(f"to run it in Docker: cd {shlex.quote(str(root))} && {restore}docker compose up -d")
     formats.print_result(app, format, result, *said)
 
@@ -116,14 +116,14 @@ def files_of(
 
 
 def _workloads(app: App, content: app_pb2.AppContent) -> list[Workload]:
-    """Those of a revision. Only the deployed ones have the volumes of their images."""
+    """Returns the workloads of a revision. Only the deployed ones have the volumes of their images."""
     from cloudless.api.v1.convert import from_proto
     from cloudless.core.model import Workload
     from cloudless.core.rules import defaults
     from cloudless.core.spec import Metadata, WorkloadSpec
     from cloudless.core.translated import image_volumes
 
-    deployed, found = {each.metadata.name: each for each in list_workloads(app, app.namespace)}, []
+    deployed, found = {workload.metadata.name: workload for workload in list_workloads(app, app.namespace)}, []
     for resource in content.resources:
         stored = deployed.get(resource.stored.name) if resource.stored.kind == "Workload" else None
         if (each := resource.workload if resource.HasField("workload") else stored) is not None:
@@ -135,17 +135,19 @@ def _workloads(app: App, content: app_pb2.AppContent) -> list[Workload]:
 
 
 def _volumes(app: App, manifests: Mapping[str, Any], workloads: Sequence[Workload]) -> dict[str, str]:
-    """Those that may have files, each with its directory or share, if it is one. After `compose down`, only its name
-    tells that a volume belonged to an image."""
+    """Returns the app's volumes that may have files, each with its directory or share, or "". After `compose down`,
+    only its name tells that a volume belonged to an image."""
     patterns = []
     for workload in workloads:
         ordinal = rf"-{workload.metadata.name}-\d+"
         patterns += [rf"(.*-)?[0-9a-f]{{6}}{ordinal}"] if COMPOSE_SERVICE in workload.metadata.labels else []
-        for each in workload.spec.volumes:
-            patterns += [re.escape(each.persistent.name) or each.name + ordinal] if each.persistent else []
+        for mount in workload.spec.volumes:
+            patterns += [re.escape(mount.persistent.name) or mount.name + ordinal] if mount.persistent else []
     present = volume.STUB.items(app, Query(app.namespace))[0]
     places = {
-        each.metadata.name: volume.location(each) for each in present if each.status.node_id and not each.deleting
+        stored.metadata.name: volume.location(stored)
+        for stored in present
+        if stored.status.node_id and not stored.deleting
     }
     pattern = "|".join(patterns)
     return {
@@ -172,20 +174,21 @@ def _docker_project(
     local = app_source.opened(revision, {})
     with suppress(OSError):
         if sources := app_source.sources_of(revision, local):
-            model, _ = load_model([(each.name, each.data) for each in sources], local)
+            model, _ = load_model([(file.name, file.data) for file in sources], local)
     if model is None:
         app.note("warning: the revision's source is not a whole Compose project, so nothing is written for Docker")
         return None
     # Docker may still have the volumes from before the app moved here. They are neither used nor replaced.
     stamp = f"{datetime.fromtimestamp(app.clock.now_ms() / 1000, UTC):%Y%m%d-%H%M%S}"
-    project = DockerProject(model, source.files, manifests, {each: f"{each}-{stamp}" for each in volumes})
-    for each in workloads:
-        project.add(each.metadata, each.spec)
+    project = DockerProject(model, source.files, manifests, {key: f"{key}-{stamp}" for key in volumes})
+    for workload in workloads:
+        project.add(workload.metadata, workload.spec)
     project.finish()
     return project
 
 
 def create(root: Path) -> None:
+    """Creates the export's private directory. Raises AlreadyExists unless it is empty."""
     root.mkdir(mode=0o700, parents=True, exist_ok=True)
     if any(root.iterdir()):
         raise AlreadyExists(f"{root} is not empty", remedy="name a new directory")
@@ -193,11 +196,12 @@ def create(root: Path) -> None:
 
 
 def write(root: Path, files: Mapping[PurePosixPath, File]) -> None:
-    """The users of containers must be able to read what they mount, whatever the umask."""
+    """Writes the files below `root` with their own modes, whatever the umask, so that containers' users can read
+    them."""
     for directory in sorted({parent for path in files for parent in path.parents[:-1]}):
         (root / directory).mkdir(exist_ok=True)
         (root / directory).chmod(0o755)
-    for path, each in files.items():
+    for path, content in files.items():
         with open(root / path, "xb") as file:
-            file.write(each.data)
-        (root / path).chmod(each.mode)
+            file.write(content.data)
+        (root / path).chmod(content.mode)

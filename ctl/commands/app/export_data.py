@@ -58,13 +58,18 @@ load() {
 
 
 def script(destinations: Mapping[str, PurePosixPath | str]) -> bytes:
-    """`destinations`: by Volume, a directory of the export or the name of a Docker volume."""
-    places = {n: '"$PWD"/' * isinstance(to, PurePosixPath) + shlex.quote(str(to)) for n, to in destinations.items()}
+    """Returns the script that loads the archives. `destinations`: by Volume, a directory of the export or a Docker
+    volume."""
+    places = {
+        name: ('"$PWD"/' if isinstance(to, PurePosixPath) else "") + shlex.quote(str(to))
+        for name, to in destinations.items()
+    }
     return (_START + "".join(f"load {shlex.quote(name)} {to}\n" for name, to in sorted(places.items()))).encode()
 
 
 def download(app: App, name: str, root: Path, *, timeout_ms: int) -> Path:
-    """The archive appears only when it is whole, and has the files of one moment. Raises CloudlessError, OSError."""
+    """Downloads a volume's files of one moment as a tar archive, and returns its path. The archive appears only when it
+    is whole. Raises CloudlessError, OSError."""
     archive, unfinished = (root / DIRECTORY / f"{name}.{suffix}" for suffix in ("tar", "partial"))
     archive.parent.mkdir(mode=0o700, exist_ok=True)
     with _at_rest(app, name, timeout_ms) as still, unfinished.open("xb") as file, Progress(app) as line:

@@ -1,4 +1,4 @@
-"""`app follow` and `app unfollow`."""
+"""Implements `app follow` and `app unfollow`, which deploy an app from a git repository."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ _FILE_BYTES_MAX: Final = 256 * 2**10
 _RESETTABLE: Final = ("branch", "tag", "path", "files", "profiles", "username", "host_keys", "builder_image")
 
 
-def _text(flag: str, metavar: str, help: str) -> object:
+def _option(flag: str, metavar: str, help: str) -> object:
     return typer.Option(flag, metavar=metavar, help=help, show_default=False)
 
 
@@ -41,9 +41,9 @@ def follow(
     *,
     name: Name,
     url: Annotated[str, typer.Argument(metavar="[URL]", help="https://HOST/PATH or git@HOST:PATH.")] = "",
-    branch: Annotated[str | None, _text("--branch", "NAME", "Default: the repository's default branch.")] = None,
-    tag: Annotated[str | None, _text("--tag", "NAME", "Follow this tag instead of a branch.")] = None,
-    path: Annotated[str | None, _text("--path", "DIR", "The project's directory in the repository.")] = None,
+    branch: Annotated[str | None, _option("--branch", "NAME", "Default: the repository's default branch.")] = None,
+    tag: Annotated[str | None, _option("--tag", "NAME", "Follow this tag instead of a branch.")] = None,
+    path: Annotated[str | None, _option("--path", "DIR", "The project's directory in the repository.")] = None,
     files: Annotated[
         tuple[str, ...], typer.Option("-f", "--file", metavar="FILE", help="A file in that directory; repeatable.")
     ] = (),
@@ -52,20 +52,20 @@ def follow(
     deploy_key: Annotated[str, options.path("--deploy-key", help="A private SSH key. Default: a new one.")] = "",
     token_file: Annotated[str, options.path("--token-file", help="An access token for HTTPS; - is stdin.")] = "",
     username: Annotated[
-        str | None, _text("--username", "NAME", "The user of the token, if the server needs one.")
+        str | None, _option("--username", "NAME", "The user of the token, if the server needs one.")
     ] = None,
     host_keys: Annotated[
-        tuple[str, ...], _text("--host-key", "SHA256:...", "The SSH server's fingerprint. Default: the first seen.")
+        tuple[str, ...], _option("--host-key", "SHA256:...", "The SSH server's fingerprint. Default: the first seen.")
     ] = (),
-    interval: Annotated[str, _text("--interval", "DURATION", "The time between two polls. Default: 1m.")] = "",
+    interval: Annotated[str, _option("--interval", "DURATION", "The time between two polls. Default: 1m.")] = "",
     webhook: Annotated[
         bool | None, typer.Option("--webhook/--no-webhook", help="Accept a signed webhook, and print its new secret.")
     ] = None,
     webhook_host: Annotated[
-        str, _text("--webhook-host", "HOST", "Publish only the webhook at this host name, with a public certificate.")
+        str, _option("--webhook-host", "HOST", "Publish only the webhook at this host name, with a public certificate.")
     ] = "",
     builder_image: Annotated[
-        str | None, _text("--builder-image", "IMAGE", "The image with buildah that runs `build:`.")
+        str | None, _option("--builder-image", "IMAGE", "The image with buildah that runs `build:`.")
     ] = None,
     wait: Wait = True,
     timeout: options.Timeout = "1h",
@@ -153,6 +153,7 @@ def unfollow(app: App, *, name: Name) -> None:
 
 
 def _settings(source: app_git_pb2.AppGitSource) -> str:
+    """Returns the source's non-empty settings as one line of text."""
     named = {
         "branch": source.branch,
         "tag": source.tag,
@@ -169,12 +170,14 @@ def _settings(source: app_git_pb2.AppGitSource) -> str:
 
 
 def _read(name: str) -> bytes:
+    """Reads a file, or stdin for `-`, and raises if it exceeds the size limit."""
     if len(data := read_input(name, _FILE_BYTES_MAX + 1)) > _FILE_BYTES_MAX:
         raise usage(f"{name} is larger than {_FILE_BYTES_MAX >> 10} KiB")
     return data
 
 
 def _stored(app: App, name: str) -> Any:
+    """Returns the stored app, or an empty one with this name if there is none."""
     try:
         return STUB.get(app, app.namespace, name)
     except NotFound:
@@ -190,7 +193,7 @@ def _write(app: App, item: app_pb2.App, request: app_pb2.PutAppRequest, written:
     name = item.metadata.name
     app.expects = lambda finding: finding.reason == Reason.SOURCE_DROPPED
     rpc.PutApp(app.client, app_pb2.PutAppRequest(metadata=item.metadata, spec=request.spec, dry_run=True))
-    if foreign := [each for each in written if _is_own(app, name, each) is False]:
+    if foreign := [secret for secret in written if _is_own(app, name, secret) is False]:
         raise usage(f"secret {foreign[0]} exists, and `app follow` did not create it", "rename it, or the app")
     for secret, data in written.items():
         rpc.PutSecret(app.client, app_git.secret_request(item.metadata, secret, data))
@@ -209,11 +212,12 @@ def _has_username(app: App, secret: str) -> bool:
 
 
 def _secrets(source: app_git_pb2.AppGitSource) -> set[str]:
+    """Returns the names of the secrets that the source uses."""
     return {source.credentials_secret, source.env_secret, source.webhook_secret} - {""}
 
 
 def _is_own(app: App, name: str, secret: str) -> bool | None:
-    """None if it does not exist."""
+    """Returns whether `app follow` created the secret for app `name`, or None if it does not exist."""
     with suppress(NotFound):
         found = rpc.GetSecret(app.client, secret_pb2.GetSecretRequest(namespace=app.namespace, name=secret))
         return bool(found.secret.metadata.labels.get(GIT_OF) == name)
@@ -221,6 +225,7 @@ def _is_own(app: App, name: str, secret: str) -> bool | None:
 
 
 def _credentials(address: git.Address, deploy_key: str, token_file: str, username: str | None) -> dict[str, bytes]:
+    """Reads the deploy key or the token that the flags name, and returns it as a secret's entries."""
     if (deploy_key and address.scheme != "ssh") or (token_file and not address.scheme.startswith("http")):
         raise usage("--deploy-key is for an SSH URL, and --token-file for an HTTP URL", "use the other URL or flag")
     if username is not None and not token_file:
@@ -235,6 +240,7 @@ def _credentials(address: git.Address, deploy_key: str, token_file: str, usernam
 
 
 def _checked_key(data: bytes) -> bytes:
+    """Returns the private key serialized for storage. Raises if it is invalid or has a passphrase."""
     from cryptography.exceptions import UnsupportedAlgorithm
     from cryptography.hazmat.primitives import serialization
 

@@ -1,4 +1,4 @@
-"""`app grant` and `app revoke`: an app's access to the devices, paths and privileges of a node."""
+"""Implements `app grant` and `app revoke`: an app's access to a node's devices, paths and privileges."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ Name = Annotated[str, typer.Argument(metavar="NAME", help="An app, a Compose pro
 _NODE: Final[dict[str, Any]] = {"metavar": "NODE", "autocompletion": options.names_of("node")}
 
 
-def _list(flag: str, metavar: str, text: str) -> object:
+def _repeatable_option(flag: str, metavar: str, text: str) -> object:
     return typer.Option(flag, metavar=metavar, help=f"{text}; repeatable.")
 
 
@@ -34,10 +34,16 @@ def grant(
     *,
     name: Name,
     nodes: Annotated[tuple[str, ...], typer.Option("--node", help="Node to grant the access on; repeatable.", **_NODE)],
-    paths: Annotated[tuple[str, ...], _list("--host-path", "PATH[:ro]", "Path to mount, with all below it")] = (),
-    devices: Annotated[tuple[str, ...], _list("--device", "DEVICE", "Device file or CDI name")] = (),
-    capabilities: Annotated[tuple[str, ...], _list("--cap-add", "NAME", "Capability, such as NET_ADMIN")] = (),
-    sysctls: Annotated[tuple[str, ...], _list("--sysctl", "NAME", "Sysctl of the container's namespaces")] = (),
+    paths: Annotated[
+        tuple[str, ...], _repeatable_option("--host-path", "PATH[:ro]", "Path to mount, with all below it")
+    ] = (),
+    devices: Annotated[tuple[str, ...], _repeatable_option("--device", "DEVICE", "Device file or CDI name")] = (),
+    capabilities: Annotated[
+        tuple[str, ...], _repeatable_option("--cap-add", "NAME", "Capability, such as NET_ADMIN")
+    ] = (),
+    sysctls: Annotated[
+        tuple[str, ...], _repeatable_option("--sysctl", "NAME", "Sysctl of the container's namespaces")
+    ] = (),
     network: Annotated[bool, typer.Option("--host-network", help="The host's network.")] = False,
     pid: Annotated[bool, typer.Option("--host-pid", help="The host's PID namespace.")] = False,
     ipc: Annotated[bool, typer.Option("--host-ipc", help="The host's IPC namespace.")] = False,
@@ -62,13 +68,15 @@ def grant(
     from cloudless.resources.hostgrant.rights import Right, grant_of, rights_of
 
     try:
-        rights = [Right("host-path", each) for each in host_path_entries(tuple(p.removesuffix(":rw") for p in paths))]
-        rights += (Right("device", each) for each in device_entries(devices))
+        rights = [
+            Right("host-path", entry) for entry in host_path_entries(tuple(path.removesuffix(":rw") for path in paths))
+        ]
+        rights += (Right("device", entry) for entry in device_entries(devices))
     except ValueError as error:
         what, _, remedy = str(error).partition(": ")[2].rpartition("; ")
         raise usage(what, remedy) from None
-    rights += (Right("cap-add", each.upper().removeprefix("CAP_")) for each in capabilities)
-    rights += (Right("sysctl", each) for each in sysctls)
+    rights += (Right("cap-add", capability.upper().removeprefix("CAP_")) for capability in capabilities)
+    rights += (Right("sysctl", sysctl) for sysctl in sysctls)
     switches = {"host-network": network, "host-pid": pid, "host-ipc": ipc, "privileged": privileged}
     rights += (Right(flag) for flag, is_set in switches.items() if is_set)
     if not rights:
@@ -78,13 +86,13 @@ def grant(
     devices_of = {node: _device(app, node) for node in nodes}
     for node in nodes:
         after[node] = grant_of(node, (*rights, *(rights_of(after[node]) if node in after else ())))
-    response = _put(app, stored, after.values())
+    response = _put_grant(app, stored, after.values())
     if format != "table":
         formats.print_data(app, format, HOSTGRANT.data(response.hostgrant))
         return
     app.print(f"hostgrant/{name} {response.changed}")
-    for each in after.values():
-        app.print(f"  on {each.node}: {', '.join(map(str, rights_of(each)))}")
+    for entry in after.values():
+        app.print(f"  on {entry.node}: {', '.join(map(str, rights_of(entry)))}")
     for node, device in devices_of.items():
         if not any(feature.name == DEDICATED_FEATURE and feature.available for feature in device.features):
             app.note(f"note: {node} is a lent device; if its owner has yet to agree, the replica's status says how")
@@ -109,15 +117,15 @@ def revoke(
     if missing := [node for node in nodes if before and node not in before]:
         what = f"{name} has no grant on {missing[0][:63]}"
         raise NotFound(what, reason="HostGrantNotFound", remedy=f"it has one on {', '.join(before)}")
-    if rest := [each for each in before.values() if nodes and each.node not in nodes]:
-        _put(app, stored, rest)
+    if rest := [entry for entry in before.values() if nodes and entry.node not in nodes]:
+        _put_grant(app, stored, rest)
     else:
         STUB.delete(app, app.namespace, name)
     app.print(f"hostgrant/{name} revoked on {', '.join(nodes or before)}")
 
 
 def _stored(app: App, name: str) -> tuple[hostgrant_pb2.HostGrant, dict[str, NodeGrant]]:
-    """The grant, which is empty if there is none, and its entries by node."""
+    """Returns the app's host grant, which is empty if there is none, and its entries by node."""
     from cloudless.api.v1.convert import from_proto
     from cloudless.core.model import NodeGrant
 
@@ -125,19 +133,24 @@ def _stored(app: App, name: str) -> tuple[hostgrant_pb2.HostGrant, dict[str, Nod
         stored = STUB.get(app, app.namespace, name)
     except NotFound:
         stored = hostgrant_pb2.HostGrant(metadata={"namespace": app.namespace, "name": name})
-    return stored, {each.node: from_proto(each, NodeGrant) for each in stored.spec.nodes}
+    return stored, {entry.node: from_proto(entry, NodeGrant) for entry in stored.spec.nodes}
 
 
-def _put(app: App, stored: hostgrant_pb2.HostGrant, entries: Iterable[NodeGrant]) -> hostgrant_pb2.PutHostGrantResponse:
+def _put_grant(
+    app: App, stored: hostgrant_pb2.HostGrant, entries: Iterable[NodeGrant]
+) -> hostgrant_pb2.PutHostGrantResponse:
     from cloudless.api.v1.convert import to_proto
 
-    spec = hostgrant_pb2.HostGrantSpec(nodes=[to_proto(each, types_pb2.NodeGrant) for each in entries])
+    spec = hostgrant_pb2.HostGrantSpec(nodes=[to_proto(entry, types_pb2.NodeGrant) for entry in entries])
     request = hostgrant_pb2.PutHostGrantRequest(metadata=stored.metadata, spec=spec, expected_revision=stored.revision)
     return rpc.PutHostGrant(app.client, request)
 
 
 def _device(app: App, name: str) -> types_pb2.DeviceInfo:
-    """Raises NotFound. Other commands accept the start of a name, which here could mean the wrong machine."""
+    """Returns the device of the node with exactly this name, or raises NotFound.
+
+    Other commands accept a prefix of the name, which here could select the wrong machine.
+    """
     node = rpc.GetNode(app.client, control_pb2.GetNodeRequest(id=name)).node.node
     if node.id != name:
         raise NotFound(f"node {name!r} was not found", reason="NodeNotFound", remedy=f"did you mean {node.id}?")

@@ -1,4 +1,4 @@
-"""`app restore-points` and `app restore`."""
+"""Implements `app restore-points` and `app restore`."""
 
 from __future__ import annotations
 
@@ -108,7 +108,7 @@ def restore(
     app.note(f"using restore point {chosen.id} of {instant_and_age(chosen.created_at_ms, now_ms)}{before}")
     if not data_only:
         app.note(safe(f"  revision {chosen.app_revision.number}: {chosen.app_revision.cause or 'applied'}"))
-    for part in (part for part in chosen.volumes if any(each.name == part.name for each in answer.update.volumes)):
+    for part in (part for part in chosen.volumes if any(volume.name == part.name for volume in answer.update.volumes)):
         app.note(f"  volume/{part.name}: snapshot {part.snapshot} of {instant_and_age(part.taken_at_ms, now_ms)}")
     for warning in (*answer.warnings, *(f"{what} is not restored" for what in chosen.status.uncovered)):
         app.note(safe(f"warning: {warning}"))

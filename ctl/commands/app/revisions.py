@@ -1,4 +1,4 @@
-"""`app history`, `app diff` and `app rollback`."""
+"""Implements `app history`, `app diff` and `app rollback`."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ def history(
     if format == "table":
         table.show(app, HISTORY_HEADINGS, history_rows(item, app.clock.now_ms()), show_header=not no_headers)
     else:
-        formats.print_data(app, format, {"items": [formats.plain(each) for each in item.history]})
+        formats.print_data(app, format, {"items": [formats.plain(revision) for revision in item.history]})
 
 
 @command("diff")
@@ -63,7 +63,7 @@ def diff(
     if not old and new < 2:
         raise NotFound(f"app {name} has no earlier revision", reason="RevisionNotKept")
     numbers = old or new - 1, new
-    before, after = (_compared(app, contents.fetch(app, name, number)) for number in numbers)
+    before, after = (_manifests_and_images(app, contents.fetch(app, name, number)) for number in numbers)
     lines = [
         line for key in sorted({*before, *after}) for line in _lines(key, before.get(key), after.get(key), numbers)
     ]
@@ -71,11 +71,12 @@ def diff(
     return int(bool(lines))
 
 
-def _compared(app: App, found: app_pb2.GetAppContentResponse) -> dict[str, object]:
+def _manifests_and_images(app: App, found: app_pb2.GetAppContentResponse) -> dict[str, object]:
     return contents.manifests(app, found.content) | {"images": dict(sorted(found.revision.images.items()))}
 
 
 def _lines(key: str, before: Any, after: Any, numbers: tuple[int, int]) -> Iterator[str]:
+    """Returns the unified diff of one resource between two revisions, with secret values hidden."""
     if key.startswith("secret/"):
         earlier = before["data"] if before else {}
         before = before and before | {"data": dict.fromkeys(earlier, "(hidden)")}
@@ -85,7 +86,7 @@ def _lines(key: str, before: Any, after: Any, numbers: tuple[int, int]) -> Itera
             else {}
         )
         after = after and after | {"data": marks}
-    old, new = (formats.to_yaml(each).splitlines() if each else [] for each in (before, after))
+    old, new = (formats.to_yaml(manifest).splitlines() if manifest else [] for manifest in (before, after))
     first, second = (f"{key} in revision {number}" for number in numbers)
     return difflib.unified_diff(old, new, first, second, lineterm="")
 

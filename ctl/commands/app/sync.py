@@ -1,4 +1,4 @@
-"""`app sync` and `app approve`."""
+"""Implements `app sync` and `app approve`."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`app update`, `app update-policy`, and the undo behind `app rollback --restore-data`."""
+"""Implements `app update`, `app update-policy`, and the undo behind `app rollback --restore-data`."""
 
 from __future__ import annotations
 
@@ -79,19 +79,20 @@ def update(
         app.note(f"warning: {reference} keeps its image: {why}")
     for what in answer.unprotected:
         app.note(f"warning: {what} gets no snapshot, so no rollback can restore it")
-    for each in begun.images:
-        app.note(updates.change(each))
+    for image in begun.images:
+        app.note(updates.change(image))
     conclude(app, name, begun, (pb.APP_UPDATE_PHASE_SUCCEEDED,), timeout_ms=timeout_ms if wait else 0, format=format)
     if format == "table":
         note_protection(app, STUB.get(app, app.namespace, name))
 
 
 def _report_check(app: App, name: str, state: pb.AppUpdateState, format: str) -> None:
+    """Prints the new images that an update check found. Raises if an image could not be checked."""
     if format != "table":
         formats.print_data(app, format, formats.plain(state))
     elif state.available:
-        for each in state.available:
-            app.print(updates.change(each) + (" (failed before)" if each.after in state.failed_digests else ""))
+        for image in state.available:
+            app.print(updates.change(image) + (" (failed before)" if image.after in state.failed_digests else ""))
     elif not state.unchecked:
         app.print(f"app/{name} is up to date")
     if state.unchecked:
@@ -100,7 +101,10 @@ def _report_check(app: App, name: str, state: pb.AppUpdateState, format: str) ->
 
 
 def undo(app: App, request: pb.UndoAppUpdateRequest, *, yes: bool, timeout_ms: int, format: str) -> None:
-    """Returns to the images and data from before the latest update. `timeout_ms` 0: does not wait."""
+    """Rolls the app back to the images and data from before the latest update, if `yes` confirms it.
+
+    A dry run only describes that. If `timeout_ms` is 0, it does not wait for the result.
+    """
     name, dry_run = request.name, request.dry_run
     confirmed = yes and not dry_run
     request.dry_run = not confirmed
@@ -109,8 +113,8 @@ def undo(app: App, request: pb.UndoAppUpdateRequest, *, yes: bool, timeout_ms: i
     if confirmed:
         conclude(app, name, begun, (pb.APP_UPDATE_PHASE_ROLLED_BACK,), timeout_ms=timeout_ms, format=format)
         return
-    when = _moment(STUB.get(app, app.namespace, name), begun, app.clock.now_ms())
-    data = ", ".join(f"volume/{each.name}" for each in begun.volumes)
+    when = _describe_undo_time(STUB.get(app, app.namespace, name), begun, app.clock.now_ms())
+    data = ", ".join(f"volume/{volume.name}" for volume in begun.volumes)
     what = f"the images and {data} would return to {when}; later writes remain only in snapshots"
     what = what if data else f"the images would return to {when}"
     if answer.unprotected:
@@ -123,24 +127,28 @@ def undo(app: App, request: pb.UndoAppUpdateRequest, *, yes: bool, timeout_ms: i
         app.print(f"app/{name}: {what} (dry run)")
 
 
-def _moment(item: app_pb2.App, undo: pb.AppUpdate, now_ms: int) -> str:
+def _describe_undo_time(item: app_pb2.App, undo: pb.AppUpdate, now_ms: int) -> str:
     if number := undo.undoes_revision:
-        at_ms = next(each.created_at_ms for each in item.history if each.number == number)
+        at_ms = next(revision.created_at_ms for revision in item.history if revision.number == number)
         return f"before revision {number}, {span(now_ms - at_ms)} ago"
-    at_ms = next(each.started_at_ms for each in item.update.updates if each.number == undo.undoes)
+    at_ms = next(earlier.started_at_ms for earlier in item.update.updates if earlier.number == undo.undoes)
     return f"before update {undo.undoes}, {span(now_ms - at_ms)} ago"
 
 
 def conclude(
     app: App, name: str, update: pb.AppUpdate, wanted: tuple[int, ...], *, timeout_ms: int, format: str
 ) -> None:
-    """Raises FailedPrecondition (UpdateFailed) if it ends in a phase that is not `wanted`, and DeadlineExceeded."""
+    """Waits for an update to end, unless `timeout_ms` is 0, and prints its state and the next steps.
+
+    Raises FailedPrecondition (UpdateFailed) if it ends in a phase that is not `wanted`, and DeadlineExceeded.
+    """
     number = update.number
 
     def read() -> Any:
-        for each in STUB.get(app, app.namespace, name).update.updates:
-            if each.number == number:
-                return each
+        """Fetches the update's current record, and raises if the app no longer lists it."""
+        for record in STUB.get(app, app.namespace, name).update.updates:
+            if record.number == number:
+                return record
         remedy = f"see `cloudlessctl describe app {name}`"
         raise FailedPrecondition(
             f"update {number} changed nothing, and another has begun", reason="UpdateFailed", remedy=remedy
@@ -225,8 +233,10 @@ def update_policy(
         app.expects = lambda finding: finding.reason == Reason.PROTECTION_REDUCED
         rpc.PutApp(app.client, request)
     present = app.fabric.listed("Volume", [(app.namespace, name)], "") if exclude else ()
-    for each in sorted({*exclude} - {*include} - {volume.metadata.name for volume in present}):
-        app.note(f"warning: volume/{each} does not exist, so updates are refused; undo with --include-volume {each}")
+    for excluded in sorted({*exclude} - {*include} - {volume.metadata.name for volume in present}):
+        app.note(
+            f"warning: volume/{excluded} does not exist, so updates are refused; undo with --include-volume {excluded}"
+        )
     if format != "table":
         formats.print_data(app, format, formats.plain(policy))
     else:

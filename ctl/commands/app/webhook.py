@@ -1,4 +1,4 @@
-"""The ingress at which a git server reaches an app's webhook."""
+"""Manages the ingress at which a git server reaches an app's webhook."""
 
 from __future__ import annotations
 
@@ -17,12 +17,14 @@ from cloudless.resources.ingress.model import EXACT
 
 
 def publish(app: App, name: str, host: str, *, dry_run: bool) -> None:
-    """Keeps what a user has added to the ingress, such as `allowFrom`."""
-    stored = _stored(app, name)
+    """Creates or updates the webhook's ingress at `host`. Keeps a user's additions, such as `allowFrom`."""
+    stored = _stored_ingress(app, name)
     if stored is not None and not _is_own(stored, name):
-        raise usage(f"ingress {_ingress(name)} exists, and `app follow` did not create it", "rename it, or the app")
+        raise usage(
+            f"ingress {_ingress_name(name)} exists, and `app follow` did not create it", "rename it, or the app"
+        )
     stored = stored or ingress_pb2.Ingress(
-        metadata={"namespace": app.namespace, "name": _ingress(name), "labels": {GIT_OF: name}}
+        metadata={"namespace": app.namespace, "name": _ingress_name(name), "labels": {GIT_OF: name}}
     )
     request = ingress_pb2.PutIngressRequest(metadata=stored.metadata, spec=stored.spec, dry_run=dry_run)
     request.spec.git_webhook = True
@@ -33,13 +35,16 @@ def publish(app: App, name: str, host: str, *, dry_run: bool) -> None:
 
 
 def withdraw(app: App, name: str) -> None:
-    if (stored := _stored(app, name)) is not None and _is_own(stored, name):
-        rpc.DeleteIngress(app.client, ingress_pb2.DeleteIngressRequest(namespace=app.namespace, name=_ingress(name)))
+    """Deletes the webhook's ingress, if `app follow` created it."""
+    if (stored := _stored_ingress(app, name)) is not None and _is_own(stored, name):
+        rpc.DeleteIngress(
+            app.client, ingress_pb2.DeleteIngressRequest(namespace=app.namespace, name=_ingress_name(name))
+        )
 
 
 def described(app: App, name: str) -> Iterator[str]:
-    """The webhook's URL, and what keeps a git server from calling it."""
-    stored, path = _stored(app, name), webhook_path(app.namespace, name)
+    """Yields lines with the webhook's URL and the reasons why a git server may be unable to call it."""
+    stored, path = _stored_ingress(app, name), webhook_path(app.namespace, name)
     if stored is None or not _is_own(stored, name) or not stored.spec.rules:
         yield f"webhook: https://COORDINATOR{path}, on the port of the setting listen.http"
         yield (
@@ -47,23 +52,23 @@ def described(app: App, name: str) -> Iterator[str]:
             f"GitHub or another hosted server, run: cloudlessctl app follow {name} --webhook-host HOST"
         )
         return
-    host, ports = stored.spec.rules[0].host, [each.rpartition(":")[2] for each in stored.status.https_addresses]
+    host, ports = stored.spec.rules[0].host, [address.rpartition(":")[2] for address in stored.status.https_addresses]
     yield f"webhook: https://{host}{'' if not ports or '443' in ports else ':' + ports[0]}{path}"
     if is_private(host) and not stored.spec.tls:
         yield f"{host} is a private name, so only a git server that trusts the fabric's CA can verify it"
-    elif not any(each.state == "Ready" for each in stored.status.certificates):
+    elif not any(cert.state == "Ready" for cert in stored.status.certificates):
         yield f"{host} gets its certificate once its DNS record points to an ingress node"
-    yield from (each.message for each in stored.status.problems if not each.host)
-    yield f"polling continues either way; to check the route: cloudlessctl describe ingress {_ingress(name)}"
+    yield from (problem.message for problem in stored.status.problems if not problem.host)
+    yield f"polling continues either way; to check the route: cloudlessctl describe ingress {_ingress_name(name)}"
 
 
-def _ingress(name: str) -> str:
+def _ingress_name(name: str) -> str:
     return f"{name}-git-webhook"
 
 
-def _stored(app: App, name: str) -> ingress_pb2.Ingress | None:
+def _stored_ingress(app: App, name: str) -> ingress_pb2.Ingress | None:
     with suppress(NotFound):
-        request = ingress_pb2.GetIngressRequest(namespace=app.namespace, name=_ingress(name))
+        request = ingress_pb2.GetIngressRequest(namespace=app.namespace, name=_ingress_name(name))
         return rpc.GetIngress(app.client, request).ingress
     return None
 

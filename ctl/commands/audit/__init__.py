@@ -1,1 +1,1 @@
-"""`audit`: lists, exports and verifies the audit log."""
+"""Implements `audit`, which lists, exports and verifies the audit log."""

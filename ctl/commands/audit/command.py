@@ -1,4 +1,4 @@
-"""`audit list`, `verify`, `export` and `reset`."""
+"""Implements `audit list`, `verify`, `export` and `reset`."""
 
 from __future__ import annotations
 
@@ -136,7 +136,7 @@ def verify(
     """
     if file and coordinator:
         raise usage("--file and --coordinator exclude each other")
-    expected = dict(map(_anchor, anchors))
+    expected = dict(map(_parse_anchor, anchors))
     bundle = _bundle(ca_file) if ca_file else app.context.bundle.encode()
     report = verification.verify(_read(file) if file else _fetch(app, coordinator), bundle, expected)
     checkpoint = report.checkpoint
@@ -186,30 +186,33 @@ def reset(
 
 
 def _fetch(app: App, address: str) -> Iterator[Item]:
+    """Yields the whole audit log from the coordinator at `address`, or from any if that is empty."""
     with closing(app.client_at([address])) if address else nullcontext(app.client) as client:
         yield from _items(client)
 
 
 def _items(client: Client) -> Iterator[Item]:
+    """Yields the header, the checkpoints and the records that a coordinator exports."""
     messages, end = rpc.ExportAuditLog(client, audit_pb2.ExportAuditLogRequest())
     try:
         first = next(messages, None)
         if first is None:
             raise Unavailable("the coordinator sent no audit log", reason="StreamBroken", remedy="try again")
         yield Header(trust_domain=first.trust_domain, coordinator=first.coordinator)
-        yield from _contents(first)
+        yield from _checkpoints_and_records(first)
         for message in messages:
-            yield from _contents(message)
+            yield from _checkpoints_and_records(message)
     finally:
         end()
 
 
-def _contents(message: audit_pb2.ExportAuditLogResponse) -> Iterator[Item]:
+def _checkpoints_and_records(message: audit_pb2.ExportAuditLogResponse) -> Iterator[Item]:
     yield from (from_proto(checkpoint, AuditCheckpoint) for checkpoint in message.checkpoints)
     yield from (from_proto(record, AuditRecord) for record in message.records)
 
 
 def _read(name: str) -> Iterator[Item]:
+    """Yields the items of an export file; `-` is stdin."""
     try:
         with nullcontext(sys.stdin.buffer) if name == "-" else Path(name).open("rb") as file:
             yield from export_file.read(file)
@@ -218,6 +221,7 @@ def _read(name: str) -> Iterator[Item]:
 
 
 def _bundle(name: str) -> bytes:
+    """Reads the trust bundle from the file of `--ca-file`."""
     try:
         with Path(name).open("rb") as file:
             return file.read(_BUNDLE_BYTES_MAX)
@@ -225,7 +229,7 @@ def _bundle(name: str) -> bytes:
         raise usage(f"--ca-file: cannot read {name}: {error.strerror}") from None
 
 
-def _anchor(text: str) -> tuple[int, str]:
+def _parse_anchor(text: str) -> tuple[int, str]:
     found = re.fullmatch(r"([0-9]{1,18}):([0-9a-f]{64})", text)
     if found is None:
         raise usage(f"--anchor: {text!r} is not of the form SEQ:HASH", "use the anchor that `audit verify` printed")
@@ -233,7 +237,7 @@ def _anchor(text: str) -> tuple[int, str]:
 
 
 def _time_ms(app: App, text: str, flag: str) -> int:
-    """0 if no time is given."""
+    """Parses a date, time or age into Unix milliseconds. Returns 0 if no time is given."""
     if not text:
         return 0
     if not re.match(r"\d{4}-", text):

@@ -1,4 +1,4 @@
-"""The export format, in JSON lines: a header, the checkpoints with the newest last, then the records in order."""
+"""Defines the export format, in JSON lines: a header, the checkpoints (newest last), then the records in order."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ LINE_BYTES_MAX: Final = 128 * 1024
 
 @quick_frozen
 class Header:
-    """Not signed. `coordinator` names the coordinator that the log was read from."""
+    """The unsigned first line of an export. `coordinator` names the coordinator that the log was read from."""
 
     format: int = FORMAT
     trust_domain: str = ""
@@ -33,7 +33,7 @@ _NAMES: Final = {cls: name for name, cls in _TYPES.items()}
 
 @cache
 def _fields(cls: Any) -> tuple[tuple[str, str, type], ...]:
-    """The JSON key, attribute and type of each field."""
+    """Returns the JSON key, attribute and type of each field of a dataclass."""
     return tuple((_camel(field.name), field.name, type(field.default)) for field in dataclasses.fields(cls))
 
 
@@ -43,17 +43,22 @@ def _camel(name: str) -> str:
 
 
 def plain(item: Item) -> dict[str, object]:
+    """Returns the item's fields by their JSON keys."""
     cls: Any = type(item)
     return {key: getattr(item, name) for key, name, _ in _fields(cls)}
 
 
 def line(item: Item) -> str:
+    """Returns the item as one JSON line of an export."""
     return json.dumps({"type": _NAMES[type(item)], **plain(item)}, separators=(",", ":"))
 
 
 def read(file: BinaryIO) -> Iterator[Item]:
-    """Raises InvalidArgument (BadAuditExport). A key that the hash does not cover is an error, and so is a repeated
-    key: other programs could show its unverified value."""
+    """Yields the items of an export, and raises InvalidArgument (BadAuditExport) if it is malformed.
+
+    A key that the hash does not cover is an error, and so is a repeated key: other programs could show its unverified
+    value.
+    """
     number = 0
     while data := file.readline(LINE_BYTES_MAX + 1):
         number += 1
@@ -64,10 +69,10 @@ def read(file: BinaryIO) -> Iterator[Item]:
             if isinstance(item, Header) and item.format != FORMAT:
                 raise ValueError(f"this version reads format {FORMAT}; upgrade cloudlessctl")
         except (ValueError, RecursionError) as error:
-            raise _bad(f"line {number} is not part of an audit export: {error}") from None
+            raise _bad_export_error(f"line {number} is not part of an audit export: {error}") from None
         yield item
     if not number:
-        raise _bad("the file is empty")
+        raise _bad_export_error("the file is empty")
 
 
 def _parse(data: bytes) -> Item:
@@ -88,5 +93,5 @@ def _parse(data: bytes) -> Item:
     return item
 
 
-def _bad(message: str) -> InvalidArgument:
+def _bad_export_error(message: str) -> InvalidArgument:
     return InvalidArgument(message, reason="BadAuditExport", remedy="use the output of `cloudlessctl audit export`")

@@ -29,7 +29,10 @@ class Problem:
 
 @dataclass(slots=True)
 class Report:
-    """`checkpoint` is the newest, which covers every record; `signer` is empty unless its signature is valid."""
+    """Holds the result of a verification.
+
+    `checkpoint` is the newest, which covers every record; `signer` is empty unless its signature is valid.
+    """
 
     coordinator: str = ""
     records: int = 0
@@ -38,13 +41,17 @@ class Report:
     problems: list[Problem] = field(default_factory=list)  # the first `PROBLEMS_MAX`
 
     def add(self, reason: str, sequence: int, message: str) -> None:
+        """Records a problem, unless there are `PROBLEMS_MAX` already."""
         if len(self.problems) < PROBLEMS_MAX:
             self.problems.append(Problem(reason, sequence, message))
 
 
 def verify(items: Iterable[Item], bundle_pem: bytes, anchors: Mapping[int, str]) -> Report:
-    """`items` begin with the header. `anchors` are hashes, by sequence, that the user noted earlier. Raises
-    InvalidArgument (BadTrustBundle), and what `items` raises."""
+    """Verifies the log's signatures, hash chain and anchors, and returns a report of the problems.
+
+    `items` begin with the header. `anchors` are hashes, by sequence, that the user noted earlier. Raises
+    InvalidArgument (BadTrustBundle), and what `items` raises.
+    """
     stream = iter(items)
     header = next(stream)
     assert isinstance(header, Header)
@@ -84,12 +91,13 @@ def verify(items: Iterable[Item], bundle_pem: bytes, anchors: Mapping[int, str])
 
 
 def _signer(verifier: Verifier, checkpoint: AuditCheckpoint) -> str:
+    """Verifies the checkpoint's signature and returns the signer's name. Raises Unauthenticated."""
     try:
         chain = x509.load_pem_x509_certificates(checkpoint.certificates.encode())
         signature = base64.b64decode(checkpoint.signature, validate=True)
     except (ValueError, x509.InvalidVersion):
         raise Unauthenticated("its signature or certificates are malformed", reason="SignatureInvalid") from None
-    made = Signature(signature, tuple(each.public_bytes(Encoding.DER) for each in chain))
+    made = Signature(signature, tuple(cert.public_bytes(Encoding.DER) for cert in chain))
     return verifier.verify(CHECKPOINT_CONTEXT, checkpoint.signed, made, kind=COORDINATOR, at_ms=checkpoint.time_ms).name
 
 
@@ -103,6 +111,7 @@ class _Chain:
         self._rewritten = False  # all later checkpoints differ too
 
     def add(self, record: AuditRecord) -> None:
+        """Checks the next record against the hash chain, the checkpoints and the anchors, and reports problems."""
         report, sequence = self._report, record.sequence
         report.records += 1
         if sequence <= self._last:
@@ -110,7 +119,7 @@ class _Chain:
             return
         fields: Any = record
         if sequence > self._last + 1:
-            self._missing(sequence - 1)
+            self._report_missing(sequence - 1)
         elif record.hash != chain_hash(self._hash, astuple(fields)[:-1]):
             report.add("Changed", sequence, f"record {sequence} does not match its hash")
         self._last, self._hash = sequence, record.hash
@@ -118,23 +127,24 @@ class _Chain:
             self._confirmed = sequence
         elif signed is not None and not self._rewritten:
             self._rewritten = True
-            span = _span(self._confirmed + 1, sequence)
+            span = _describe_range(self._confirmed + 1, sequence)
             report.add("Rewritten", sequence, f"the signed hash differs: a change in {span}")
         if self._anchors.pop(sequence, record.hash) != record.hash:
             report.add("AnchorMismatch", sequence, f"record {sequence} has another hash than the anchor")
 
     def end(self) -> None:
+        """Reports missing or unsigned records at the end of the log, and anchors that were never seen."""
         report, signed = self._report, self._report.checkpoint.sequence
         if self._last < signed:
-            self._missing(signed)
+            self._report_missing(signed)
         elif self._last > signed and report.signer:
-            report.add("Unsigned", signed + 1, f"no checkpoint covers {_span(signed + 1, self._last)}")
+            report.add("Unsigned", signed + 1, f"no checkpoint covers {_describe_range(signed + 1, self._last)}")
         for sequence in self._anchors:
             report.add("AnchorMismatch", sequence, f"the log does not hold record {sequence} of the anchor")
 
-    def _missing(self, last: int) -> None:
-        self._report.add("Missing", self._last + 1, f"missing or misplaced: {_span(self._last + 1, last)}")
+    def _report_missing(self, last: int) -> None:
+        self._report.add("Missing", self._last + 1, f"missing or misplaced: {_describe_range(self._last + 1, last)}")
 
 
-def _span(first: int, last: int) -> str:
+def _describe_range(first: int, last: int) -> str:
     return f"record {first}" if first == last else f"records {first} to {last}"

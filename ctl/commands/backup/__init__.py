@@ -1,4 +1,4 @@
-"""`backup`: protects data, inspects its copies and restores it. Each subcommand has a module."""
+"""Defines `backup`, which protects data, inspects its copies and restores it. Each subcommand has a module."""
 
 from __future__ import annotations
 

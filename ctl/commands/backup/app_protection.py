@@ -15,8 +15,8 @@ from cloudless.errors import CloudlessError
 
 def keep_placement(backup: AppBackup) -> None:
     """Gives the workloads of the revision the rules with which they ran, which a user may have edited since."""
-    deployed = {each.metadata.name: each.spec for each in backup.workloads}
-    for stated in (each.workload for each in backup.content.resources if each.HasField("workload")):
+    deployed = {workload.metadata.name: workload.spec for workload in backup.workloads}
+    for stated in (resource.workload for resource in backup.content.resources if resource.HasField("workload")):
         if (spec := deployed.get(stated.metadata.name)) is not None and spec.placement != stated.spec.placement:
             stated.spec.placement.CopyFrom(spec.placement)
 
@@ -26,12 +26,13 @@ def put_schedules(app: App, backup: AppBackup) -> None:
     app, because the other volumes of this namespace may be meant to follow another."""
     name, present = backup.metadata.name, SCHEDULES.items(app, Query(app.namespace))[0] if backup.schedules else ()
     for wanted in backup.schedules:
-        covering = [each for each in present if each.spec.app in ("", name)]
-        if any(each.spec.snapshots == wanted.spec.snapshots for each in covering):
+        covering = [schedule for schedule in present if schedule.spec.app in ("", name)]
+        if any(schedule.spec.snapshots == wanted.spec.snapshots for schedule in covering):
             continue
         wanted.metadata.name = wanted.metadata.name if wanted.spec.app == name else name
         wanted.spec.app = name
-        if other := next((e for e in present if e.spec.app == name or e.metadata.name == wanted.metadata.name), None):
+        rivals = (item for item in present if item.spec.app == name or item.metadata.name == wanted.metadata.name)
+        if other := next(rivals, None):
             app.note(
                 f"warning: app/{name} had snapshots at '{wanted.spec.snapshots.schedule}', but snapshotschedule/"
                 f"{other.metadata.name} exists, and is kept; see `cloudlessctl backup schedule --help`"
@@ -41,6 +42,7 @@ def put_schedules(app: App, backup: AppBackup) -> None:
 
 
 def note_lost_defaults(app: App, backup: AppBackup) -> None:
+    """Warns if the app's volumes had default protection and this fabric has it turned off."""
     with contextlib.suppress(CloudlessError):
         if (
             backup.default_protection

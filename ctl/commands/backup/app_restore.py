@@ -49,8 +49,11 @@ class Options:
 
 @dataclass(eq=False, repr=False)
 class AppRestore:
-    """Into the current namespace. `found` are all snapshots of the bucket. `restored` has the namespace and name of
-    the volumes that this command has filled, and gets more."""
+    """Restores one app into the current namespace.
+
+    `found` are all snapshots of the bucket. `restored` has the namespace and name of the volumes that this command has
+    filled, and the restore adds to it.
+    """
 
     app: App
     at: Destination
@@ -64,11 +67,11 @@ class AppRestore:
 
     def __post_init__(self) -> None:
         self.name = self.stored.about.source
-        self._backup = _moved(app_copies.read(self.stored.root()), self.app.namespace)
+        self._backup = _move_to_namespace(app_copies.read(self.stored.root()), self.app.namespace)
         self._backup.metadata.annotations[RESTORED_FROM] = str(self.stored.about.source_created_at_ms)
 
     def run(self) -> app_pb2.App:
-        """Returns the app once it is applied. Raises CloudlessError."""
+        """Restores the app's resources, data and images, applies it, and returns it. Raises CloudlessError."""
         app, backup = self.app, self._backup
         if (present := self._present()) is not None and present.status.workloads and present.status.phase != "Down":
             if self._is_restored(present) and not self.options.replaces:
@@ -80,14 +83,14 @@ class AppRestore:
                 remedy=f"return it to a restore point with `app restore {self.name}`, restore it into another "
                 f"namespace with -n, or first run `app delete {self.name}`, which keeps its volumes",
             )
-        nodes = [each.node.id for each in NODE.items(app, Query())[0] if field_word(each.node, "state") == "Ready"]
+        nodes = [item.node.id for item in NODE.items(app, Query())[0] if field_word(item.node, "state") == "Ready"]
         self._forget_absent_nodes(nodes)
-        sources = {each.metadata.name: self._source(each) for each in backup.volumes}
+        sources = {volume.metadata.name: self._source(volume) for volume in backup.volumes}
         for volume in backup.volumes:
             volume.spec.size_bytes = points.real_size(volume, sources[volume.metadata.name])
         app_protection.keep_placement(backup)
         request = self._request()
-        rpc.ApplyApp(app.client, _dry(request))  # a missing grant or quota must not wait for a long download
+        rpc.ApplyApp(app.client, _dry_run_copy(request))  # a missing grant or quota must not wait for a long download
         self._try_routes()
 
         # With the app in place, settings that a user made by hand do not count as stated by its source.
@@ -111,22 +114,26 @@ class AppRestore:
         if present.metadata.annotations.get(RESTORED_FROM) != self._backup.metadata.annotations[RESTORED_FROM]:
             return False
         is_any_point = not (self.is_exact or self.options.is_past)
-        return is_any_point or any(each.cause == self._cause for each in present.history)
+        return is_any_point or any(revision.cause == self._revision_cause for revision in present.history)
 
     @property
-    def _cause(self) -> str:
+    def _revision_cause(self) -> str:
         return f"restore of {self.stored.id}"
 
     def _present(self) -> app_pb2.App | None:
+        """Returns the app of this name in the fabric, or None."""
         with contextlib.suppress(NotFound):
             found: app_pb2.App = STUB.get(self.app, self.app.namespace, self.name)
             return found
         return None
 
     def _forget_absent_nodes(self, nodes: Sequence[str]) -> None:
-        """A new fabric may name its nodes differently. A directory exists only on its own node."""
+        """Clears each volume's source and its references to nodes that are not in `nodes`, with a warning.
+
+        A new fabric may name its nodes differently. A directory volume keeps its node, because it exists only there.
+        """
         backup, absent = self._backup, set()
-        stated = (each.volume for each in backup.content.resources if each.HasField("volume"))
+        stated = (resource.volume for resource in backup.content.resources if resource.HasField("volume"))
         for volume in list[Any]((*backup.volumes, *stated)):
             volume.spec.ClearField("source")
             for place in (volume.spec.standby, *(() if volume.spec.HasField("directory") else (volume.spec,))):
@@ -139,7 +146,8 @@ class AppRestore:
             )
 
     def _source(self, volume: AppBackupVolume) -> Stored | None:
-        """The snapshot to fill it from; None: it stays as it is, or starts empty. Changes nothing."""
+        """Returns the snapshot to fill the volume from, or None if it stays as it is or starts empty. Changes
+        nothing."""
         app, name, options = self.app, volume.metadata.name, self.options
         present = Target(app, app.namespace, name, options.timeout_ms).get()
         if (app.namespace, name) in self.restored or volume.spec.HasField("share"):
@@ -157,8 +165,8 @@ class AppRestore:
             return None
         if source is None and volume.has_snapshots and not (options.starts_empty or is_there):
             raise FailedPrecondition(
-                f"this bucket has no snapshot of volume {name}{' from that time' * options.is_past}, whose snapshots "
-                f"went to {volume.location}; nothing of app {self.name} was changed",
+                f"this bucket has no snapshot of volume {name}{' from that time' if options.is_past else ''}, "
+                f"whose snapshots went to {volume.location}; nothing of app {self.name} was changed",
                 reason="SnapshotNotFound",
                 remedy=f"restore it first with `backup restore-data s3://BUCKET volume/{name} -n {app.namespace}`, "
                 "or add --start-empty",
@@ -175,6 +183,7 @@ class AppRestore:
         return source
 
     def _latest(self, kind: str, name: str, created_at_ms: int) -> Stored | None:
+        """Returns the snapshot of a volume or bucket that goes with this copy of the app, if there is one."""
         try:
             source, warning = points.data_of(
                 self.found, self.stored, f"{kind}/{name}", created_at_ms=created_at_ms, is_exact=self.is_exact
@@ -188,8 +197,9 @@ class AppRestore:
         return source
 
     def _request(self) -> app_pb2.ApplyAppRequest:
+        """Returns the request that applies the saved revision, with its workloads as they were deployed."""
         backup = self._backup
-        deployed = {each.metadata.name: each for each in backup.workloads}
+        deployed = {workload.metadata.name: workload for workload in backup.workloads}
         for resource in backup.content.resources:
             if resource.stored.kind == "Workload" and resource.stored.name in deployed:
                 resource.workload.CopyFrom(deployed[resource.stored.name])
@@ -198,13 +208,13 @@ class AppRestore:
             spec=backup.spec,
             content=backup.content,
             images=backup.images,
-            cause=self._cause,
+            cause=self._revision_cause,
             allow_wider=self.options.allows_wider,
         )
 
     def _try_routes(self) -> None:
         """Raises before anything is written if a route would open its host wider, or take it from another namespace."""
-        for request in (each.ingress for each in self._backup.resources if each.HasField("ingress")):
+        for request in (resource.ingress for resource in self._backup.resources if resource.HasField("ingress")):
             request.allow_wider, request.dry_run = self.options.allows_wider, True
             try:
                 if self.app.fabric.get("Ingress", self.app.namespace, request.metadata.name) is None:
@@ -216,7 +226,10 @@ class AppRestore:
                 request.dry_run = False
 
     def _put_missing(self) -> None:
-        """A secret that exists may be newer, or serve another app."""
+        """Creates the saved resources that do not exist here, except expired secrets.
+
+        An existing one is kept: a secret may be newer, or serve another app.
+        """
         for resource in self._backup.resources:
             if kind := _KINDS.get(which := resource.WhichOneof("resource") or ""):
                 request = getattr(resource, which)
@@ -235,7 +248,7 @@ class AppRestore:
             if present is None:
                 rpc.PutVolume(app.client, wanted)
             return
-        app.note(f"restoring volume/{name} from snapshot {source.id}, taken {self._when(source)}")
+        app.note(f"restoring volume/{name} from snapshot {source.id}, taken {self._time_and_age(source)}")
         node = "" if present is not None and present.status.node_id else volume.spec.node or self._node(name, sources)
         restore = VolumeRestore(app, self.at, source, name, include_deleted=options.include_deleted, wanted=wanted)
         filled = restore.run(
@@ -248,14 +261,17 @@ class AppRestore:
             self.shortfalls.append(error)
 
     def _node(self, name: str, sources: dict[str, Stored | None]) -> str:
-        """Planned with all of the app, because the volumes of one replica must share a node that fits them all."""
+        """Returns the node on which to restore the volume `name`.
+
+        It is planned with all of the app, because the volumes of one replica must share a node that fits them all.
+        """
         app, planned = self.app, []
-        for each in self._backup.volumes:
-            present = Target(app, app.namespace, each.metadata.name, 0).get()
+        for volume in self._backup.volumes:
+            present = Target(app, app.namespace, volume.metadata.name, 0).get()
             if present is None or not present.status.node_id:
-                planned.append(volume_pb2.PersistentVolume(metadata=each.metadata, spec=each.spec))
-                if (source := sources[each.metadata.name]) is not None:
-                    planned[-1].spec.size_bytes = each.spec.size_bytes or source.about.volume_size_bytes
+                planned.append(volume_pb2.PersistentVolume(metadata=volume.metadata, spec=volume.spec))
+                if (source := sources[volume.metadata.name]) is not None:
+                    planned[-1].spec.size_bytes = volume.spec.size_bytes or source.about.volume_size_bytes
         return planned_node(app, self._backup.workloads, planned, (app.namespace, name))
 
     def _restore_bucket(self, name: str) -> None:
@@ -272,7 +288,7 @@ class AppRestore:
         if (source := self._latest("bucket", name, 0)) is None:
             self.app.note(f"warning: bucket/{name} has no snapshot here, so its objects are not restored")
             return
-        self.app.note(f"restoring bucket/{name} from snapshot {source.id}, taken {self._when(source)}")
+        self.app.note(f"restoring bucket/{name} from snapshot {source.id}, taken {self._time_and_age(source)}")
         try:
             bucket_restore.restore(self.app, source, name, gateway=self.options.gateway)
         except CloudlessError as error:
@@ -281,10 +297,14 @@ class AppRestore:
             self.shortfalls.append(error)
 
     def _check_images(self, absent: Sequence[str]) -> None:
-        built = [each for each in absent if each.startswith(f"{BUILT_REGISTRY}/")]
+        """Records a shortfall for the `absent` images, unless the app's git follower will build all of them again."""
+        built = [image for image in absent if image.startswith(f"{BUILT_REGISTRY}/")]
         if absent and not (built == absent and self._backup.spec.HasField("git")):  # the follower builds them again
-            steps = ["run `cloudlessctl compose up -d` in the project's directory, which builds it again"] * bool(built)
-            steps += ["run `cloudlessctl image import FILE` with its archive"] * (built != absent)
+            steps = []
+            if built:
+                steps.append("run `cloudlessctl compose up -d` in the project's directory, which builds it again")
+            if built != absent:
+                steps.append("run `cloudlessctl image import FILE` with its archive")
             self.shortfalls.append(
                 FailedPrecondition(
                     f"app {self.name} is restored, but no node has the image {', '.join(absent)}, which was built or "
@@ -294,23 +314,23 @@ class AppRestore:
                 )
             )
 
-    def _when(self, source: Stored) -> str:
+    def _time_and_age(self, source: Stored) -> str:
         return instant_and_age(source.about.taken_at_ms, self.app.clock.now_ms())
 
 
-def _dry(request: app_pb2.ApplyAppRequest) -> app_pb2.ApplyAppRequest:
+def _dry_run_copy(request: app_pb2.ApplyAppRequest) -> app_pb2.ApplyAppRequest:
     trial = app_pb2.ApplyAppRequest(dry_run=True)
     trial.MergeFrom(request)
     return trial
 
 
-def _moved(backup: AppBackup, namespace: str) -> AppBackup:
-    for each in (backup, *_requests(backup)):
-        each.metadata.namespace = namespace
+def _move_to_namespace(backup: AppBackup, namespace: str) -> AppBackup:
+    for resource in (backup, *_namespaced_resources(backup)):
+        resource.metadata.namespace = namespace
     return backup
 
 
-def _requests(backup: AppBackup) -> Iterator[Any]:
+def _namespaced_resources(backup: AppBackup) -> Iterator[Any]:
     yield from (*backup.volumes, *backup.workloads, *backup.schedules)
     for resource in (*backup.content.resources, *backup.resources):
         if (which := resource.WhichOneof("resource")) not in (None, "stored"):

@@ -1,4 +1,4 @@
-"""`backup restore-data` of one app, several or all. The failure of one does not stop the others."""
+"""Implements `backup restore-data` of one app, several or all. The failure of one does not stop the others."""
 
 from __future__ import annotations
 
@@ -28,11 +28,11 @@ _START_MS: Final = 15 * 60_000  # for which the workloads are awaited
 
 
 def names_of_all(app: App, found: Sequence[Stored]) -> list[str]:
-    """Without the apps that were deleted or down. Raises NotFound."""
-    copies = catalog.latest_of_histories([each for each in found if each.about.kind == "app"])
-    active = sorted({each.source for each in copies if not each.about.inactive})
-    for each in (each for each in copies if each.source not in active):
-        app.note(f"note: {each.source} was {each.about.inactive}, and is left out; to restore it, name it")
+    """Returns the names of the bucket's apps, except those that were deleted or down. Raises NotFound if none."""
+    copies = catalog.latest_of_histories([stored for stored in found if stored.about.kind == "app"])
+    active = sorted({copy.source for copy in copies if not copy.about.inactive})
+    for omitted in (copy for copy in copies if copy.source not in active):
+        app.note(f"note: {omitted.source} was {omitted.about.inactive}, and is left out; to restore it, name it")
     if not active:
         remedy = "only `backup target` stores apps; restore volumes one by one, as `backup list` names them"
         raise NotFound("the bucket has no app to restore", reason="SnapshotNotFound", remedy=remedy)
@@ -42,19 +42,21 @@ def names_of_all(app: App, found: Sequence[Stored]) -> list[str]:
 def note_left_out(app: App, found: Sequence[Stored], command: Callable[..., str]) -> None:
     """Names what a restore of all apps does not bring back. `command` makes a restore command of its arguments."""
     latest, used = catalog.latest_of_histories(found), set[str]()
-    for each in (each for each in latest if each.about.kind == "app" and not each.about.inactive):
+    for app_copy in (stored for stored in latest if stored.about.kind == "app" and not stored.about.inactive):
         with contextlib.suppress(CloudlessError):  # its restore reports that
-            copy, namespace = app_copies.read(each.root()), each.about.namespace
+            copy, namespace = app_copies.read(app_copy.root()), app_copy.about.namespace
             used.update(f"volume/{namespace}/{volume.metadata.name}" for volume in copy.volumes)
             used.update(f"bucket/{namespace}/{bucket}" for bucket in copy.buckets)
     left = [
-        each for each in latest if each.source and each.about.kind in ("volume", "bucket") and each.source not in used
+        stored
+        for stored in latest
+        if stored.source and stored.about.kind in ("volume", "bucket") and stored.source not in used
     ]
-    histories = Counter(each.source for each in left)
-    for each in sorted(left, key=lambda each: each.source):
-        how = command(each.source if histories[each.source] == 1 else each.id, "-n", each.about.namespace)
-        app.note(safe(f"warning: {each.source} is left out, because no restored app uses it; to restore it: `{how}`"))
-    if unknown := sum(not each.source for each in latest):
+    histories = Counter(stored.source for stored in left)
+    for unused in sorted(left, key=lambda stored: stored.source):
+        how = command(unused.source if histories[unused.source] == 1 else unused.id, "-n", unused.about.namespace)
+        app.note(safe(f"warning: {unused.source} is left out, because no restored app uses it; to restore it: `{how}`"))
+    if unknown := sum(not stored.source for stored in latest):
         app.note(
             f"warning: {counted(unknown, 'directory', 'directories')} of the bucket with unreadable or unnamed "
             "snapshots cannot be restored with --all; see `cloudlessctl backup list`"
@@ -64,25 +66,28 @@ def note_left_out(app: App, found: Sequence[Stored], command: Callable[..., str]
 def restore(
     app: App, at: Destination, found: list[Stored], names: Sequence[str], options: Options, *, wait: bool, format: str
 ) -> None:
-    """Each goes into its own namespace, unless the flag names one. Raises CloudlessError after trying all."""
+    """Restores the named apps, each into its own namespace unless `-n` names one, and prints the result.
+
+    Raises CloudlessError only after trying all.
+    """
     errors: list[tuple[str, CloudlessError]] = []
     applied: list[tuple[Stored, Any, bool]] = []  # and whether it can start
     volumes = set[tuple[str, str]]()
     for name in names:
-        with _kept(errors, name):
+        with _collect_error(errors, name):
             stored = external.chosen(app, found, name, whole=options.is_past)
             with app.in_namespace(app.explicit_namespace or stored.about.namespace):
                 work = AppRestore(app, at, found, stored, options=options, restored=volumes, is_exact="/" not in name)
-                applied.append((stored, work.run(), all(each.reason != "ImageMissing" for each in work.shortfalls)))
-            errors += ((name, each) for each in work.shortfalls)
+                applied.append((stored, work.run(), all(lack.reason != "ImageMissing" for lack in work.shortfalls)))
+            errors += ((name, shortfall) for shortfall in work.shortfalls)
     for stored, item, can_start in applied:
-        with _kept(errors, stored.source), app.in_namespace(item.metadata.namespace):
+        with _collect_error(errors, stored.source), app.in_namespace(item.metadata.namespace):
             if wait and can_start:
                 changes.await_workloads(app, item, timeout_ms=min(options.timeout_ms, _START_MS))
             changes.note_protection(app, item)
     values = [external.data(stored) | {"namespace": item.metadata.namespace} for stored, item, _ in applied]
     lines = (
-        f"app/{each['source']} restored in namespace {each['namespace']} from copy {each['id']}" for each in values
+        f"app/{value['source']} restored in namespace {value['namespace']} from copy {value['id']}" for value in values
     )
     if applied:
         formats.print_result(app, format, {"items": values}, *lines)
@@ -97,7 +102,7 @@ def restore(
 
 
 @contextlib.contextmanager
-def _kept(errors: list[tuple[str, CloudlessError]], name: str) -> Iterator[None]:
+def _collect_error(errors: list[tuple[str, CloudlessError]], name: str) -> Iterator[None]:
     try:
         yield
     except CloudlessError as error:

@@ -38,7 +38,7 @@ _NAMED_MAX: Final = 20
 
 
 def restore(app: App, stored: Stored, name: str, *, gateway: str) -> int:
-    """Into a new or empty bucket of the current namespace. Returns the number of objects and versions."""
+    """Restores a snapshot into a new or empty bucket of this namespace. Returns the number of object versions."""
     root = stored.root()
     listed = object_list.read(stored.repository, root)
     try:
@@ -49,13 +49,15 @@ def restore(app: App, stored: Stored, name: str, *, gateway: str) -> int:
     try:
         with s3_client.connected(app, [s3_client.Location(name, "")], endpoint=gateway) as client:
             present = Counter(
-                each["Key"]
+                version["Key"]
                 for page in s3_client.pages(client, "list_object_versions", name, "")
-                for each in (*page.get("Versions", ()), *page.get("DeleteMarkers", ()))
+                for version in (*page.get("Versions", ()), *page.get("DeleteMarkers", ()))
             )
-            histories = (history[::-1] for history in object_list.histories(e for e in listed if not e[0].unreadable))
-            todo = [rest for each in histories if (rest := each[present[each[0].version.key] :])]
-            pieces = (piece for history in todo for each in history for piece in each.pieces)
+            histories = (
+                history[::-1] for history in object_list.histories(item for item in listed if not item[0].unreadable)
+            )
+            todo = [rest for items in histories if (rest := items[present[items[0].version.key] :])]
+            pieces = (piece for history in todo for item in history for piece in item.pieces)
             contents = stored.repository.contents(pieces, root.locations)
             uploads = _Uploads(client, name, contents, present)
             taken = uploads.run(app, todo)
@@ -86,17 +88,22 @@ def restore(app: App, stored: Stored, name: str, *, gateway: str) -> int:
 
 
 def forget_lost_objects(app: App, name: str, *, taken_at_ms: int, gateway: str) -> None:
-    """Makes room for a snapshot in a bucket whose nodes are lost. A key stays only if it has changed since the snapshot
-    and is readable, as small objects are, which the control plane holds. Without a snapshot, `taken_at_ms` is 0, and
-    every readable version stays."""
+    """Deletes the objects of a bucket whose nodes are lost, so that a snapshot can be restored into it.
+
+    A key stays only if it has changed since the snapshot and is readable, as small objects are, which the control plane
+    holds. Without a snapshot, `taken_at_ms` is 0, and every readable version stays.
+    """
     with s3_client.connected(app, [s3_client.Location(name, "")], endpoint=gateway) as client:
         histories = defaultdict[str, list[Any]](list)
         for page in s3_client.pages(client, "list_object_versions", name, ""):
-            for each in (*page.get("Versions", ()), *page.get("DeleteMarkers", ())):
-                histories[each["Key"]].append(each)
+            for entry in (*page.get("Versions", ()), *page.get("DeleteMarkers", ())):
+                histories[entry["Key"]].append(entry)
 
         def is_readable(version: Any) -> bool:
-            """An unreadable version is deleted, so an outage of the gateway must raise instead of passing for one."""
+            """Returns whether the version's first byte can be read, in two attempts.
+
+            An unreadable version is deleted, so an outage of the gateway raises instead of returning False.
+            """
             named = {"Bucket": name, "Key": version["Key"], "VersionId": version["VersionId"]}
             for _ in range(2):
                 with contextlib.suppress(CloudlessError), s3_client.translated(name):
@@ -108,11 +115,15 @@ def forget_lost_objects(app: App, name: str, *, taken_at_ms: int, gateway: str) 
 
         doomed, lost = list[dict[str, str]](), []
         for key, versions in histories.items():
-            if max(each["LastModified"].timestamp() for each in versions) >= taken_at_ms // 1000:
-                if not (unreadable := [each for each in versions if each.get("Size") and not is_readable(each)]):
+            if max(version["LastModified"].timestamp() for version in versions) >= taken_at_ms // 1000:
+                if not (
+                    unreadable := [version for version in versions if version.get("Size") and not is_readable(version)]
+                ):
                     continue
                 lost.append(repr(key))
-            doomed += ({"Key": key, "VersionId": one["VersionId"]} for one in (versions if taken_at_ms else unreadable))
+            doomed += (
+                {"Key": key, "VersionId": version["VersionId"]} for version in (versions if taken_at_ms else unreadable)
+            )
         if lost and taken_at_ms:
             app.note(f"warning: bucket {name} has lost what was written after its snapshot to {wording.listed(lost)}")
         elif lost:
@@ -125,10 +136,12 @@ def forget_lost_objects(app: App, name: str, *, taken_at_ms: int, gateway: str) 
 
 
 def omissions(saved: bucket_pb2.BucketSpec, bucket: bucket_pb2.Bucket) -> Iterator[str]:
-    """Warnings about what the restored bucket lacks. The settings of an existing bucket are not overwritten: the saved
-    ones could make it public, or expire its objects."""
+    """Yields warnings about the settings that the restored bucket lacks.
+
+    The settings of an existing bucket are not overwritten: the saved ones could make it public, or expire its objects.
+    """
     name, namespace = bucket.metadata.name, bucket.metadata.namespace
-    wanted, present = (encode(from_proto(each, BucketSpec)) for each in (saved, bucket.spec))
+    wanted, present = (encode(from_proto(spec, BucketSpec)) for spec in (saved, bucket.spec))
     if other := {key: value for key, value in wanted.items() if key != "snapshots" and present.get(key) != value}:
         yield f"warning: bucket {name} existed, and keeps its own settings. These saved ones were not restored:"
         yield from (f"  {key}: {json.dumps(value)}" for key, value in other.items())
@@ -143,6 +156,7 @@ def omissions(saved: bucket_pb2.BucketSpec, bucket: bucket_pb2.Bucket) -> Iterat
 
 
 def refuse_incomplete(app: App, listed: Sequence[Listed], verb: str) -> None:
+    """Names the objects that were unreadable when the snapshot was taken, and raises if there are any."""
     if missing := [version.key for version, _ in listed if version.unreadable]:
         for key in missing[:_NAMED_MAX]:
             app.note(f"warning: missing {key!r}")
@@ -154,7 +168,10 @@ def refuse_incomplete(app: App, listed: Sequence[Listed], verb: str) -> None:
 
 
 def _prepare(app: App, name: str, saved: bucket_pb2.BucketSpec, snapshot_id: str) -> None:
-    """A new bucket gets the saved settings, except the schedule: its secret may not exist here."""
+    """Creates the bucket if needed and labels it as being restored. Raises if it has other objects.
+
+    A new bucket gets the saved settings, except the schedule: its secret may not exist here.
+    """
     try:
         bucket = STUB.get(app, app.namespace, name)
     except NotFound:
@@ -174,7 +191,10 @@ class _UnreadableError(Exception):
 
 
 class _Uploads:
-    """`contents` has the pieces of all objects, in the order of their upload. `present` counts the versions by key."""
+    """Uploads the object versions of a snapshot to a bucket.
+
+    `contents` has the pieces of all objects, in the order of their upload. `present` counts the versions by key.
+    """
 
     def __init__(self, client: Any, bucket: str, contents: Iterator[bytes | None], present: Counter[str]) -> None:
         self._client, self._bucket, self._contents, self._present = client, bucket, contents, present
@@ -185,12 +205,13 @@ class _Uploads:
             client.meta.events.register(f"before-call.s3.{operation}", _add_headers)
 
     def run(self, app: App, histories: Sequence[Sequence[Listed]]) -> list[str]:
-        """Each history is oldest first. Returns the keys that another client has created since `present` was read."""
+        """Uploads each history, oldest first. Returns the keys that another client created since `present` was read."""
         done_bytes, total_bytes = 0, sum(version.size for history in histories for version, _ in history)
         running: deque[Future[None]] = deque()
         with Progress(app) as line, ThreadPoolExecutor(s3_client.CONNECTIONS) as threads:
 
             def parts(listed: Listed) -> Iterator[bytes]:
+                """Yields one version's data in upload parts, and shows progress. Raises if a piece is unreadable."""
                 nonlocal done_bytes
                 part, part_bytes = bytearray(), max(PART_BYTES, listed.version.size // _PARTS_MAX + 1)
                 for number, _ in enumerate(listed.pieces, 1):
@@ -206,16 +227,16 @@ class _Uploads:
                 yield bytes(part)
 
             for history in histories:
-                for each in history:
-                    body, first = parts(each), each is history[0] and not self._present[each.version.key]
+                for item in history:
+                    body, first = parts(item), item is history[0] and not self._present[item.version.key]
                     try:
-                        if len(history) == 1 and each.version.size <= PART_BYTES:
-                            running.append(threads.submit(self._write, each.version, iter(list(body)), first=first))
+                        if len(history) == 1 and item.version.size <= PART_BYTES:
+                            running.append(threads.submit(self._write, item.version, iter(list(body)), first=first))
                         else:
-                            self._write(each.version, body, first=first)
+                            self._write(item.version, body, first=first)
                             deque(body, maxlen=0)
                     except _UnreadableError:
-                        self.damaged.append(each.version)
+                        self.damaged.append(item.version)
                 while len(running) > s3_client.CONNECTIONS:
                     running.popleft().result()
             for future in running:
@@ -223,6 +244,7 @@ class _Uploads:
         return self._taken
 
     def _write(self, version: Version, parts: Iterator[bytes], *, first: bool) -> None:
+        """Uploads one version or delete marker. With `first`, a key that already exists is recorded as taken."""
         client, key = self._client, {"Bucket": self._bucket, "Key": version.key}
         if version.key in self._taken:
             return
@@ -257,9 +279,11 @@ class _Uploads:
 
 
 def _keep_headers(params: dict[str, Any], context: dict[str, Any], **_: Any) -> None:
+    """Moves the `Headers` parameter into the request's context, before botocore validates the parameters."""
     context["stored_headers"] = params.pop("Headers", {})
 
 
 def _add_headers(params: dict[str, Any], context: dict[str, Any], **_: Any) -> None:
+    """Adds the headers that `_keep_headers` saved to the outgoing request."""
     # botocore extends Content-Encoding, and finds it only under that spelling.
     params["headers"].update({name.title(): value for name, value in context["stored_headers"].items()})

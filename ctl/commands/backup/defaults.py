@@ -1,4 +1,4 @@
-"""`backup defaults`: shows, turns on or turns off the fabric's default protection."""
+"""Implements `backup defaults`, which shows, turns on or turns off the fabric's default protection."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The arguments that name an external bucket, and the search for its snapshots."""
+"""Defines the arguments that name an external bucket, and finds the snapshots in it."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ IncludeDeleted = Annotated[
 
 
 def bucket_and_prefix(url: str) -> tuple[str, str]:
-    """Raises InvalidArgument."""
+    """Splits an `s3://BUCKET/PREFIX` URL. Raises InvalidArgument."""
     bucket, _, prefix = url.removeprefix("s3://").partition("/")
     if not url.startswith("s3://") or not bucket:
         raise usage("the bucket must look like s3://BUCKET/PREFIX")
@@ -57,7 +57,7 @@ def bucket_and_prefix(url: str) -> tuple[str, str]:
 def destination(
     url: str, endpoint: str, credentials_file: Path, region: str, ca_file: Path | None, *, is_new: bool = False
 ) -> Destination:
-    """`is_new`: the user chooses the password now. Raises InvalidArgument."""
+    """Returns the destination that the flags name, or raises InvalidArgument. `is_new`: the password is chosen now."""
     from cloudless.backups.control_plane import remote
 
     bucket, prefix = bucket_and_prefix(url)
@@ -77,7 +77,7 @@ def destination(
 
 
 def credentials(at: Destination) -> dict[str, bytes]:
-    """As in the secret of a destination."""
+    """Returns the destination's credentials as the entries of its secret."""
     values = {
         "AWS_ACCESS_KEY_ID": at.location.access_key_id,
         "AWS_SECRET_ACCESS_KEY": at.location.secret_access_key,
@@ -89,8 +89,10 @@ def credentials(at: Destination) -> dict[str, bytes]:
 
 @contextlib.contextmanager
 def snapshots(app: App, at: Destination, *, include_deleted: bool, until: str = "") -> Iterator[list[Stored]]:
-    """Oldest first, and at least one is readable. They can be read until the block ends. `until` is the value of
-    --at."""
+    """Finds the bucket's snapshots, oldest first, and keeps them readable until the block ends.
+
+    Raises unless at least one is readable. `until` is the value of --at.
+    """
     until_ms = past_ms(until, "--at", now_ms=app.clock.now_ms())
     try:
         from cloudless.backups.repository import catalog
@@ -108,7 +110,7 @@ def snapshots(app: App, at: Destination, *, include_deleted: bool, until: str = 
             deleted = "" if include_deleted else "; if they were deleted, try --include-deleted"
             remedy = f"use the bucket and the prefix of snapshots.destination{deleted}"
             raise NotFound(f"there is no snapshot at {objects.url}", reason="SnapshotNotFound", remedy=remedy)
-        if all(each.problem for each in found):
+        if all(stored.problem for stored in found):
             raise Corrupt(
                 f"cannot read any snapshot at {objects.url}: the password is wrong, or {found[-1].problem}",
                 reason="SnapshotCorrupt",
@@ -118,6 +120,7 @@ def snapshots(app: App, at: Destination, *, include_deleted: bool, until: str = 
 
 
 def _as_of(app: App, found: list[Stored], until_ms: int) -> list[Stored]:
+    """Returns the snapshots that the bucket had at `until_ms`. Raises NotFound if there are none."""
     from cloudless.backups.repository import points
 
     if not (earlier := points.as_of(found, until_ms)):
@@ -131,8 +134,10 @@ def _as_of(app: App, found: list[Stored], until_ms: int) -> list[Stored]:
 
 
 def chosen(app: App, found: list[Stored], wanted: str, *, whole: bool = False) -> Stored:
-    """Also tells the user which one it is, and how old. With `whole`, the copy of an app gives way to an older one if
-    its snapshots have expired."""
+    """Returns the snapshot that `wanted` names, and tells the user which one it is and how old.
+
+    With `whole`, the copy of an app gives way to an older one if its snapshots have expired.
+    """
     from cloudless.backups.repository import catalog, points
 
     stored = catalog.choose(found, wanted)
@@ -141,13 +146,13 @@ def chosen(app: App, found: list[Stored], wanted: str, *, whole: bool = False) -
         stored = older
     taken = instant_and_age(stored.about.taken_at_ms, app.clock.now_ms())
     app.note(f"using snapshot {stored.id} of {stored.source or 'an unknown volume'}, taken {taken}")
-    if "/" in wanted and (unknown := sum(bool(each.problem and not each.source) for each in found)):
+    if "/" in wanted and (unknown := sum(bool(other.problem and not other.source) for other in found)):
         app.note(f"warning: {counted(unknown, 'snapshot')} with another password or with damage may be newer")
     return stored
 
 
 def data(stored: Stored) -> dict[str, Any]:
-    """For `-o json`. The amounts of a snapshot without a description are null."""
+    """Returns a snapshot's fields for `-o json`. Without a description, its size and file count are null."""
     about = stored.about
     return {
         "id": stored.id,
@@ -162,5 +167,5 @@ def data(stored: Stored) -> dict[str, Any]:
         "unreadable": about.unreadable,
         "repository": stored.repository_id,
         "problem": stored.problem,
-        "snapshots": [{"volume": each.volume, "id": each.root[: len(stored.id)]} for each in stored.parts],
+        "snapshots": [{"volume": part.volume, "id": part.root[: len(stored.id)]} for part in stored.parts],
     }

@@ -1,4 +1,4 @@
-"""`backup restore-files`."""
+"""Implements `backup restore-files`, which writes a snapshot's files to a local directory."""
 
 from __future__ import annotations
 
@@ -80,17 +80,17 @@ def extract(
             if stored.about.kind == "app":
                 if path or prefix or directory == _STDOUT:
                     raise usage("the copy of an app is written whole, and to a directory")
-                report = _app(app, stored, Path(directory))
+                report = _extract_app(app, stored, Path(directory))
             elif stored.about.kind == "bucket":
                 if path:
                     raise usage("--path is only for the snapshot of a volume", "use --key-prefix")
-                report = _bucket(app, stored, directory, prefix)
+                report = _extract_bucket(app, stored, directory, prefix)
             elif prefix:
                 raise usage("--key-prefix is only for the snapshot of a bucket")
             else:
                 root = stored.root()
                 entries = stored.repository.entries(root)
-                report = _write(app, stored, root, _only(entries, path) if path else entries, directory)
+                report = _write(app, stored, root, _subtree(entries, path) if path else entries, directory)
     except BrokenPipeError:
         raise
     except OSError as error:
@@ -108,13 +108,13 @@ def extract(
     formats.print_result(app, format, value, text)
 
 
-def _app(app: App, stored: Stored, directory: Path) -> Report:
+def _extract_app(app: App, stored: Stored, directory: Path) -> Report:
     from cloudless.backups.repository import app_copies
     from cloudless.ctl.commands.app import export
     from cloudless.ctl.resources.app import contents
 
     backup = app_copies.read(stored.root())
-    stated = (each for each in backup.content.resources if not each.HasField("stored"))
+    stated = (resource for resource in backup.content.resources if not resource.HasField("stored"))
     manifests = contents.manifests(app, type(backup.content)(resources=[*stated, *backup.resources]))
     files = export.files_of(backup.content.source, manifests, has_variables=bool(backup.content.source.variables))
     export.create(directory)
@@ -122,13 +122,13 @@ def _app(app: App, stored: Stored, directory: Path) -> Report:
     return Report(files=len(files))
 
 
-def _only(entries: Sequence[Entry], path: str) -> list[Entry]:
+def _subtree(entries: Sequence[Entry], path: str) -> list[Entry]:
     from cloudless.backups.repository import paths
 
     return paths.subtree(entries, path, exact=True)
 
 
-def _bucket(app: App, stored: Stored, directory: str, prefix: str) -> Report | None:
+def _extract_bucket(app: App, stored: Stored, directory: str, prefix: str) -> Report | None:
     from cloudless.backups.repository import object_files, object_list
     from cloudless.ctl.commands.backup.bucket_restore import refuse_incomplete
 
@@ -145,6 +145,7 @@ def _bucket(app: App, stored: Stored, directory: str, prefix: str) -> Report | N
 
 
 def _write(app: App, stored: Stored, root: Root, entries: Sequence[Entry], directory: str) -> Report | None:
+    """Writes the entries to a directory, or as a tar archive to stdout (returning None). Raises on damage."""
     from cloudless.backups.repository.tar_export import Damaged, tar_stream
 
     damaged, report = Damaged(), None
@@ -152,6 +153,7 @@ def _write(app: App, stored: Stored, root: Root, entries: Sequence[Entry], direc
     with Progress(app) as line:
 
         def archive() -> Iterator[bytes]:
+            """Yields the snapshot's entries as a tar stream, and shows progress."""
             done_bytes = 0
             for data in tar_stream(stored.repository, entries, root.locations, damaged):
                 done_bytes = min(total_bytes, done_bytes + len(data))
@@ -177,6 +179,7 @@ def _write(app: App, stored: Stored, root: Root, entries: Sequence[Entry], direc
 
 
 def _refuse_damaged(app: App, damaged: Damaged, directory: str) -> NoReturn:
+    """Lists the damaged files, renames those not yet marked as damaged, and raises Corrupt."""
     from cloudless.backups.repository import damage
 
     for entry in damaged.files:
@@ -200,6 +203,7 @@ def _refuse_damaged(app: App, damaged: Damaged, directory: str) -> NoReturn:
 
 
 def unpack(archive: Iterable[bytes], directory: Path) -> Report:
+    """Extracts a tar stream into a directory. Only root on Linux restores owners and exact attributes."""
     from cloudless.archive.unpacking import Owners, Unpacker
     from cloudless.ctl.commands.cp import by_path
 

@@ -47,25 +47,29 @@ _ALL: Final = Query(all_namespaces=True)
 
 
 def status(app: App) -> offsite_pb2.GetOffsiteStatusResponse:
+    """Returns the fabric's off-site status, without its coverage."""
     return rpc.GetOffsiteStatus(app.client, offsite_pb2.GetOffsiteStatusRequest(omit_coverage=True))
 
 
 def is_due(app: App) -> bool:
-    """Whether the fabric was restored from its target, and has not taken that over yet."""
+    """Returns whether the fabric was restored from its target, and has not taken that over yet."""
     with contextlib.suppress(PermissionDenied):
         return bool(status(app).HasField("suspended"))
     return False
 
 
 def remove_lost_nodes(app: App) -> None:
-    """Frees their names, and makes their volumes Lost, so that no replica starts without its data. Raises
-    FailedPrecondition (RecoveryInDoubt) if one still runs, because its data is newer than any copy."""
+    """Removes the nodes lost with the original fabric, and recreates their unprotected volumes empty.
+
+    That frees their names, and makes their volumes Lost, so that no replica starts without its data. Raises
+    FailedPrecondition (RecoveryInDoubt) if one still runs, because its data is newer than any copy.
+    """
     if not (known := status(app)).HasField("suspended"):
         return
     lost = list(known.lost_nodes)
     views = rpc.ListNodes.pages(app.client, control_pb2.ListNodesRequest())[0]
     hosts = {view.node.id: set(map(host_of, view.node.network.endpoints[:1])) for view in views}
-    reused = {host for name, each in hosts.items() if name not in lost for host in each}
+    reused = {host for name, addresses in hosts.items() if name not in lost for host in addresses}
     for name in lost:
         if any(map(_answers, hosts[name] - reused)):
             raise FailedPrecondition(
@@ -96,6 +100,7 @@ def _is_lost(volume: volume_pb2.PersistentVolume) -> bool:
 
 
 def _answers(host: str) -> bool:
+    """Returns whether the host accepts a TCP connection on the port that serves recovery copies."""
     with contextlib.suppress(OSError), socket.create_connection((host, handout.PORT), timeout=2):
         return True
     return False
@@ -110,11 +115,14 @@ class FabricRestore:
     timeout_ms: int = TIMEOUT_MS
 
     def run(self, *, takes_over: bool = False, wait: bool = True) -> None:
-        """Raises FailedPrecondition (RestoreFailed) after it has tried everything."""
+        """Restores the buckets, images and lost volumes, decides on the takeover, and waits for the apps.
+
+        Raises FailedPrecondition (RestoreFailed) after it has tried everything.
+        """
         app, errors = self.app, list[str]()
         if not (known := status(app)).HasField("suspended"):
-            volumes = (each.metadata for each in filter(_is_lost, VOLUMES.items(app, _ALL)[0]))
-            if lost := [f"{each.namespace}/{each.name}" for each in volumes]:
+            volumes = (volume.metadata for volume in filter(_is_lost, VOLUMES.items(app, _ALL)[0]))
+            if lost := [f"{meta.namespace}/{meta.name}" for meta in volumes]:
                 raise FailedPrecondition(
                     f"the restore of this fabric has ended, but volume {listed(lost)} is still lost",
                     reason="RestoreFailed",
@@ -135,15 +143,15 @@ class FabricRestore:
                 with _attempt(app, errors, "volume", volume):
                     self._restore_volume(volume, _history(found, "volume", volume))
             self._forget_lost_snapshots(known.restored_from_ms)
-            for each in catalog.latest_of_histories([each for each in found if each.about.kind == "app"]):
+            for copy in catalog.latest_of_histories([stored for stored in found if stored.about.kind == "app"]):
                 if (
-                    not each.about.inactive
-                    and each.about.taken_at_ms > known.restored_from_ms
-                    and not _is_current(each, apps)
+                    not copy.about.inactive
+                    and copy.about.taken_at_ms > known.restored_from_ms
+                    and not _is_current(copy, apps)
                 ):
                     app.note(
-                        f"warning: {each.source} changed after the control plane's copy; deploy it again, or restore "
-                        f"{each.id} with `cloudlessctl backup restore-data`"
+                        f"warning: {copy.source} changed after the control plane's copy; deploy it again, or restore "
+                        f"{copy.id} with `cloudlessctl backup restore-data`"
                     )
         for error in errors:
             app.note(f"error: {error}")
@@ -153,7 +161,9 @@ class FabricRestore:
                 what, reason="RestoreFailed", remedy="fix the causes above, and run the command again"
             )
         self._decide_on_copies(takes_over=takes_over)
-        for item in (each for each in apps if wait and each.history and each.status.phase != "Down"):
+        for item in (
+            candidate for candidate in apps if wait and candidate.history and candidate.status.phase != "Down"
+        ):
             try:
                 with app.in_namespace(item.metadata.namespace):
                     changes.await_workloads(app, item, timeout_ms=min(self.timeout_ms, _START_MS))
@@ -162,6 +172,7 @@ class FabricRestore:
 
     @contextlib.contextmanager
     def _snapshots(self) -> Iterator[list[Stored]]:
+        """Provides the target's snapshots, without the data snapshots that this fabric has taken itself."""
         with contextlib.ExitStack() as stack:
             found = []
             with contextlib.suppress(NotFound):  # a fabric without data
@@ -169,9 +180,10 @@ class FabricRestore:
             # A volume with its own destination gets snapshots from this fabric too. Their ids are its log's indexes.
             applied = rpc.GetStatus(self.app.client, control_pb2.GetStatusRequest(omit_state_hash=True)).applied_index
             yield [
-                each
-                for each in found
-                if each.about.kind in ("app", "image") or each.reference.id // REVISION_GAP != applied // REVISION_GAP
+                stored
+                for stored in found
+                if stored.about.kind in ("app", "image")
+                or stored.reference.id // REVISION_GAP != applied // REVISION_GAP
             ]
 
     def _restore_bucket(self, bucket: bucket_pb2.Bucket, history: list[Stored]) -> None:
@@ -207,28 +219,35 @@ class FabricRestore:
             raise NotFound("the target has no snapshot of it", reason="SnapshotNotFound", remedy=remedy)
 
     def _forget_lost_snapshots(self, restored_from_ms: int) -> None:
-        """The snapshots in the fabric's own object store went with its nodes, unless one of those has survived."""
+        """Deletes the records of earlier snapshots in the fabric's own object store, unless a node has survived.
+
+        Their data was lost with the original nodes.
+        """
         views = rpc.ListNodes.pages(self.app.client, control_pb2.ListNodesRequest())[0]
         if all(view.node.enrolled_at_ms > restored_from_ms for view in views):
-            for each in SNAPSHOTS.items(self.app, _ALL)[0]:
-                if 0 < each.status.started_at_ms <= restored_from_ms and "://" not in each.status.location:
-                    SNAPSHOTS.delete(self.app, each.metadata.namespace, each.metadata.name)
+            for snapshot in SNAPSHOTS.items(self.app, _ALL)[0]:
+                if 0 < snapshot.status.started_at_ms <= restored_from_ms and "://" not in snapshot.status.location:
+                    SNAPSHOTS.delete(self.app, snapshot.metadata.namespace, snapshot.metadata.name)
 
     def _newest(self, history: list[Stored]) -> Stored:
+        """Returns the newest snapshot of a history, and tells the user that it is being restored."""
         stored = catalog.choose(history, history[-1].source)
         taken = instant_and_age(stored.about.taken_at_ms, self.app.clock.now_ms())
         self.app.note(f"restoring {stored.source} from snapshot {stored.id}, taken {taken}")
         return stored
 
     def _decide_on_copies(self, *, takes_over: bool) -> None:
-        """Nothing proves that the original is gone, and the copies of a rehearsal would pass for its newest state."""
+        """Takes over the off-site target if the flag or the user confirms it, and otherwise prints warnings.
+
+        Nothing proves that the original is gone, and the copies of a rehearsal would pass for its newest state.
+        """
         question = "Type yes if the original fabric is gone, so that this one continues its off-site copies."
         if takes_over or (sys.stdin.isatty() and questions.agrees(self.app, question)):
             target.take_over(self.app)
         else:
             self.app.note(f"warning: this fabric makes no off-site copies yet\nhint: {target.TAKE_OVER}")
-            own = (each.metadata for each in VOLUMES.items(self.app, _ALL)[0] if _has_own_destination(each))
-            if names := [f"{each.namespace}/{each.name}" for each in own]:
+            own = (volume.metadata for volume in VOLUMES.items(self.app, _ALL)[0] if _has_own_destination(volume))
+            if names := [f"{meta.namespace}/{meta.name}" for meta in own]:
                 self.app.note(
                     f"warning: the snapshots of volume {listed(names)} still go to their own destination, where they "
                     "count as the newest; after a rehearsal, delete them with `cloudlessctl delete volumesnapshot`"
@@ -236,22 +255,24 @@ class FabricRestore:
 
 
 def _has_own_destination(volume: volume_pb2.PersistentVolume) -> bool:
-    return any(each.HasField("destination") for each in (volume.spec.snapshots, volume.status.snapshots))
+    return any(policy.HasField("destination") for policy in (volume.spec.snapshots, volume.status.snapshots))
 
 
 def _history(found: Sequence[Stored], kind: str, record: app_pb2.App) -> list[Stored]:
-    """The snapshots of this very volume or bucket, and not those of another that had its name."""
+    """Returns the snapshots of this very volume or bucket, and not those of another that had its name."""
     source = f"{kind}/{record.metadata.namespace}/{record.metadata.name}"
-    return [each for each in found if each.source == source and each.about.source_created_at_ms == record.created_at_ms]
+    return [item for item in found if item.source == source and item.about.source_created_at_ms == record.created_at_ms]
 
 
 def _is_current(copy: Stored, apps: Sequence[app_pb2.App]) -> bool:
-    own = (each for each in apps if each.history and each.created_at_ms == copy.about.source_created_at_ms)
-    return any(copy.about.name == f"{each.metadata.name}.revision-{each.history[-1].number}" for each in own)
+    """Returns whether the copy is of the latest revision of one of the apps."""
+    own = (app for app in apps if app.history and app.created_at_ms == copy.about.source_created_at_ms)
+    return any(copy.about.name == f"{app.metadata.name}.revision-{app.history[-1].number}" for app in own)
 
 
 @contextlib.contextmanager
 def _attempt(app: App, errors: list[str], kind: str, record: app_pb2.App) -> Iterator[None]:
+    """Runs the block in the record's namespace, and appends a CloudlessError to `errors` instead of raising."""
     try:
         with app.in_namespace(record.metadata.namespace):
             yield

@@ -1,4 +1,4 @@
-"""`backup files`."""
+"""Implements `backup files`, which lists a directory of an external snapshot."""
 
 from __future__ import annotations
 

@@ -30,8 +30,8 @@ def restore(app: App, found: Sequence[Stored], references: Sequence[str]) -> lis
                 present += lister(app, node)()
     missing = []
     for reference in absent_images(references, present):
-        own = (each for each in found if each.about.kind == image_copies.KIND and each.about.name == reference)
-        newest = {each.root().notes[image_copies.ARCH].decode(): each for each in own if not each.problem}
+        own = (copy for copy in found if copy.about.kind == image_copies.KIND and copy.about.name == reference)
+        newest = {copy.root().notes[image_copies.ARCH].decode(): copy for copy in own if not copy.problem}
         errors = []
         for arch, stored in newest.items():
             try:
@@ -40,25 +40,25 @@ def restore(app: App, found: Sequence[Stored], references: Sequence[str]) -> lis
                 errors.append(error)
         if len(errors) == len(newest):
             missing.append(reference)
-            for each in errors:
-                app.note(f"warning: cannot restore image {reference}: {each}")
+            for failure in errors:
+                app.note(f"warning: cannot restore image {reference}: {failure}")
     return missing
 
 
 def absent_images(references: Sequence[str], images: Sequence[session_pb2.ImageInfo]) -> list[str]:
-    """The references that name none of these ImageInfo messages."""
-    known = {text for each in images for text in (_identity(each.reference), each.digest)}
-    return [each for each in references if _identity(each) not in known]
+    """Returns the references that name none of these ImageInfo messages."""
+    known = {text for image in images for text in (_identity(image.reference), image.digest)}
+    return [ref for ref in references if _identity(ref) not in known]
 
 
 def _identity(reference: str) -> str:
-    """Its digest, or else its full name and tag."""
+    """Returns an image reference's digest, or else its full name and tag."""
     name, _, digest = reference.partition("@")
     return digest or f"{qualified_name(name)}:{name.rpartition('/')[2].partition(':')[2] or 'latest'}"
 
 
 def _import(app: App, stored: Stored, nodes: Sequence[str]) -> None:
-    """Raises CloudlessError unless a node has imported it; the others can fetch it from there."""
+    """Sends a snapshot's image to the nodes. Raises unless one imports it; the others can fetch it from there."""
     app.note(f"restoring image {stored.about.name} from snapshot {stored.id}")
     root, lost = stored.root(), tar_export.Damaged()
     with tempfile.TemporaryFile() as file:
@@ -67,5 +67,5 @@ def _import(app: App, stored: Stored, nodes: Sequence[str]) -> None:
         if lost.files:
             raise damaged("a layer of the image is unreadable")
         outcomes = send(app, ImageSource(stored.about.name, file.fileno(), file.tell()), nodes)
-    if len(errors := [each for each in outcomes if isinstance(each, CloudlessError)]) == len(nodes):
+    if len(errors := [outcome for outcome in outcomes if isinstance(outcome, CloudlessError)]) == len(nodes):
         raise errors[0]

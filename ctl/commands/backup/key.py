@@ -1,4 +1,5 @@
-"""`backup key`: creates or replaces the recovery key. The key is generated here, and never sent anywhere."""
+"""Implements `backup key`, which creates or replaces the recovery key. The key is generated here, and never sent
+anywhere."""
 
 from __future__ import annotations
 
@@ -58,15 +59,20 @@ def key(
 
 
 def unseen_key_id(app: App) -> str | None:
-    """The id of the key that a new fabric has left in a file; empty if it has no key; None if it needs no new one."""
+    """Returns the id of the recovery key that a new fabric has left in a file.
+
+    Returns an empty string if the fabric has no key, and None if it needs no new one.
+    """
     status = _status(app)
     needed = status.recovery_key_file or (status.HasField("recovery_key_id") and not status.recovery_key_id)
     return str(status.recovery_key_id) if needed else None
 
 
 def print_and_register(app: App, format: str, result: Mapping[str, object], *lines: str, replaces: str) -> None:
-    """Prints a command's result with a new key. Printing comes first: an interruption must not leave the fabric with a
-    key that nobody has seen."""
+    """Generates a recovery key, prints it with a command's result, and registers it with the fabric.
+
+    Printing comes first: an interruption must not leave the fabric with a key that nobody has seen.
+    """
     new = RecoveryKey.generate()
     formats.print_result(app, format, {**result, "recoveryKey": new.text, "recoveryKeyId": new.id}, *lines, new.text)
     sys.stdout.flush()

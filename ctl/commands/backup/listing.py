@@ -1,4 +1,4 @@
-"""`backup list`."""
+"""Implements `backup list`, which lists the snapshots in an external bucket."""
 
 from __future__ import annotations
 
@@ -37,24 +37,24 @@ def list_snapshots(
 
         rows = [
             (
-                each.id,
-                each.source or "-",
+                stored.id,
+                stored.source or "-",
                 "(unreadable)"
-                if each.problem
-                else (each.about.name or "-")
-                + " (incomplete)" * bool(each.about.unreadable)
-                + f" ({each.about.inactive})" * bool(each.about.inactive)
-                + " (without its data)" * bool(points.expired_volumes(found, each) if each.parts else ()),
-                instant(each.about.taken_at_ms),
-                age(each.about.taken_at_ms, app.clock.now_ms()),
-                rough_bytes(each.about.size_bytes + sum(part.size_bytes for part in each.parts))
-                if each.described
+                if stored.problem
+                else (stored.about.name or "-")
+                + (" (incomplete)" if stored.about.unreadable else "")
+                + (f" ({stored.about.inactive})" if stored.about.inactive else "")
+                + (" (without its data)" if stored.parts and points.expired_volumes(found, stored) else ""),
+                instant(stored.about.taken_at_ms),
+                age(stored.about.taken_at_ms, app.clock.now_ms()),
+                rough_bytes(stored.about.size_bytes + sum(part.size_bytes for part in stored.parts))
+                if stored.described
                 else "-",
             )
-            for each in found
+            for stored in found
         ]
     formats.print_list(app, format, map(external.data, found), ("ID", "SOURCE", "NAME", "TAKEN", "AGE", "SIZE"), rows)
-    if count := sum(bool(each.problem) for each in found):
+    if count := sum(bool(stored.problem) for stored in found):
         app.note(
             f"warning: {count} of {len(found)} snapshots have another password or are damaged; see `backup verify`"
         )

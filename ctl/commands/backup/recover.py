@@ -1,4 +1,4 @@
-"""`backup restore-fabric`: prepares a new coordinator from the newest recovery copy, or from a backup file."""
+"""Implements `backup restore-fabric`, which prepares a new coordinator from a recovery copy or a backup file."""
 
 from __future__ import annotations
 
@@ -95,14 +95,14 @@ def recover(
 
     if check == (directory is not None):
         raise usage("specify exactly one of --data-dir and --check", "add --check first: it changes nothing")
-    if files := [each for each in sources if places.is_backup_file(each)]:
+    if files := [source for source in sources if places.is_backup_file(source)]:
         from cloudless.ctl.commands.cluster_backup import restore_file
 
         if len(sources) > 1:
             raise usage(f"{files[0]} is a backup file, which is restored alone", "name only it, or leave it out")
         restore_file(app, Path(files[0]), directory, format)
         return
-    buckets = [each.removeprefix("s3://").partition("/") for each in sources if each.startswith("s3://")]
+    buckets = [url.removeprefix("s3://").partition("/") for url in sources if url.startswith("s3://")]
     addresses = check_sources(sources, endpoint=endpoint, credentials_file=credentials_file)
     if at_target := target_of(app, sources, key_file, endpoint, credentials_file, region, ca_file):
         from cloudless.ctl.commands.backup import target_source
@@ -113,7 +113,7 @@ def recover(
         scratch = directory and stack.enter_context(recovered.staging(directory.absolute()))
         key = read_key(key_file)
         found: list[Source] = [
-            places.DirectorySource(Path(each)) for each in sources if "/" in each and not each.startswith("s3://")
+            places.DirectorySource(Path(path)) for path in sources if "/" in path and not path.startswith("s3://")
         ]
         for bucket, _, prefix in buckets:
             assert credentials_file is not None
@@ -124,13 +124,14 @@ def recover(
             found.append(places.BucketSource(stack.enter_context(closing(S3Directory(location)))))
 
         def ask(addresses: Sequence[str], *, needed: bool = False) -> list[Source]:
+            """Returns the nodes that answer, and warns of the others. With `needed`, raises if none answers."""
             answers = places.ask_nodes(addresses, key)
-            errors = [each for each in answers if isinstance(each, CloudlessError)]
+            errors = [answer for answer in answers if isinstance(answer, CloudlessError)]
             if needed and len(errors) == len(answers):
                 raise errors[0]
             for error in errors:
                 _warn(app, error.message)
-            return [each for each in answers if not isinstance(each, CloudlessError)]
+            return [answer for answer in answers if not isinstance(answer, CloudlessError)]
 
         found += ask(addresses, needed=not found)
         with Progress(app) as progress:
@@ -174,7 +175,7 @@ def target_of(
     region: str,
     ca_file: Path | None,
 ) -> TargetSource | None:
-    """The off-site target that the arguments name. None: they name recovery copies, which need the recovery key."""
+    """Returns the off-site target that the arguments name, or None if they name copies that need the recovery key."""
     if key_file or sources[1:] or credentials_file is None or not sources[0].startswith("s3://"):
         return None
     from cloudless.ctl.commands.backup import target_source
@@ -183,20 +184,20 @@ def target_of(
 
 
 def check_sources(sources: Sequence[str], *, endpoint: str, credentials_file: Path | None) -> list[str]:
-    """Returns the nodes' addresses among them. Raises InvalidArgument."""
+    """Validates the sources and returns the node addresses among them. Raises InvalidArgument."""
     from cloudless.ctl.commands.backup.recovery_sources import node_address
 
-    _refuse_key(*sources)
-    if any(each.startswith("s3://") for each in sources) and not (endpoint and credentials_file):
+    _refuse_key_as_argument(*sources)
+    if any(source.startswith("s3://") for source in sources) and not (endpoint and credentials_file):
         raise usage("a bucket needs --endpoint and --credentials-file")
-    return [node_address(each) for each in sources if "/" not in each]
+    return [node_address(source) for source in sources if "/" not in source]
 
 
 def read_key(file: str) -> RecoveryKey:
-    """From a file, standard input (`-`), or the terminal (empty). Raises InvalidArgument, OSError."""
+    """Reads the recovery key from a file, stdin (`-`) or the terminal (empty). Raises InvalidArgument, OSError."""
     from cloudless.backups.control_plane.recovery_key import RecoveryKey
 
-    _refuse_key(file)
+    _refuse_key_as_argument(file)
     if file not in ("", "-"):
         with Path(file).expanduser().open(errors="replace") as opened:
             lines = opened.read(_KEY_FILE_BYTES_MAX).splitlines()
@@ -206,12 +207,13 @@ def read_key(file: str) -> RecoveryKey:
     return RecoveryKey.parse(sys.stdin.readline(_KEY_FILE_BYTES_MAX))
 
 
-def _refuse_key(*arguments: str) -> None:
-    if any(each.upper().startswith("CLRK1-") and not Path(each).is_file() for each in arguments):
+def _refuse_key_as_argument(*arguments: str) -> None:
+    if any(arg.upper().startswith("CLRK1-") and not Path(arg).is_file() for arg in arguments):
         raise usage("the recovery key is not an argument", "enter it at the prompt, or name its file with --key-file")
 
 
 def _judge(app: App, retrieval: Retrieval, copy: Verified, *, force: bool, check: bool) -> None:
+    """Raises if recovering from the copy is in doubt, unless `force` or `check` is set; otherwise only warns."""
     for failure in retrieval.failures:
         _warn(app, failure)
     doubts = ([] if check else retrieval.connected()) + retrieval.doubts(copy)

@@ -1,4 +1,4 @@
-"""The places from which `backup restore-fabric` reads a recovery copy: nodes, a bucket, or a node's directory."""
+"""Defines the sources of a recovery copy for `backup restore-fabric`: nodes, a bucket, or a node's directory."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ _ADDRESS: Final = re.compile(r"(?P<host>\w[\w.-]{0,252}|\[[0-9a-fA-F:.]{2,45}\])
 
 
 def node_address(text: str) -> str:
-    """host:port. Raises InvalidArgument."""
+    """Returns a node's address as host:port, adding the default port. Raises InvalidArgument."""
     if not (match := _ADDRESS.fullmatch(text)) or not 0 < int(match["port"] or handout.PORT) < 2**16:
         raise usage(
             "a source is not a node's address, a bucket or a directory",  # it may be the key
@@ -35,7 +35,10 @@ def node_address(text: str) -> str:
 
 
 def is_backup_file(source: str) -> bool:
-    """Without a slash, a source may also be a node's name, which a local file of that name must not hide."""
+    """Returns whether a source names a backup file, even a misspelt or damaged one.
+
+    Without a slash, a source may also be a node's name, which a local file of that name must not hide.
+    """
     path = Path(source)
     with suppress(OSError):
         if path.is_file():
@@ -52,6 +55,8 @@ def is_backup_file(source: str) -> bool:
 
 
 def ask_nodes(addresses: Sequence[str], key: RecoveryKey) -> list[handout.NodeSource | CloudlessError]:
+    """Asks the nodes in parallel for their recovery copies, and returns a source or an error for each."""
+
     def ask(address: str) -> handout.NodeSource | CloudlessError:
         try:
             return handout.NodeSource.ask(address, key)
@@ -71,12 +76,13 @@ class BucketSource:
         self.offer = RecoveryOffer(names=[name.removeprefix(parts.BUCKET_DIRECTORY) for name in self._sizes])
 
     def fetch(self, names: Sequence[str]) -> Iterator[Iterable[bytes]]:
-        """Reads small files ahead, because a copy can have thousands."""
+        """Yields the chunks of each named file. Reads small files ahead, because a copy can have thousands."""
         with ThreadPoolExecutor(_AT_ONCE) as pool:
             for start in range(0, len(names), _AT_ONCE):
                 yield from pool.map(self._file, names[start : start + _AT_ONCE])
 
     def _file(self, name: str) -> Iterable[bytes]:
+        """Returns the contents of a file in chunks."""
         name = parts.BUCKET_DIRECTORY + name
         if self._sizes[name] > _SMALL_BYTES:
             return self._objects.download(name)
@@ -84,7 +90,7 @@ class BucketSource:
 
 
 class DirectorySource:
-    """A node's `recovery` directory, its data directory, or a copy of either."""
+    """Reads a recovery copy from a node's `recovery` directory, its data directory, or a copy of either."""
 
     address = ""
 
@@ -93,7 +99,7 @@ class DirectorySource:
         if not self._path.is_dir():
             raise NotFound(f"directory {path} does not exist", reason="NoSuchFile")
         self.offer = RecoveryOffer(
-            node_id=self.label, names=[each.name for each in self._path.glob("*") if parts.parse(each.name)]
+            node_id=self.label, names=[file.name for file in self._path.glob("*") if parts.parse(file.name)]
         )
         with suppress(FileNotFoundError, DecodeError):
             self.offer.card.ParseFromString((self._path / "card").read_bytes())
@@ -102,6 +108,7 @@ class DirectorySource:
         yield from map(self._file, names)
 
     def _file(self, name: str) -> Iterator[bytes]:
+        """Yields the contents of a file in chunks."""
         try:
             with (self._path / name).open("rb") as file:
                 while piece := file.read(_SMALL_BYTES):

@@ -1,4 +1,4 @@
-"""`backup restore-data`."""
+"""Implements `backup restore-data`, which restores apps, a volume or a bucket from an external bucket."""
 
 from __future__ import annotations
 
@@ -90,7 +90,7 @@ def restore(
         from cloudless.backups.repository import catalog
 
         names = list(dict.fromkeys(snapshots or ()))
-        if all(catalog.matching(found, each)[-1].about.kind == "app" for each in names):
+        if all(catalog.matching(found, wanted)[-1].about.kind == "app" for wanted in names):
             from cloudless.ctl.commands.backup import apps_restore
 
             if name or node or size:
@@ -106,8 +106,14 @@ def restore(
                 allows_wider=allow_wider,
             )
             access = ["--endpoint", endpoint, "--credentials-file", str(credentials_file)]
-            access += ["--region", region] * (region != "us-east-1") + ["--ca-file", str(ca_file)] * bool(ca_file)
-            access += ["--include-deleted"] * include_deleted + ["--at", until] * bool(until)
+            if region != "us-east-1":
+                access += ["--region", region]
+            if ca_file:
+                access += ["--ca-file", str(ca_file)]
+            if include_deleted:
+                access.append("--include-deleted")
+            if until:
+                access += ["--at", until]
             try:
                 names = names or apps_restore.names_of_all(app, found)
                 apps_restore.restore(app, at, found, names, how, wait=wait, format=format)

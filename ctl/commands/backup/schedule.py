@@ -1,4 +1,4 @@
-"""`backup schedule`: creates or changes the snapshot schedule of a namespace, an app or a volume."""
+"""Implements `backup schedule`, which sets the snapshot schedule of a namespace, an app or a volume."""
 
 from __future__ import annotations
 
@@ -77,12 +77,13 @@ def schedule(
     elif to or endpoint or region or secret:
         given.destination.MergeFrom(volume_pb2.SnapshotDestination(endpoint=endpoint, region=region, secret=secret))
         given.destination.bucket, _, given.destination.prefix = (to or "").removeprefix("s3://").partition("/")
-    before = {each.metadata.name: each for each in VOLUMES.items(app, Query(app.namespace))[0]}
+    before = {item.metadata.name: item for item in VOLUMES.items(app, Query(app.namespace))[0]}
     names = _set_for_volume(app, volume, given) if volume else _set_for_all(app, app_name, given)
-    _report(app, [each for each in VOLUMES.items(app, Query(app.namespace))[0] if each.metadata.name in names], before)
+    _report(app, [item for item in VOLUMES.items(app, Query(app.namespace))[0] if item.metadata.name in names], before)
 
 
 def _merge(policy: volume_pb2.SnapshotPolicy, given: volume_pb2.SnapshotPolicy) -> None:
+    """Overwrites `policy` with the settings in `given`. An empty destination clears the present one."""
     policy.MergeFrom(given)  # empty values change nothing
     if given.HasField("destination") and not given.destination.ByteSize():
         policy.ClearField("destination")
@@ -94,13 +95,14 @@ def _merge(policy: volume_pb2.SnapshotPolicy, given: volume_pb2.SnapshotPolicy) 
             raise usage("an external bucket needs --to, --endpoint and --secret", "see `backup schedule --help`")
 
 
-def _described(policy: Any) -> str:
+def _describe_policy(policy: Any) -> str:
     outside = location_of(policy.destination)
     parts = [f"at '{policy.schedule}' {policy.time_zone or 'UTC'}", f"keeps {counted(policy.keep or KEEP, 'snapshot')}"]
     return "  " + "; ".join(parts + ([f"to {outside}, with secret {policy.destination.secret}"] if outside else []))
 
 
 def _set_for_volume(app: App, name: str, given: volume_pb2.SnapshotPolicy) -> Collection[str]:
+    """Sets one volume's own snapshot schedule, prints it, and returns the volume's name in a list."""
     volume = VOLUMES.get(app, app.namespace, name)
     request = volume_pb2.PutVolumeRequest(metadata=volume.metadata, spec=volume.spec, expected_revision=volume.revision)
     policy = request.spec.snapshots
@@ -111,16 +113,16 @@ def _set_for_volume(app: App, name: str, given: volume_pb2.SnapshotPolicy) -> Co
         policy.MergeFrom(volume.spec.snapshots)
     _merge(policy, given)
     app.print(f"volume/{name} {rpc.PutVolume(app.client, request).changed}")
-    app.print(_described(policy))
+    app.print(_describe_policy(policy))
     return [name]
 
 
 def _set_for_all(app: App, app_name: str, given: volume_pb2.SnapshotPolicy) -> Collection[str]:
-    """Returns the volumes that follow the schedule."""
+    """Creates or changes the schedule of an app or the namespace, and returns the volumes that follow it."""
     request = pb.PutSnapshotScheduleRequest(expected_revision=0)
     request.metadata.name, request.metadata.namespace = app_name or _OF_NAMESPACE, app.namespace
     schedules, _ = STUB.items(app, Query(app.namespace))
-    existing = next((each for each in schedules if each.spec.app == app_name), None)
+    existing = next((item for item in schedules if item.spec.app == app_name), None)
     if existing is not None:
         request.metadata.CopyFrom(existing.metadata)
         request.spec.CopyFrom(existing.spec)
@@ -129,7 +131,7 @@ def _set_for_all(app: App, app_name: str, given: volume_pb2.SnapshotPolicy) -> C
     _merge(request.spec.snapshots, given)
     answer = rpc.PutSnapshotSchedule(app.client, request)
     app.print(f"snapshotschedule/{request.metadata.name} {answer.changed}")
-    app.print(_described(request.spec.snapshots))
+    app.print(_describe_policy(request.spec.snapshots))
     if volumes := answer.snapshotschedule.volumes:
         app.print(f"It covers {counted(len(volumes), 'volume')}: {listed(volumes)}. See `cloudlessctl backup status`.")
     else:
@@ -139,7 +141,10 @@ def _set_for_all(app: App, app_name: str, given: volume_pb2.SnapshotPolicy) -> C
 
 
 def _report(app: App, volumes: Sequence[Any], before: Mapping[str, Any]) -> None:
-    """`before` has the volumes as they were until now, by name."""
+    """Prints where the volumes' snapshots go, and warns if the change shortens their history.
+
+    `before` has the volumes as they were until now, by name.
+    """
     places, shortened = defaultdict[str, list[str]](list), defaultdict[str, list[str]](list)
     for volume in volumes:
         name, policy = volume.metadata.name, snapshot_policy(volume)
@@ -148,10 +153,10 @@ def _report(app: App, volumes: Sequence[Any], before: Mapping[str, Any]) -> None
         old, now_ms = before.get(name, volume), app.clock.now_ms()
         days, kept_ms = old.status.snapshot_days, _history_ms(policy, now_ms)
         old_ms = days * _DAY_MS or _history_ms(snapshot_policy(old), now_ms)
-        if kept_ms < old_ms and _rough(kept_ms) != _rough(old_ms):
-            shortened[f"from {counted(days, 'day') if days else _rough(old_ms)} to about {_rough(kept_ms)}"].append(
-                name
-            )
+        if kept_ms < old_ms and _rough_duration(kept_ms) != _rough_duration(old_ms):
+            shortened[
+                f"from {counted(days, 'day') if days else _rough_duration(old_ms)} to about {_rough_duration(kept_ms)}"
+            ].append(name)
     for place, names in places.items():
         app.print(f"The snapshots of {listed(names)} go {place}.")
     for change, names in shortened.items():
@@ -161,7 +166,7 @@ def _report(app: App, volumes: Sequence[Any], before: Mapping[str, Any]) -> None
 
 
 def _history_ms(policy: volume_pb2.SnapshotPolicy, now_ms: int) -> int:
-    """For how long it keeps its next snapshot."""
+    """Returns how long the policy will keep its next snapshot."""
     from cloudless.core.syntax.cron import next_due  # slow to load
 
     if not policy.schedule:
@@ -172,6 +177,6 @@ def _history_ms(policy: volume_pb2.SnapshotPolicy, now_ms: int) -> int:
     return min(times[-1] - times[1], policy.keep_for_ms or 2**63)
 
 
-def _rough(ms: int) -> str:
+def _rough_duration(ms: int) -> str:
     units = (("day", _DAY_MS), ("hour", 3_600_000), ("minute", 60_000))
     return next((counted(ms // size, unit) for unit, size in units if ms >= 2 * size), "a minute")

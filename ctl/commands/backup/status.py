@@ -1,4 +1,4 @@
-"""`backup status`: prints the coordinator's report on copies and losses."""
+"""Implements `backup status`, which prints the coordinator's report on copies and losses."""
 
 from __future__ import annotations
 
@@ -47,12 +47,12 @@ def status(
         app.print("No volumes or buckets found.")
     else:
         _show(app, answer)
-    return int(check and any(each.protection == "Unprotected" for each in answer.data))
+    return int(check and any(data.protection == "Unprotected" for data in answer.data))
 
 
 def _show(app: App, answer: pb.GetBackupStatusResponse) -> None:
     header = ("DATA", "PROTECTION", "ON", "SIZE", "SCHEDULE", "CHECKED", "COPY", "AGE")
-    table.show(app, header, [row for each in answer.data for row in _data_rows(each, app.clock.now_ms())])
+    table.show(app, header, [row for data in answer.data for row in _data_rows(data, app.clock.now_ms())])
     if answer.omitted_data:
         app.print(f"and {answer.omitted_data:,} more, which are no less protected")
     if app.explicit_namespace:
@@ -60,11 +60,11 @@ def _show(app: App, answer: pb.GetBackupStatusResponse) -> None:
     if answer.HasField("all_machines"):
         app.print()
         table.show(app, ("LOSS OF", "AFFECTS", "AND COSTS"), list(_machine_rows(answer)))
-    notes = [f"{_title(each)}: {each.warning}" for each in answer.data if each.warning]
+    notes = [f"{_title(data)}: {data.warning}" for data in answer.data if data.warning]
     steps: dict[str, list[str]] = {}
-    for each in answer.data:
-        if each.next_step:
-            steps.setdefault(each.next_step, []).append(_title(each))
+    for data in answer.data:
+        if data.next_step:
+            steps.setdefault(data.next_step, []).append(_title(data))
     notes += [f"To protect {listed(titles, 3)}: {step}" for step, titles in steps.items()]
     if notes:
         app.print_lines(("", *map(table.safe, notes)))
@@ -82,7 +82,7 @@ def _data_rows(data: pb.ProtectedData, now_ms: int) -> Iterator[tuple[str, ...]]
     if data.checked_at_ms and data.checked_percent < 100:
         checked += f" ({data.checked_percent}%)" if data.checked_percent else " (sample)"
     first = (_title(data), data.protection, data.location, size, data.schedule or "-", checked)
-    copies = [(_copy_title(each, now_ms), age(each.current_at_ms, now_ms)) for each in data.copies]
+    copies = [(_copy_title(item, now_ms), age(item.current_at_ms, now_ms)) for item in data.copies]
     for cells, copy in zip_longest([first], copies or [("-", "-")], fillvalue=(" ",) * len(first)):
         yield *cells, *copy
 
@@ -101,7 +101,7 @@ def _machine_rows(answer: pb.GetBackupStatusResponse) -> Iterator[tuple[str, str
 
 
 def _loss_rows(machine: pb.MachineLoss) -> Iterator[tuple[str, str, str]]:
-    lines = [(_title(each), each.description) for each in machine.losses] or [("-", "no data")]
+    lines = [(_title(loss), loss.description) for loss in machine.losses] or [("-", "no data")]
     if machine.omitted_losses:
         lines.append((f"and {machine.omitted_losses:,} more", " "))
     for number, line in enumerate(lines):

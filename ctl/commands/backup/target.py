@@ -1,4 +1,4 @@
-"""`backup target`: sets, shows or removes the fabric's off-site target."""
+"""Implements `backup target`, which sets, shows or removes the fabric's off-site target."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ _REGION, _SCHEDULE, _KEEP_DAYS = "us-east-1", "hourly", 14  # where the target s
 
 
 class _Flags(NamedTuple):
-    """The settings that the user has named. Each default means that the setting stays as it is."""
+    """Holds the settings that the user has named. Each default means that the setting stays as it is."""
 
     url: str = ""
     endpoint: str = ""
@@ -105,17 +105,17 @@ def target(
     changes = _set(app, given) if given != _Flags() else []
     if wait and given == _Flags():  # setting the target reads it back too
         _read_back(app)
-    status = _copied(app, timeout_ms) if wait else rpc.GetOffsiteStatus(app.client, pb.GetOffsiteStatusRequest())
+    status = _await_copies(app, timeout_ms) if wait else rpc.GetOffsiteStatus(app.client, pb.GetOffsiteStatusRequest())
     data = formats.plain(status) | {"changes": changes}
     formats.print_result(app, format, data, *map(table.safe, (*changes, *_lines(status))))
 
 
 def _set(app: App, given: _Flags) -> list[str]:
-    """Returns a line for each change of an existing target."""
+    """Creates or changes the off-site target, and returns a line for each change of an existing one."""
     from cloudless.backups.control_plane import remote
 
     status = rpc.GetOffsiteStatus(app.client, pb.GetOffsiteStatusRequest(omit_coverage=True))
-    before = next((getattr(status, each) for each in ("target", "suspended") if status.HasField(each)), None)
+    before = next((getattr(status, field) for field in ("target", "suspended") if status.HasField(field)), None)
     if before is None and not (given.url and given.endpoint and given.credentials_file):
         raise usage("a new target needs its URL, --endpoint and --credentials-file", f"write: {_EXAMPLE}")
     request = pb.PutOffsiteTargetRequest(target=before, keep_credentials=True)
@@ -156,12 +156,13 @@ def _set(app: App, given: _Flags) -> list[str]:
         return []
     old, new = _settings(before), _settings(after)
     changes = [f"Changed the {name} from {old[name]} to {new[name]}." for name in new if old[name] != new[name]]
-    changes += ["Resumed the off-site copies."] * status.HasField("suspended")
+    if status.HasField("suspended"):
+        changes.append("Resumed the off-site copies.")
     return [*changes, *(f"Changed {name}." for name in answer.changed_credentials)] or ["No setting has changed."]
 
 
 def _refuse_unfinished_restore(app: App, status: pb.GetOffsiteStatusResponse) -> None:
-    """A restore cannot continue once its fabric has taken the target over."""
+    """Raises if the fabric's restore is unfinished, because it cannot continue after the target's takeover."""
     from cloudless.ctl.resources.bucket.resource import STUB as BUCKETS
     from cloudless.ctl.resources.stub import Query
     from cloudless.problems.rules.offsite_target import unfinished_restore
@@ -180,6 +181,7 @@ def take_over(app: App) -> None:
 
 
 def _settings(target: pb.OffsiteTarget) -> dict[str, str]:
+    """Returns the target's settings as text, by name."""
     to = target.destination
     return {
         "address": f"s3://{to.bucket}/{to.prefix} at {to.endpoint}",
@@ -191,14 +193,15 @@ def _settings(target: pb.OffsiteTarget) -> dict[str, str]:
 
 
 def _read_back(app: App) -> None:
+    """Has the coordinator read the target's bucket back now, and prints a note if it refuses."""
     try:
         rpc.ReadBackOffsiteTarget(app.client, pb.ReadBackOffsiteTargetRequest(), timeout_ms=_TEST_MS)
     except (PermissionDenied, FailedPrecondition) as error:  # a viewer, or an older coordinator
         app.note(f"note: the bucket was not read back now, so a recent loss may not show: {error.message}")
 
 
-def _copied(app: App, timeout_ms: int) -> pb.GetOffsiteStatusResponse:
-    """Raises FailedPrecondition, DeadlineExceeded."""
+def _await_copies(app: App, timeout_ms: int) -> pb.GetOffsiteStatusResponse:
+    """Waits until no copy is pending, and returns the status. Raises FailedPrecondition, DeadlineExceeded."""
     end_ms = app.clock.monotonic_ms() + timeout_ms
     with Progress(app) as line:
         while True:
@@ -207,7 +210,7 @@ def _copied(app: App, timeout_ms: int) -> pb.GetOffsiteStatusResponse:
                 raise FailedPrecondition("the fabric has no off-site target", reason="NoTarget", remedy=_EXAMPLE)
             if not status.pending:
                 return status
-            if failed := next((each for each in status.pending if each.failed), None):
+            if failed := next((gap for gap in status.pending if gap.failed), None):
                 remedy = "fix the cause; the fabric retries by itself"
                 raise FailedPrecondition(f"cannot copy {_gap(failed)}", reason="OffsiteCopyFailed", remedy=remedy)
             if app.clock.monotonic_ms() >= end_ms:
@@ -219,10 +222,12 @@ def _copied(app: App, timeout_ms: int) -> pb.GetOffsiteStatusResponse:
 
 
 def _gap(gap: pb.OffsiteGap) -> str:
+    """Returns a resource that has no off-site copy, and the cause, as text."""
     return f"{gap.kind} {'/'.join(filter(None, (gap.namespace, gap.name)))}".strip() + f": {gap.cause}"
 
 
 def _lines(status: pb.GetOffsiteStatusResponse) -> list[str]:
+    """Returns the lines that describe the target, what it covers, and what is not copied."""
     if status.HasField("suspended"):
         address = _settings(status.suspended)["address"]
         return [f"The fabric was restored from {address}, and makes no off-site copies; {TAKE_OVER}"]
@@ -230,7 +235,7 @@ def _lines(status: pb.GetOffsiteStatusResponse) -> list[str]:
         return [f"The fabric has no off-site target. To set one: {_EXAMPLE}"]
     to, apps = status.target.destination, counted(status.covered_apps, "app")
     settings, volumes = _settings(status.target), counted(status.covered_volumes, "volume")
-    images = set(status.images) - {each.name for each in status.uncovered if each.kind == "image"}
+    images = set(status.images) - {gap.name for gap in status.uncovered if gap.kind == "image"}
     more = f"{counted(status.covered_buckets, 'bucket')}, {counted(len(images), 'image')} and the control plane"
     lines = [
         f"The off-site target is s3://{to.bucket}/{to.prefix} at {to.endpoint}.",
@@ -239,5 +244,5 @@ def _lines(status: pb.GetOffsiteStatusResponse) -> list[str]:
         f"It also covers {more}." if status.target.covers_all else _COVER_ALL,
     ]
     for title, gaps in (("Not copied yet:", status.pending), ("Not covered:", status.uncovered)):
-        lines += [title, *(f"  {_gap(each)}" for each in gaps)] if gaps else []
+        lines += [title, *(f"  {_gap(gap)}" for gap in gaps)] if gaps else []
     return lines

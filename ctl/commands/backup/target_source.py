@@ -30,8 +30,11 @@ class TargetSource(NamedTuple):
 def find(
     app: App, url: str, endpoint: str, credentials_file: Path, region: str, ca_file: Path | None
 ) -> TargetSource | None:
-    """`url` is the target's, or names one copy there. Returns None if the bucket has only a recovery copy, which needs
-    the recovery key. Raises NotFound, Corrupt, FailedPrecondition (SnapshotAmbiguous), and the bucket's errors."""
+    """Returns the target's newest copy of the control plane that the password opens.
+
+    `url` is the target's, or names one copy there. Returns None if the bucket has only a recovery copy, which needs the
+    recovery key. Raises NotFound, Corrupt, FailedPrecondition (SnapshotAmbiguous), and the bucket's errors.
+    """
     above, _, name = url.rstrip("/").rpartition("/")
     url = above if (named := target_copies.parse(name)) else url.rstrip("/")
     bucket, prefix = external.bucket_and_prefix(url)
@@ -44,7 +47,7 @@ def find(
         ca_file=ca_file,
     )
     with contextlib.closing(S3Directory(location)) as objects:
-        copies = [each for each in target_copies.listed(objects) if named in (None, each)]
+        copies = [copy for copy in target_copies.listed(objects) if named in (None, copy)]
         if not copies and objects.sizes(parts.BUCKET_DIRECTORY):
             return None
         if not copies:
@@ -56,27 +59,28 @@ def find(
             )
         at = external.destination(url, endpoint, credentials_file, region, ca_file)
         newest = []
-        for fabric in sorted({each.fabric for each in copies}):
-            own = [each for each in reversed(copies) if each.fabric == fabric]
-            newest += own[:1] * any(_opens(objects, each, at.password) for each in own[:_TRIED_MAX])
+        for fabric in sorted({copy.fabric for copy in copies}):
+            own = [copy for copy in reversed(copies) if copy.fabric == fabric]
+            if any(_password_opens(objects, copy, at.password) for copy in own[:_TRIED_MAX]):
+                newest.append(own[0])
     if not newest:
         remedy = "use the PASSWORD that the target had last"
         raise Corrupt(
             f"the password opens no copy of the control plane at {url}", reason="BackupUnreadable", remedy=remedy
         )
     if newest[1:]:
-        choices = " or ".join(f"{url}/{each.name}" for each in sorted(newest, key=lambda each: each.time))
+        choices = " or ".join(f"{url}/{copy.name}" for copy in sorted(newest, key=lambda copy: copy.time))
         raise FailedPrecondition(
             f"several fabrics have used {url}",
             reason="SnapshotAmbiguous",
             remedy=f"name the newest copy of one in its place: {choices}",
         )
-    if any(each.time > newest[0].time and each.fabric != newest[0].fabric for each in copies):
+    if any(copy.time > newest[0].time and copy.fabric != newest[0].fabric for copy in copies):
         app.note("warning: the bucket has a later copy of a control plane, which needs another password")
     return TargetSource(at, newest[0])
 
 
-def _opens(objects: S3Directory, copy: Copy, password: str) -> bool:
+def _password_opens(objects: S3Directory, copy: Copy, password: str) -> bool:
     try:
         return bool(next(remote.decrypt(objects.download(copy.name), password)))
     except Corrupt:
@@ -84,7 +88,7 @@ def _opens(objects: S3Directory, copy: Copy, password: str) -> bool:
 
 
 def restore(app: App, source: TargetSource, directory: Path | None, *, force: bool, format: str) -> None:
-    """Without a directory, it only verifies the copy."""
+    """Downloads and verifies the copy, and prepares a coordinator's data `directory` from it, if one is given."""
     with tempfile.TemporaryDirectory() as scratch, contextlib.closing(S3Directory(source.at.location)) as objects:
         path, url = Path(scratch) / "fabric.backup", objects.url + source.copy.name
         try:
@@ -93,8 +97,8 @@ def restore(app: App, source: TargetSource, directory: Path | None, *, force: bo
                 info = target_copies.fetch(objects, source.copy, source.at.password, path)
         except Corrupt as error:  # an older copy undoes revocations, so the user chooses it
             at = source.at.location
-            own = (each for each in target_copies.listed(objects) if each.fabric == source.copy.fabric)
-            if older := max((each for each in own if each < source.copy), default=None):
+            own = (copy for copy in target_copies.listed(objects) if copy.fabric == source.copy.fabric)
+            if older := max((copy for copy in own if copy < source.copy), default=None):
                 error.remedy = f"name the older copy s3://{at.bucket}/{posixpath.join(at.prefix, older.name)} instead"
             raise
         if directory is not None:
@@ -109,12 +113,14 @@ def restore(app: App, source: TargetSource, directory: Path | None, *, force: bo
 
 
 def _place(path: Path, directory: Path, *, force: bool) -> None:
+    """Puts the backup file, with the restore's marker, into a new coordinator's unused data directory."""
     make_private_directory(directory.resolve())
     if (directory / MARKER_FILE).exists() and not (directory / "ca").exists():  # of an attempt that never started
         (directory / file_format.REQUEST_FILE).unlink(missing_ok=True)
     else:
         file_format.refuse_used(directory, except_for=frozenset({file_format.LOCK_FILE, file_format.FORCE_FILE}))
     # The marker comes first, because a coordinator that started without it would write to the target.
-    for name in (MARKER_FILE, *[file_format.FORCE_FILE] * force):
-        write_private(directory / name, b"")
+    write_private(directory / MARKER_FILE, b"")
+    if force:
+        write_private(directory / file_format.FORCE_FILE, b"")
     file_format.place(path, directory, beside=MARKER_FILE)

@@ -1,4 +1,4 @@
-"""`backup verify`."""
+"""Implements `backup verify`, which checks that the snapshots in an external bucket can be restored."""
 
 from __future__ import annotations
 
@@ -60,42 +60,42 @@ def verify(
             line.show(f"snapshot {number} of {len(wanted)}: {rough_bytes(done_bytes)} of {rough_bytes(total_bytes)}")
 
         named = catalog.matching(found, snapshot) if snapshot else found
-        parts = {(part.id, part.root) for each in named for part in each.parts}
-        wanted = [each for each in found if each in named or each.reference in parts] if snapshot else list(found)
-        wanted.sort(key=lambda each: each.directory)
+        parts = {(part.id, part.root) for stored in named for part in stored.parts}
+        wanted = [item for item in found if item in named or item.reference in parts] if snapshot else list(found)
+        wanted.sort(key=lambda stored: stored.directory)
         results: list[tuple[catalog.Stored, Verdict]] = []
-        for repository, snapshots in itertools.groupby(wanted, key=lambda each: each.repository):
+        for repository, snapshots in itertools.groupby(wanted, key=lambda stored: stored.repository):
             verifier = Verifier(repository)
-            for each in snapshots:
+            for stored in snapshots:
                 shown = functools.partial(show, len(results) + 1)
-                verdict = Verdict(each.problem) if each.problem else verifier.verify(each.reference, shown)
-                if verdict.problem and not repository.objects.sizes(each.reference.object_name):
-                    app.note(f"note: snapshot {each.id} was deleted meanwhile")
+                verdict = Verdict(stored.problem) if stored.problem else verifier.verify(stored.reference, shown)
+                if verdict.problem and not repository.objects.sizes(stored.reference.object_name):
+                    app.note(f"note: snapshot {stored.id} was deleted meanwhile")
                 else:
-                    results.append((each, verdict))
+                    results.append((stored, verdict))
         lacks = _judge_points(found, named, results, is_exact=bool(snapshot) and "/" not in snapshot)
-        planes = [] if snapshot else _control_plane(at, include_deleted=include_deleted)
+        planes = [] if snapshot else _verify_control_planes(at, include_deleted=include_deleted)
     values = [
-        external.data(each) | {"problem": why, "damagedFiles": list(files), "lacksVolumes": lacks.get(each.id, [])}
-        for each, (why, files) in results
+        external.data(stored) | {"problem": why, "damagedFiles": list(files), "lacksVolumes": lacks.get(stored.id, [])}
+        for stored, (why, files) in results
     ]
     rows = []
-    for each, verdict in results:
-        result = f"ok, but without the data of {listed(lacks[each.id])}" if lacks.get(each.id) else "ok"
-        taken = instant(each.about.taken_at_ms)
-        rows.append((each.id, each.source or "-", each.about.name or "-", taken, verdict.problem or result))
+    for stored, verdict in results:
+        result = f"ok, but without the data of {listed(lacks[stored.id])}" if lacks.get(stored.id) else "ok"
+        taken = instant(stored.about.taken_at_ms)
+        rows.append((stored.id, stored.source or "-", stored.about.name or "-", taken, verdict.problem or result))
     if format == "table":
         rows += [("-", "control plane", f"entry {copy.entry}", _instant(copy), why or "ok") for copy, why in planes]
     formats.print_list(app, format, values, ("ID", "SOURCE", "NAME", "TAKEN", "RESULT"), rows)
     if format == "table":
         touched: dict[tuple[str, str], list[str]] = {}
-        for each, verdict in results:
+        for stored, verdict in results:
             for path in verdict.files:
-                touched.setdefault((each.source, path), []).append(each.id)
+                touched.setdefault((stored.source, path), []).append(stored.id)
         for (source, path), ids in touched.items():
             app.print(f"damaged: {source}:{path} in {listed(ids)}")
     if count := sum(bool(verdict.problem) for _, verdict in results):
-        other = "those without a NAME may have another PASSWORD; " if any(each.problem for each in wanted) else ""
+        other = "those without a NAME may have another PASSWORD; " if any(stored.problem for stored in wanted) else ""
         raise Corrupt(
             f"{count} of {len(results)} snapshots cannot be restored in full",
             reason="SnapshotCorrupt",
@@ -116,25 +116,27 @@ def verify(
 def _judge_points(
     found: list[Stored], named: list[Stored], results: list[tuple[Stored, Verdict]], *, is_exact: bool
 ) -> dict[str, list[str]]:
-    """Gives each copy of an app the verdict of its snapshots. Returns the volumes that each copy lacks, by its id. That
-    fails only the newest, because the snapshots of an older copy expire before it does."""
+    """Gives each copy of an app the verdict of its snapshots. Returns the volumes that each copy lacks, by its id.
+
+    A lacking volume fails only the newest copy, because the snapshots of an older one expire before it does.
+    """
     from cloudless.backups.repository import catalog, points
     from cloudless.backups.repository.verification import Verdict
 
-    newest = [each for each in catalog.latest_of_histories(named) if is_exact or not each.about.inactive]
-    failed, lacks = {tuple(each.reference) for each, verdict in results if verdict.problem}, {}
-    for index, (each, verdict) in enumerate(results):
-        if each.about.kind == "app" and not verdict.problem:
-            bad = [part.volume for part in each.parts if (part.id, part.root) in failed]
-            lacks[each.id] = points.lacking(found, each, is_exact=is_exact or each not in newest)
+    newest = [copy for copy in catalog.latest_of_histories(named) if is_exact or not copy.about.inactive]
+    failed, lacks = {tuple(stored.reference) for stored, verdict in results if verdict.problem}, {}
+    for index, (copy, verdict) in enumerate(results):
+        if copy.about.kind == "app" and not verdict.problem:
+            bad = [part.volume for part in copy.parts if (part.id, part.root) in failed]
+            lacks[copy.id] = points.lacking(found, copy, is_exact=is_exact or copy not in newest)
             problems = [f"its snapshot of volume {name} cannot be restored in full" for name in bad]
-            problems += [f"the bucket lacks its snapshot of volume {name}" for name in lacks[each.id] if each in newest]
-            results[index] = each, Verdict("; ".join(problems))
+            problems += [f"the bucket lacks its snapshot of volume {name}" for name in lacks[copy.id] if copy in newest]
+            results[index] = copy, Verdict("; ".join(problems))
     return lacks
 
 
-def _control_plane(at: Destination, *, include_deleted: bool) -> list[tuple[Copy, str]]:
-    """Returns each copy of a control plane, with why it cannot be read."""
+def _verify_control_planes(at: Destination, *, include_deleted: bool) -> list[tuple[Copy, str]]:
+    """Decrypts each copy of a control plane, and returns it with its error, which is empty if it is readable."""
     from cloudless.backups.control_plane import remote, target_copies
     from cloudless.s3.versions import open_directory
 

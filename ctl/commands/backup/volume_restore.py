@@ -38,7 +38,7 @@ _FILE_BYTES: Final = 4096  # that a file system needs for each entry, beside its
 
 @dataclass(frozen=True)
 class VolumeRestore:
-    """`name` is the volume's, in the current namespace."""
+    """Restores one external snapshot into the volume `name` of the current namespace."""
 
     app: App
     at: Destination
@@ -50,11 +50,11 @@ class VolumeRestore:
 
     @property
     def record(self) -> str:
-        """The name of the imported snapshot and of its secret. It is the same when the command is repeated."""
+        """Returns the name of the imported snapshot and its secret, which is the same when the command is repeated."""
         return IMPORT_PREFIX + hashlib.sha256(f"{self.name}/{self.stored.reference.root}".encode()).hexdigest()[:12]
 
     def run(self, *, node: str, size_bytes: int, confirmed: bool, timeout_ms: int) -> volume_pb2.PersistentVolume:
-        """Returns the volume when it is filled."""
+        """Imports the snapshot, fills a new or existing volume from it, and returns the volume when it is filled."""
         app, name = self.app, self.name
         volume = Target(app, app.namespace, name, timeout_ms).get()
         is_bound = volume is not None and bool(volume.status.node_id)
@@ -95,7 +95,10 @@ class VolumeRestore:
         return self._unpinned(volume, asked=self.wanted.spec.node if self.wanted else node)
 
     def _unpinned(self, volume: volume_pb2.PersistentVolume, *, asked: str) -> volume_pb2.PersistentVolume:
-        """`_create` has named a node only to begin at once. A volume that keeps one would get no default standby."""
+        """Removes the volume's `spec.node` unless the user asked for a node, and returns the volume.
+
+        `_create` has named a node only to begin at once. A volume that keeps one would get no default standby.
+        """
         if asked or volume.spec.source.snapshot != self.record or not volume.spec.node or volume.spec.disk:
             return volume
         request = volume_pb2.PutVolumeRequest(metadata=volume.metadata, spec=volume.spec)
@@ -103,11 +106,12 @@ class VolumeRestore:
         return rpc.PutVolume(self.app.client, request).volume
 
     def _is_replaced(self, volume: volume_pb2.PersistentVolume) -> bool:
-        """Whether an interrupted run of this command began a restore in place that is still running."""
+        """Returns whether an interrupted run of this command began a restore in place that is still running."""
         return bool(volume.status.transfer.snapshot == self.record and is_running(volume.status.transfer))
 
     def _is_filled(self, volume: volume_pb2.PersistentVolume, *, confirmed: bool) -> bool:
-        """Whether such a run began to fill it. If that has ended, `--yes` asks for another restore."""
+        """Returns whether an earlier run began to fill the volume. If that has ended, `--yes` asks for another
+        restore."""
         fill = volume.status.fill
         if fill.snapshot != self.record or (fill.snapshot_id and confirmed):
             return False
@@ -117,6 +121,7 @@ class VolumeRestore:
             return False
 
     def _external(self, size_bytes: int) -> pb.ExternalSnapshot:
+        """Returns the ExternalSnapshot message to import. Raises if its data does not fit into `size_bytes`."""
         stored, location = self.stored, self.at.location
         data_bytes, files = stored.about.size_bytes, stored.about.files
         if not stored.described:
@@ -151,6 +156,7 @@ class VolumeRestore:
         )
 
     def _import(self, external: pb.ExternalSnapshot) -> None:
+        """Registers the external snapshot, with the bucket's credentials, as a snapshot of this fabric."""
         app, data = self.app, credentials(self.at)
         metadata = spec_pb2.Metadata(name=self.record, namespace=app.namespace)
         request = pb.ImportVolumeSnapshotRequest(metadata=metadata, snapshot=external, credentials=data)
@@ -159,7 +165,8 @@ class VolumeRestore:
             SECRETS.put(app, SecretManifest("the command", 0, Metadata(self.record, app.namespace), OPAQUE, data))
 
     def _create(self, pending: Any | None, node: str, *, size_bytes: int, needed_bytes: int) -> None:
-        """On a node at once, so that the command can wait for the data and then forget the credentials."""
+        """Creates the volume from the snapshot, on a node at once, so that the command can wait for the data and then
+        delete the credentials."""
         app, key = self.app, (self.app.namespace, self.name)
         request = volume_pb2.PutVolumeRequest(metadata={"namespace": key[0], "name": key[1]}, expected_revision=0)
         if (pending := pending or self.wanted) is not None:
@@ -168,13 +175,14 @@ class VolumeRestore:
             )
         if not node:
             planned = volume_pb2.PutVolumeRequest(metadata=request.metadata, spec={"size_bytes": needed_bytes})
-            users = [each for each in WORKLOAD.items(app, Query(key[0]))[0] if uses(each, self.name)]
+            users = [item for item in WORKLOAD.items(app, Query(key[0]))[0] if uses(item, self.name)]
             node = planned_node(app, users, [planned], key)
         request.spec.node, request.spec.source.snapshot = node, self.record
         request.spec.size_bytes = size_bytes or request.spec.size_bytes
         rpc.PutVolume(app.client, request)
 
     def _replace(self, node: str) -> volume_pb2.PersistentVolume:
+        """Starts a restore in place of the existing volume, and returns the volume."""
         request = volumesnapshot_pb2.TransferVolumeRequest(
             namespace=self.app.namespace,
             name=self.name,
@@ -183,9 +191,10 @@ class VolumeRestore:
             snapshot=self.record,
         )
         members = rpc.TransferVolume(self.app.client, request).volumes
-        return next(each for each in members if each.metadata.name == self.name)
+        return next(member for member in members if member.metadata.name == self.name)
 
     def _forget(self) -> None:
+        """Deletes the imported snapshot's record and its secret."""
         for stub in (SECRETS, SNAPSHOTS):
             with contextlib.suppress(NotFound):
                 stub.delete(self.app, self.app.namespace, self.record)

@@ -1,4 +1,4 @@
-"""`bucket`: creates buckets, hands out access keys, and lists, copies and removes objects."""
+"""Defines `bucket`, which creates buckets, issues access keys, and lists, copies and removes objects."""
 
 from __future__ import annotations
 

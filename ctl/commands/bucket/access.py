@@ -1,4 +1,4 @@
-"""`bucket credentials`, `bucket keys` and `bucket revoke`."""
+"""Implements `bucket credentials`, `bucket keys` and `bucket revoke`."""
 
 from __future__ import annotations
 
@@ -80,7 +80,10 @@ def credentials(
 
 
 def _write_bundle(app: App, bundle: str, given: str) -> Path:
-    """The default file is named after its content, so the files of several fabrics never replace each other."""
+    """Writes the trust bundle to `given`, or beside the contexts file, and returns its path.
+
+    The default file is named after its content, so the files of several fabrics never replace each other.
+    """
     from cloudless.ctl.commands.bucket.local_files import to_path
 
     data = bundle.encode()

@@ -1,4 +1,4 @@
-"""`bucket cp`: copies files and objects."""
+"""Implements `bucket cp`, which copies files and objects."""
 
 from __future__ import annotations
 
@@ -85,6 +85,7 @@ def cp(
 
 
 def _check(source: str, target: str, origin: Location | None, goal: Location | None, *, recursive: bool) -> None:
+    """Raises if the source, the target and --recursive do not make a valid copy."""
     if origin is None and goal is None:
         raise usage("neither path is in a bucket", "write s3://BUCKET/KEY")
     if recursive and STREAM in (source, target):
@@ -108,6 +109,7 @@ def _is_folder(place: Location) -> bool:
 
 
 def _upload(transfers: Transfers, source: str, goal: Location, *, recursive: bool) -> None:
+    """Queues the upload of a file, of stdin, or of every file below a directory."""
     from cloudless.ctl.commands.bucket.transfers import Job
 
     def unreadable(error: OSError) -> None:
@@ -124,6 +126,7 @@ def _upload(transfers: Transfers, source: str, goal: Location, *, recursive: boo
 
 
 def _send(transfers: Transfers, place: Location, job: Job, *, only_files: bool) -> object:
+    """Starts the upload of one file or stdin and returns its future, or None if the file is skipped."""
     import mimetypes
 
     if only_files and not stat.S_ISREG(os.lstat(job.name).st_mode):
@@ -156,16 +159,19 @@ def _objects(client: Any, origin: Location, *, recursive: bool) -> Iterator[tupl
         return
     found = False
     for page in pages(client, "list_objects_v2", origin.bucket, origin.folder):
-        for each in page.get("Contents", ()):
-            found, place = True, Location(origin.bucket, each["Key"])
-            if place.key != origin.folder or each["Size"]:
-                yield Job(str(place), each["Size"], each["ETag"]), place, place.key.removeprefix(origin.folder)
+        for entry in page.get("Contents", ()):
+            found, place = True, Location(origin.bucket, entry["Key"])
+            if place.key != origin.folder or entry["Size"]:
+                yield Job(str(place), entry["Size"], entry["ETag"]), place, place.key.removeprefix(origin.folder)
     if origin.key and not found:
         raise NotFound(f"there are no objects in {Location(origin.bucket, origin.folder)}", reason="NoSuchKey")
 
 
 def _download(transfers: Transfers, place: Location, target: str, relative: str | None, job: Job) -> object:
-    """If `relative` is None, `target` is the file. Otherwise the file is at `relative` below `target`."""
+    """Starts the download of one object and returns its future, or None for a directory marker.
+
+    If `relative` is None, `target` is the file. Otherwise the file is at `relative` below `target`.
+    """
     file: Any
     if relative is not None and relative.endswith("/") and not job.size_bytes:  # a directory marker
         local_files.make_directory(target, relative[:-1])
@@ -179,6 +185,7 @@ def _download(transfers: Transfers, place: Location, target: str, relative: str 
 
 
 def _copy(transfers: Transfers, place: Location, goal: Location, job: Job) -> object:
+    """Starts the copy of one object to another, and returns its future."""
     from cloudless.ctl.commands.bucket.transfers import PART_BYTES
 
     headers = {}

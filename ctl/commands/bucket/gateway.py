@@ -42,7 +42,10 @@ class GatewayAccess(NamedTuple):
 
 
 def obtain(app: App, request: bucket_pb2.IssueBucketKeyRequest, *, endpoint: str) -> GatewayAccess:
-    """Takes an IssueBucketKeyRequest. Raises FailedPrecondition (NoGateway), Unavailable (GatewayUnreachable)."""
+    """Issues the key that an IssueBucketKeyRequest describes, and returns it with a gateway's URL and CAs.
+
+    Raises FailedPrecondition (NoGateway), Unavailable (GatewayUnreachable).
+    """
     if endpoint:
         _check(endpoint)
     elif not _gateways(app).nodes and not (endpoint := _ingress_endpoint(app, request.bucket)):
@@ -63,6 +66,7 @@ def obtain(app: App, request: bucket_pb2.IssueBucketKeyRequest, *, endpoint: str
 
 
 def _check(endpoint: str) -> None:
+    """Raises a usage error unless `--endpoint` is an HTTP or HTTPS URL."""
     try:
         url = urlsplit(endpoint)
         valid = url.scheme in ("http", "https") and url.hostname and url.port != 0
@@ -77,7 +81,7 @@ def _gateways(app: App) -> bucket_pb2.ListS3EndpointsResponse:
 
 
 def _ingress_endpoint(app: App, bucket: str) -> str:
-    """The URL of an ingress that serves S3 over HTTPS for the bucket, or without one for all. Empty if none does."""
+    """Returns the HTTPS URL of an ingress that serves S3 for the bucket (for all, if none is given), or ""."""
     from cloudless.ctl.resources import Query
     from cloudless.ctl.resources.ingress.resource import STUB
     from cloudless.resources.ingress.buckets import SITE
@@ -90,16 +94,17 @@ def _ingress_endpoint(app: App, bucket: str) -> str:
         return ""  # an older coordinator does not know the method
     urls = [
         f"https://{rule.host}:{address.rpartition(':')[2]}".removesuffix(":443")
-        for each in ingresses
-        for rule in each.spec.rules
+        for ingress in ingresses
+        for rule in ingress.spec.rules
         if rule.bucket.name in ("*", bucket or "*") and rule.bucket.mode != SITE and "*" not in rule.host
-        if any((one.host, one.state) == (rule.host, "Ready") for one in each.status.certificates)
-        for address in each.status.https_addresses[:1]
+        if any((cert.host, cert.state) == (rule.host, "Ready") for cert in ingress.status.certificates)
+        for address in ingress.status.https_addresses[:1]
     ]
     return min(urls, key=len, default="")  # a longer name may be BUCKET.HOST
 
 
 def _reachable_endpoint(app: App, bundle: str) -> str:
+    """Waits until an S3 gateway answers, and returns its URL. Raises Unavailable (GatewayUnreachable)."""
     start_ms, timeout_ms = app.clock.monotonic_ms(), app.settings.request_timeout_ms
     with Progress(app) as progress:
         while True:
@@ -110,7 +115,7 @@ def _reachable_endpoint(app: App, bundle: str) -> str:
                 if found:
                     return found
             # A gateway that restarts refuses connections, so waiting does not help against a firewall.
-            is_filtered = all(each.endswith(_FILTERED) for each in problems)
+            is_filtered = all(problem.endswith(_FILTERED) for problem in problems)
             if waited_ms >= timeout_ms or is_filtered:
                 step = f"see `cloudlessctl describe node {gateways.nodes[0] if gateways.nodes else 'NAME'}`"
                 if is_filtered:
@@ -127,6 +132,7 @@ def _reachable_endpoint(app: App, bundle: str) -> str:
 
 
 def _first_reachable(endpoints: Sequence[str], bundle: str) -> tuple[str, list[str]]:
+    """Returns the first endpoint that answers, or an empty string and the problem of each."""
     from concurrent.futures import ThreadPoolExecutor
 
     pool, problems = ThreadPoolExecutor(8), []
@@ -141,7 +147,7 @@ def _first_reachable(endpoints: Sequence[str], bundle: str) -> tuple[str, list[s
 
 
 def _problem(endpoint: str, *, bundle: str) -> str:
-    """Empty if a server with a trusted certificate answers there."""
+    """Returns why a TLS connection to the endpoint fails, or "" if a server with a trusted certificate answers."""
     error = _handshake(endpoint, bundle)
     if isinstance(error, ssl.SSLCertVerificationError):  # loading all CAs is slow
         error = _handshake(endpoint, trust.with_system_cas(bundle))
@@ -149,6 +155,7 @@ def _problem(endpoint: str, *, bundle: str) -> str:
 
 
 def _handshake(endpoint: str, bundle: str) -> Exception | None:
+    """Tries a TLS handshake with the endpoint, and returns the error, or None on success."""
     import socket
 
     try:

@@ -33,30 +33,30 @@ class Target(NamedTuple):
 
 @contextlib.contextmanager
 def to_path(path: str) -> Iterator[Target]:
-    """For a path that the user gave, so links are followed. Raises OSError."""
+    """Opens the download target at a path that the user gave, so links are followed. Raises OSError."""
     if os.path.exists(path) and not os.path.isfile(path):  # renaming would replace a device or a pipe
         with open(path, "wb") as file:
             yield Target(file, file.flush)
         return
     directory, name = os.path.split(os.path.realpath(path))
-    with _opened(directory) as parent, _replacing(parent, name) as target:
+    with _open_directory(directory) as parent, _replacing(parent, name) as target:
         yield target
 
 
 @contextlib.contextmanager
 def below(root: str, key: str) -> Iterator[Target]:
-    """The file for a key, relative to a directory. Creates the directories between. Raises OSError."""
-    *directories, name = _parts(key)
+    """Opens the download target for a key below `root`, and creates the directories between. Raises OSError."""
+    *directories, name = _safe_path_parts(key)
     with _descended(root, directories) as parent, _replacing(parent, name) as target:
         yield target
 
 
 def make_directory(root: str, key: str) -> None:
-    with _descended(root, _parts(key)):
+    with _descended(root, _safe_path_parts(key)):
         pass
 
 
-def _parts(key: str) -> list[str]:
+def _safe_path_parts(key: str) -> list[str]:
     parts = key.split("/")
     if "\0" in key or any(part in ("", ".", "..") for part in parts):
         raise OSError(errno.EINVAL, "its key is not a relative path; copy it separately, to a file name of your choice")
@@ -66,7 +66,7 @@ def _parts(key: str) -> list[str]:
 
 
 @contextlib.contextmanager
-def _opened(path: str) -> Iterator[Directory]:
+def _open_directory(path: str) -> Iterator[Directory]:
     if not portable.POSIX:
         yield path
         return
@@ -79,6 +79,7 @@ def _opened(path: str) -> Iterator[Directory]:
 
 @contextlib.contextmanager
 def _descended(root: str, directories: list[str]) -> Iterator[Directory]:
+    """Creates and opens the nested directories below `root`, following no symbolic link."""
     os.makedirs(root, exist_ok=True)
     if not portable.POSIX:
         for name in directories:
@@ -110,6 +111,7 @@ def _not_a_directory(name: str) -> OSError:
 
 @contextlib.contextmanager
 def _replacing(directory: Directory, name: str) -> Iterator[Target]:
+    """Opens a temporary file that replaces `name` when it is committed, and is deleted otherwise."""
     parent, prefix = (directory, "") if isinstance(directory, int) else (None, directory)
     name, temporary = os.path.join(prefix, name), os.path.join(prefix, f".cloudless-{secrets.token_hex(8)}.part")
     try:
@@ -129,7 +131,7 @@ def _replacing(directory: Directory, name: str) -> Iterator[Target]:
 
 
 def walk(root: str, on_error: Callable[[OSError], None]) -> Iterator[tuple[str, str]]:
-    """The path and the relative path of everything below a directory except directories. Follows no link."""
+    """Yields the path and relative path of everything below a directory except directories. Follows no link."""
     for directory, directories, files in os.walk(root, onerror=on_error):
         directories.sort()
         links = [name for name in directories if os.path.islink(os.path.join(directory, name))]

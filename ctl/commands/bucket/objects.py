@@ -1,4 +1,4 @@
-"""`bucket ls` and `bucket rm`."""
+"""Implements `bucket ls` and `bucket rm`."""
 
 from __future__ import annotations
 
@@ -54,10 +54,10 @@ def ls(
 
 def _listing(client: Any, place: Location, *, recursive: bool) -> Iterator[dict[str, Any]]:
     for page in pages(client, "list_objects_v2", place.bucket, place.key, **({} if recursive else {"Delimiter": "/"})):
-        items = [{"key": each["Prefix"], "folder": True} for each in page.get("CommonPrefixes", ())]
-        for each in page.get("Contents", ()):
-            modified, etag = instant(int(each["LastModified"].timestamp()) * 1000), each["ETag"].strip('"')
-            items.append({"key": each["Key"], "sizeBytes": each["Size"], "modifiedAt": modified, "etag": etag})
+        items = [{"key": entry["Prefix"], "folder": True} for entry in page.get("CommonPrefixes", ())]
+        for entry in page.get("Contents", ()):
+            modified, etag = instant(int(entry["LastModified"].timestamp()) * 1000), entry["ETag"].strip('"')
+            items.append({"key": entry["Key"], "sizeBytes": entry["Size"], "modifiedAt": modified, "etag": etag})
         yield from sorted(items, key=lambda item: item["key"])
 
 
@@ -105,13 +105,13 @@ def _deletion_batches(
     if all_versions:
         for page in pages(client, "list_object_versions", place.bucket, place.folder if recursive else place.key):
             found = (*page.get("Versions", ()), *page.get("DeleteMarkers", ()))
-            wanted = [each for each in found if recursive or each["Key"] == place.key]
-            yield [{"Key": each["Key"], "VersionId": each["VersionId"]} for each in wanted]
+            wanted = [entry for entry in found if recursive or entry["Key"] == place.key]
+            yield [{"Key": entry["Key"], "VersionId": entry["VersionId"]} for entry in wanted]
             if len(wanted) < len(found):
                 return
     elif recursive:
         for page in pages(client, "list_objects_v2", place.bucket, place.folder):
-            yield [{"Key": each["Key"]} for each in page.get("Contents", ())]
+            yield [{"Key": entry["Key"]} for entry in page.get("Contents", ())]
     else:
         client.head_object(Bucket=place.bucket, Key=place.key)  # S3 reports success for a mistyped key
         yield [{"Key": place.key}]
@@ -119,11 +119,11 @@ def _deletion_batches(
 
 def _delete(client: Any, bucket: str, batch: list[dict[str, str]]) -> None:
     plain = []
-    for each in batch:
-        if each["Key"].isprintable():
-            plain.append(each)
+    for entry in batch:
+        if entry["Key"].isprintable():
+            plain.append(entry)
         else:  # XML cannot carry most control characters
-            client.delete_object(Bucket=bucket, **each)
+            client.delete_object(Bucket=bucket, **entry)
     answer = client.delete_objects(Bucket=bucket, Delete={"Objects": plain, "Quiet": True}) if plain else {}
     if errors := answer.get("Errors"):
         first = errors[0]
@@ -136,8 +136,8 @@ def _delete(client: Any, bucket: str, batch: list[dict[str, str]]) -> None:
 def _abort_uploads(client: Any, place: Location, *, recursive: bool) -> int:
     count = 0
     for page in pages(client, "list_multipart_uploads", place.bucket, place.folder if recursive else place.key):
-        for each in page.get("Uploads", ()):
-            if recursive or each["Key"] == place.key:
-                client.abort_multipart_upload(Bucket=place.bucket, Key=each["Key"], UploadId=each["UploadId"])
+        for upload in page.get("Uploads", ()):
+            if recursive or upload["Key"] == place.key:
+                client.abort_multipart_upload(Bucket=place.bucket, Key=upload["Key"], UploadId=upload["UploadId"])
                 count += 1
     return count

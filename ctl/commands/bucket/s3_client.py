@@ -1,4 +1,4 @@
-"""The boto3 client of `ls`, `cp` and `rm`. It reads nothing from `~/.aws`, and looks for no credentials."""
+"""Provides the boto3 client of `ls`, `cp` and `rm`. It reads nothing from `~/.aws`, and looks for no credentials."""
 
 from __future__ import annotations
 
@@ -31,11 +31,12 @@ class Location(NamedTuple):
 
     @property
     def folder(self) -> str:
-        """The prefix of the keys below it, with a slash so that `2024` does not match `2024-old/a`."""
+        """Returns the prefix of the keys below it, with a slash so that `2024` does not match `2024-old/a`."""
         return self.key if not self.key or self.key.endswith("/") else self.key + "/"
 
 
 def location(text: str) -> Location:
+    """Parses `s3://BUCKET/KEY`."""
     bucket, _, key = text.removeprefix(SCHEME).partition("/")
     if not bucket:
         raise usage(f"{text!r} names no bucket", "write s3://BUCKET/KEY")
@@ -44,7 +45,7 @@ def location(text: str) -> Location:
 
 @contextlib.contextmanager
 def connected(app: App, places: Iterable[Location], *, endpoint: str) -> Iterator[Any]:
-    """Also turns the client's errors into CloudlessError."""
+    """Provides an S3 client for the buckets of `places`, and turns its errors into CloudlessError."""
 
     for name in sorted({place.bucket for place in places}):
         STUB.get(app, app.namespace, name)  # a gateway would answer only AccessDenied for another namespace
@@ -85,13 +86,14 @@ def _client(access: gateway.GatewayAccess, bundle_file: str) -> Any:
 
 @contextlib.contextmanager
 def translated(subject: object) -> Iterator[None]:
+    """Turns the S3 client's errors in the block into a CloudlessError that names `subject`."""
     from botocore.exceptions import BotoCoreError, ClientError
     from s3transfer.exceptions import RetriesExceededError, S3DownloadFailedError
 
     try:
         yield
     except ClientError as error:
-        raise _refusal(subject, error.response) from None
+        raise _error_from_response(subject, error.response) from None
     except S3DownloadFailedError:
         raise FailedPrecondition(f"{subject} changed during the download", remedy="try again") from None
     except (BotoCoreError, RetriesExceededError) as error:
@@ -99,7 +101,7 @@ def translated(subject: object) -> Iterator[None]:
         raise Unavailable(f"{subject}: {cause}", reason="GatewayUnreachable") from None
 
 
-def _refusal(subject: object, response: Any) -> CloudlessError:
+def _error_from_response(subject: object, response: Any) -> CloudlessError:
     status, error = response.get("ResponseMetadata", {}).get("HTTPStatusCode", 0), response.get("Error", {})
     code = error.get("Code", "")
     if code in ("404", "NoSuchKey"):

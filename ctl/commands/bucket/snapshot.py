@@ -1,4 +1,4 @@
-"""`bucket snapshot`."""
+"""Implements `bucket snapshot`, which copies a bucket to its external destination."""
 
 from __future__ import annotations
 

@@ -23,7 +23,7 @@ _OPEN_MAX: Final = 4 * CONNECTIONS
 
 @dataclass
 class Job:
-    """One file or object. It is also the subscriber that s3transfer calls, from its threads."""
+    """Tracks the transfer of one file or object. It is also the subscriber that s3transfer calls, from its threads."""
 
     name: str
     size_bytes: int | None = None
@@ -49,7 +49,7 @@ class Job:
 
 
 class Transfers:
-    """With `keep_going`, a failed file is reported and counted, and the others are copied."""
+    """Runs transfers concurrently. With `keep_going`, a failed file is reported and counted, and the others go on."""
 
     def __init__(self, app: App, client: Any, *, keep_going: bool) -> None:
         config = TransferConfig(
@@ -82,7 +82,7 @@ class Transfers:
                     job.resources.close()
 
     def add(self, job: Job, start: Callable[[Job], Any]) -> None:
-        """`start` opens the job's files and returns its future, or None if there is nothing to transfer."""
+        """Starts a job when a slot is free. `start` opens its files and returns its future, or None to skip it."""
         while len(self._open) >= _OPEN_MAX:
             self._finish_oldest()
         self._open.append(job)
@@ -97,6 +97,8 @@ class Transfers:
 
     @contextlib.contextmanager
     def reporting(self, name: str) -> Iterator[None]:
+        """Reports and counts an error of the file `name`; raises it without `keep_going`, or if all would fail
+        alike."""
         try:
             try:
                 with translated(name):
@@ -126,6 +128,6 @@ class Transfers:
         self._open.popleft()
 
     def _show(self, job: Job) -> None:
-        total = rough_bytes(self.copied_bytes + sum(each.done_bytes for each in self._open))
+        total = rough_bytes(self.copied_bytes + sum(active.done_bytes for active in self._open))
         share = f" {100 * job.done_bytes // job.size_bytes}%" if job.size_bytes else ""
         self._progress.show(f"{total} copied, {self.copied} done;{share} {job.name}")

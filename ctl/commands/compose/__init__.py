@@ -1,4 +1,4 @@
-"""`compose`: Docker Compose's commands, on the app of the project in the working directory.
+"""Defines `compose`, which runs Docker Compose's commands on the app of the project in the working directory.
 
 project     finds the project's files and name, and its deployed services; every command starts with `Project.of`
 front_end   builds, uploads and prints for a deployment, also for `apply` and `app apply`

@@ -23,7 +23,7 @@ _NOT_FOUND, _IDENTITY_USER = b"credentials not found in native keychain", "<toke
 
 @dataclass(frozen=True, slots=True)
 class Login:
-    """`is_listed` is false if only the default helper can tell whether there is a login."""
+    """Describes a place that may have a login. `is_listed` is false if only the default helper can tell."""
 
     file: Path
     server: str
@@ -32,14 +32,15 @@ class Login:
     auths: Mapping[str, Any] = field(repr=False)
 
     def read(self, environment: Mapping[str, str]) -> bytes | None:
-        """A config.json with only this registry; None if it has no login. Raises FailedPrecondition."""
+        """Returns a config.json with only this registry, or None if it has no login. Raises FailedPrecondition."""
         auths = self._from_helper(environment) if self.helper else self.auths
         if (found := parse(data := json.dumps({"auths": auths}, sort_keys=True).encode())) is None:
             raise _unreadable(f"the login for {self.server} in {self.file} is malformed")
         return data if found else None
 
     def _from_helper(self, environment: Mapping[str, str]) -> Mapping[str, object]:
-        """Its output is never shown, because it may hold the password."""
+        """Returns the `auths` entry from the credential helper, whose output is never shown: it may hold the
+        password."""
         if not re.fullmatch(r"[\w.-]+", self.helper):
             raise _unreadable(f"{self.file} names an invalid credential helper")
         program = f"docker-credential-{self.helper}"
@@ -51,7 +52,7 @@ class Login:
             raise _unreadable(f"cannot run {program}: {getattr(error, 'strerror', 'it does not answer')}") from None
         if done.stdout.strip() == _NOT_FOUND:
             return {}
-        if done.returncode or (answer := _object(done.stdout)) is None:
+        if done.returncode or (answer := _parse_json_object(done.stdout)) is None:
             raise _unreadable(f"{program} gave no login for {self.server} (exit status {done.returncode})")
         user, secret = answer.get("Username", ""), answer.get("Secret", "")
         entry = {"identitytoken": secret} if user == _IDENTITY_USER else {"username": user, "password": secret}
@@ -59,9 +60,9 @@ class Login:
 
 
 def find(environment: Mapping[str, str], registry: str) -> Iterator[Login]:
-    """The places that may have a login, in order of preference. Runs no helper. Raises FailedPrecondition."""
-    for file in _files(environment):
-        config = _config(file)
+    """Yields the places that may have a login, in order of preference. Runs no helper. Raises FailedPrecondition."""
+    for file in _config_paths(environment):
+        config = _read_config(file)
         auths, helpers = (_of_registry(config.get(key), registry) for key in ("auths", "credHelpers"))
         helper = str(next(iter(helpers.values()), config.get("credsStore")) or "")
         server = next(iter(helpers or auths), _HUB_SERVER if registry == DOCKER_HUB else registry)
@@ -70,13 +71,16 @@ def find(environment: Mapping[str, str], registry: str) -> Iterator[Login]:
 
 
 def _of_registry(section: Any, registry: str) -> dict[str, object]:
-    """Docker keeps the tokens of a Hub account below the Hub's key, and a pull needs none of them."""
+    """Returns the entries of a config section that belong to the registry, shortest key first.
+
+    It leaves out the tokens that Docker keeps below the Hub's key, because a pull needs none of them.
+    """
     keys = sorted(section, key=len) if isinstance(section, dict) else []
     own = (key for key in keys if canonical(key).partition("/")[0] == registry)
     return {key: section[key] for key in own if key == _HUB_SERVER or not key.startswith(_HUB_SERVER)}
 
 
-def _files(environment: Mapping[str, str]) -> list[Path]:
+def _config_paths(environment: Mapping[str, str]) -> list[Path]:
     places = (
         ("REGISTRY_AUTH_FILE", ""),
         ("DOCKER_CONFIG", "config.json")
@@ -88,7 +92,7 @@ def _files(environment: Mapping[str, str]) -> list[Path]:
     return [Path(environment[variable], below) for variable, below in places if environment.get(variable)]
 
 
-def _config(file: Path) -> dict[str, object]:
+def _read_config(file: Path) -> dict[str, object]:
     try:
         with file.open("rb") as opened:
             data = opened.read(CONFIG_BYTES_MAX + 1)
@@ -96,12 +100,12 @@ def _config(file: Path) -> dict[str, object]:
         return {}
     except OSError as error:
         raise _unreadable(f"cannot read {file}: {error.strerror}") from None
-    if (config := _object(data if data.removeprefix(codecs.BOM_UTF8).strip() else b"{}")) is None:
+    if (config := _parse_json_object(data if data.removeprefix(codecs.BOM_UTF8).strip() else b"{}")) is None:
         raise _unreadable(f"{file} is not a JSON object of at most {CONFIG_BYTES_MAX >> 20} MiB")
     return config
 
 
-def _object(data: bytes) -> dict[str, object] | None:
+def _parse_json_object(data: bytes) -> dict[str, object] | None:
     try:
         found = json.loads(data) if len(data) <= CONFIG_BYTES_MAX else None
     except (ValueError, RecursionError):

@@ -1,4 +1,4 @@
-"""`compose down`: removes a project's services. Its app keeps its settings and revisions."""
+"""Implements `compose down`, which removes a project's services. Its app keeps its settings and revisions."""
 
 from __future__ import annotations
 
@@ -77,35 +77,35 @@ def down(
         raise updates.in_progress(namespace, name, step)
     stored = compose_apps.stored_resources(deployed, namespace, project.name)
     project.names.learn("Ingress", [resource for key, resource in stored.items() if key[0] == "Ingress"])
-    workloads = {key[1]: each for key, each in stored.items() if key[0] == "Workload"}
-    configs = [e for e in compose_apps.proxy_configs(stored) if service_of(e) in map(label_value, names)]
+    workloads = {key[1]: item for key, item in stored.items() if key[0] == "Workload"}
+    configs = [item for item in compose_apps.proxy_configs(stored) if service_of(item) in map(label_value, names)]
     proxy.refuse_unrecorded(project, names)
     services = project.services(names)
-    chosen = {label_value(each.name) for each in services}
+    chosen = {label_value(service.name) for service in services}
     orphans = compose_apps.orphans(workloads.values(), project.model) if project.has_file else []
     chosen |= set(map(service_of, orphans)) if remove_orphans else set()
-    going = {key: each for key, each in workloads.items() if service_of(each) in chosen}
-    going |= {key: each for key, each in workloads.items() if compose_apps.is_one_off(each) and not names}
+    going = {key: item for key, item in workloads.items() if service_of(item) in chosen}
+    going |= {key: item for key, item in workloads.items() if compose_apps.is_one_off(item) and not names}
     if not names:  # `run` leaves a service without replicas, also one of another profile
-        going |= {key: each for key, each in workloads.items() if _is_empty(each) and each not in orphans}
+        going |= {key: item for key, item in workloads.items() if _has_no_replicas(item) and item not in orphans}
     staying = workloads.keys() - going.keys()
     if not (volumes or erase_data):
-        refuse_erasure(deployed, {(namespace, each) for each in going}, consequence=_NOTHING)
+        refuse_erasure(deployed, {(namespace, workload) for workload in going}, consequence=_NOTHING)
     own = compose_apps.needed_by(stored, going) | compose_apps.with_secrets(stored, configs) if names else stored.keys()
     gone = [key for key in stored if key in own and key[0] != "Volume"]
     gone = [key for key in gone if key not in compose_apps.needed_by(stored, staying)]
-    left = [each for each in compose_apps.proxy_configs(stored) if ("ProxyConfig", each.metadata.name) not in gone]
+    left = [item for item in compose_apps.proxy_configs(stored) if ("ProxyConfig", item.metadata.name) not in gone]
     gone = [key for key in gone if key not in compose_apps.with_secrets(stored, left)]
     destroyed, kept = _volumes(project, deployed, record, stored, going, destroy=volumes, names=names)
-    for each in orphans:
-        if each.metadata.name in staying:
-            app.note(compose_apps.orphan_warning(each, "add --remove-orphans"))
+    for orphan in orphans:
+        if orphan.metadata.name in staying:
+            app.note(compose_apps.orphan_warning(orphan, "add --remove-orphans"))
     if not (stored or record):
         app.note(f"warning: the project {project.name!r} has nothing in namespace {namespace}")
-    data = deletion.Deletion([], [(VOLUME, namespace, each.metadata.name) for each in destroyed], kept)
+    data = deletion.Deletion([], [(VOLUME, namespace, volume.metadata.name) for volume in destroyed], kept)
     data.records = dict(zip(data.volumes, destroyed, strict=True))
-    alone = [each.name for each in guests.without_host(services)]
-    guests.note_others(app, project, [each for each in services if each.name not in alone], "is removed")
+    alone = [service.name for service in guests.without_host(services)]
+    guests.note_others(app, project, [service for service in services if service.name not in alone], "is removed")
     for guest in alone:
         app.note(f"note: {guest} shares the replica of another service, so it is stopped instead of removed")
     if dry_run:
@@ -114,7 +114,7 @@ def down(
     # A stop follows the order of the dependencies, which a deletion ignores.
     stopping.stop_services(
         app,
-        [each for each in project.deployed() if each.key[1] in going or each.name in alone],
+        [service for service in project.deployed() if service.key[1] in going or service.name in alone],
         grace_ms=0 if grace_s < 0 else max(1, 1000 * grace_s),
         erase_data=True,
     )
@@ -125,11 +125,11 @@ def down(
     else:
         _delete(app, gone)
     _print_deleted(app, gone)
-    for each in going:
-        waiting.gone(app, (namespace, each), timeout_ms=_TIMEOUT_MS)
+    for workload_name in going:
+        waiting.gone(app, (namespace, workload_name), timeout_ms=_TIMEOUT_MS)
     code = delete.delete_all(app, data.volumes, force=False, ignore_not_found=True, notes=data.destroyed)
-    for _, _, each in data.volumes if not code else ():
-        volume_wait.gone(app, namespace, each, timeout_ms=_TIMEOUT_MS)
+    for _, _, volume_name in data.volumes if not code else ():
+        volume_wait.gone(app, namespace, volume_name, timeout_ms=_TIMEOUT_MS)
     unselected = [workloads[name] for name in sorted(staying) if workloads[name] not in orphans and not names]
     _note_what_remains(app, project, unselected)
     for line in data.kept_notes():
@@ -151,7 +151,10 @@ def _print_deleted(app: App, deleted: Sequence[Name], *, suffix: str = "") -> No
 
 
 def _note_what_remains(app: App, project: Project, unselected: Sequence[types_pb2.Workload]) -> None:
-    """`unselected` are the workloads of profiles that are not enabled."""
+    """Prints the workloads and domains that remain after `down`.
+
+    `unselected` are the workloads of profiles that are not enabled.
+    """
     if unselected:
         names = listed([f"workload/{workload.metadata.name}" for workload in unselected])
         remedy = "to remove all: cloudlessctl compose --profile '*' down"
@@ -172,19 +175,19 @@ def _volumes(
     destroy: bool,
     names: Sequence[str],
 ) -> tuple[list[Any], list[Any]]:
-    """The volumes to destroy, and the project's others. One that another workload mounts is never destroyed."""
-    present = [each for each in deployed.listed("Volume", [project.key], "") if not each.deleting]
-    others = [each for each in deployed.listed("Workload", [project.key], "") if each.metadata.name not in going]
-    every = [each.metadata.name for each in present]
+    """Returns the volumes to destroy, and the project's others. One that another workload mounts is never destroyed."""
+    present = [volume for volume in deployed.listed("Volume", [project.key], "") if not volume.deleting]
+    others = [item for item in deployed.listed("Workload", [project.key], "") if item.metadata.name not in going]
+    every = [volume.metadata.name for volume in present]
     earlier = compose_apps.anonymous_volumes_of(record, every)
     named = _named(project, names, [name for kind, name in stored if kind == "Volume"])
     destroyed, kept = [], []
     for volume, name in zip(present, every, strict=True):
-        is_mounted = any(uses(each, name) for each in going.values())
-        if any(uses(each, name) for each in others if not each.deleting) or (names and not is_mounted):
+        is_mounted = any(uses(workload, name) for workload in going.values())
+        if any(uses(workload, name) for workload in others if not workload.deleting) or (names and not is_mounted):
             continue
         is_ours = ("Volume", name) in stored or (name in named and COMPOSE_PROJECT not in volume.metadata.labels)
-        is_anonymous = any(uses(each, name, per_replica_only=True) for each in going.values())
+        is_anonymous = any(uses(workload, name, per_replica_only=True) for workload in going.values())
         if destroy and (is_anonymous or (is_ours and name in named)):
             destroyed.append(volume)
         elif is_ours or is_anonymous or name in earlier:
@@ -193,16 +196,16 @@ def _volumes(
 
 
 def _named(project: Project, names: Sequence[str], labelled: Sequence[str]) -> Collection[str]:
-    """The named volumes of these services or the enabled ones, without external volumes."""
+    """Returns the named volumes of these services or the enabled ones, without external volumes."""
     if not project.has_file:
-        return [each for each in labelled if not _OF_LOCAL_PATH.fullmatch(each)]
+        return [name for name in labelled if not _OF_LOCAL_PATH.fullmatch(name)]
     declared = project.model.volumes_of(project.model.services.keys() & (names or project.model.enabled)).items()
     return [
-        dns_label(str(each.get("name") or f"{project.name}_{key}"))
-        for key, each in declared
-        if each.get("external") in (None, False, "false")
+        dns_label(str(volume.get("name") or f"{project.name}_{key}"))
+        for key, volume in declared
+        if volume.get("external") in (None, False, "false")
     ]
 
 
-def _is_empty(workload: types_pb2.Workload) -> bool:
+def _has_no_replicas(workload: types_pb2.Workload) -> bool:
     return bool(workload.spec.type == spec_pb2.WORKLOAD_TYPE_SERVICE and not workload.spec.replicas)

@@ -1,4 +1,4 @@
-"""`compose exec`, and the flags that it shares with `compose run`."""
+"""Implements `compose exec`, and defines the flags that it shares with `compose run`."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ class ProgramCommand(Command):
 
     def parse_args(self, ctx: Context, args: list[str]) -> list[str]:
         ctx.allow_interspersed_args = False
-        with_value = {name for each in self.params if not getattr(each, "is_flag", True) for name in each.opts}
+        with_value = {name for param in self.params if not getattr(param, "is_flag", True) for name in param.opts}
         words, at = list(args), 0
         while at < len(words) and words[at].startswith("-"):
             words[at] = _FLAGS_WITH_VALUES.get(words[at], words[at])
@@ -75,7 +75,7 @@ def exec_(
     service = project.service(name)
     wake(app, service.workload)
     replicas = project.replicas(service)
-    replica = next((each for each in (replicas[index - 1 : index] if index else replicas) if runs(service, each)), None)
+    replica = next((item for item in (replicas[index - 1 : index] if index else replicas) if runs(service, item)), None)
     if replica is None:
         what = f"the service {name!r} is not running" + (f" replica number {index}" if index else "")
         raise FailedPrecondition(what, reason="ServiceNotRunning", remedy="`cloudlessctl compose ps -a` shows why")
@@ -94,7 +94,7 @@ def has_terminal() -> bool:
 
 
 def variables(app: App, texts: Sequence[str]) -> dict[str, str]:
-    """A name without a value takes it from this command's environment, if it is set there."""
+    """Parses `NAME[=VALUE]` flags. A name alone takes its value from this command's environment, if it is set there."""
     found = {}
     for name, equals, value in (text.partition("=") for text in texts):
         if not name:

@@ -1,4 +1,4 @@
-"""`compose config` and `compose cp`."""
+"""Implements `compose config` and `compose cp`."""
 
 from __future__ import annotations
 
@@ -48,8 +48,8 @@ def config(
         )
         app.print_lines(sorted(listed))
     elif images:
-        built = {each.service: each.image for each in read.builds}
-        app.print_lines(sorted({built.get(name) or str(each.get("image")) for name, each in chosen.items()}))
+        built = {build.service: build.image for build in read.builds}
+        app.print_lines(sorted({built.get(name) or str(service.get("image")) for name, service in chosen.items()}))
     elif not quiet:
         content = _escaped({"name": model.name, **model.content, "services": chosen} | {"name": model.name})
         text = formats.to_json(content) if format == "json" else formats.to_yaml(content).rstrip("\n")
@@ -61,11 +61,11 @@ def config(
 
 
 def _escaped(value: object) -> object:
-    """The output is a Compose file, in which $ would start a variable again."""
+    """Doubles every `$` in the value's strings, because in a Compose file it would start a variable again."""
     if isinstance(value, dict):
-        return {key: _escaped(each) for key, each in value.items()}
+        return {key: _escaped(item) for key, item in value.items()}
     if isinstance(value, list):
-        return [_escaped(each) for each in value]
+        return [_escaped(item) for item in value]
     return value.replace("$", "$$") if isinstance(value, str) else value
 
 
@@ -88,7 +88,9 @@ def cp(
     """
     from cloudless.ctl.commands.cp import transfer
 
-    there_from, there_to = (None if "/" in e.partition(":")[0] else transfer.remote(e) for e in (source, destination))
+    there_from, there_to = (
+        None if "/" in arg.partition(":")[0] else transfer.remote(arg) for arg in (source, destination)
+    )
     if bool(there_from) is bool(there_to):
         raise usage("exactly one of SRC and DST must be SERVICE:PATH", "write a local name with a colon as ./NAME")
     name, path = there_from or there_to or ("", "")
@@ -97,10 +99,13 @@ def cp(
     wake(app, service.workload)
     replicas = project.replicas(service)[index - 1 : index] if index else project.replicas(service)
     running = [
-        each.id
-        for each in replicas
-        if not each.stopping
-        and any(c.name == service.container and c.state == "running" for c in each.status.containers)
+        replica.id
+        for replica in replicas
+        if not replica.stopping
+        and any(
+            container.name == service.container and container.state == "running"
+            for container in replica.status.containers
+        )
     ]
     if not running:
         raise FailedPrecondition(
@@ -112,4 +117,4 @@ def cp(
         return transfer.download(app, (running[0], path), destination, container=service.container)
     if source == "-" and running[1:]:
         raise usage("stdin can be copied to only one replica", "choose it with --index")
-    return max(transfer.upload(app, source, (each, path), container=service.container) for each in running)
+    return max(transfer.upload(app, source, (replica, path), container=service.container) for replica in running)

@@ -1,4 +1,4 @@
-"""The CLI's part in a deployment: it builds, uploads, asks and prints. `cloudless.deploy.sequence` has the order."""
+"""Builds, uploads, asks and prints for a deployment from the CLI. `cloudless.deploy.sequence` has the order."""
 
 from __future__ import annotations
 
@@ -47,6 +47,7 @@ class Terminal(sequence.FrontEnd):
         return (compose_builds.build if self.builds else compose_builds.without_building)(self.app, read)
 
     def before_writes(self, read: Parsed, options: sequence.Options) -> None:
+        """Offers to store the user's registry logins, or in a dry run previews the uploads."""
         if read.projects and not options.dry_run:
             from cloudless.ctl.commands.compose import registry_auth
 
@@ -62,9 +63,11 @@ class Terminal(sequence.FrontEnd):
             self.changes_files = volume_uploads.upload_all(self.app, read, timeout_ms=self.timeout_ms, choice=choice)
 
     def mirrored(self, read: Parsed) -> list[str]:
+        """Returns the names of the volumes that mirror a local directory."""
         return [upload.volume for upload in read.uploads if upload.is_mirrored]
 
     def awaiting_images(self, write: Callable[[], T]) -> T:
+        """Calls `write` and returns its result, waiting for image pulls up to the timeout."""
         from cloudless.ctl.output import pull_wait
 
         return pull_wait.awaiting(self.app, write, limit_ms=self.timeout_ms)
@@ -81,13 +84,14 @@ def preview(app: App, read: Parsed, settings: ComposeSettings) -> list[Finding]:
     except PermissionDenied:  # a viewer may not list secrets
         app.note("note: your role cannot check whether the resources belong to another Compose project")
         return []
-    for each in findings:
-        app.note_finding(each)
+    for finding in findings:
+        app.note_finding(finding)
     _preview_uploads(app, read)
     return findings
 
 
 def _preview_uploads(app: App, read: Parsed) -> bool:
+    """Prints what the uploads would change, and returns whether they would change any file."""
     if not read.uploads:
         return False
     from cloudless.ctl.commands.compose import volume_uploads

@@ -1,5 +1,5 @@
-"""The services with `network_mode: service:HOST`. Each is a container in the replicas of its host: it can stop alone,
-and it cannot run without the host."""
+"""Handles guests, the services with `network_mode: service:HOST`. Each is a container in the replicas of its host: it
+can stop alone, and it cannot run without the host."""
 
 from __future__ import annotations
 
@@ -21,27 +21,27 @@ _POLL_S: Final = 0.2
 
 
 def without_host(services: Sequence[Service]) -> list[Service]:
-    """The guests among these services whose host is not among them."""
-    hosts = {each.key for each in services if each.container == each.workload.spec.containers[0].name}
-    return [each for each in services if each.key not in hosts]
+    """Returns the guests among these services whose host is not among them."""
+    hosts = {service.key for service in services if service.container == service.workload.spec.containers[0].name}
+    return [service for service in services if service.key not in hosts]
 
 
 def containers(services: Sequence[Service]) -> list[str]:
-    """As the API names them."""
-    return [f"{each.key[1]}/{each.container}" for each in services]
+    """Returns the services' containers as `WORKLOAD/CONTAINER`, as the API names them."""
+    return [f"{service.key[1]}/{service.container}" for service in services]
 
 
 def note_others(app: App, project: Project, services: Sequence[Service], verb: str) -> None:
     """Names the other services in the replicas of these, unless they are stopped anyway."""
-    keys = {each.key for each in services if each.workload.spec.containers[1:]}
-    for each in project.deployed() if keys else ():
-        is_stopped = any(one.name == each.container for one in each.workload.stopped_containers)
-        if each.key in keys and not is_stopped and all(one.name != each.name for one in services):
-            app.note(f"note: {each.name} {verb} too, because it shares the network of workload/{each.key[1]}")
+    keys = {service.key for service in services if service.workload.spec.containers[1:]}
+    for other in project.deployed() if keys else ():
+        is_stopped = any(stopped.name == other.container for stopped in other.workload.stopped_containers)
+        if other.key in keys and not is_stopped and all(service.name != other.name for service in services):
+            app.note(f"note: {other.name} {verb} too, because it shares the network of workload/{other.key[1]}")
 
 
 def stop(app: App, guests: Sequence[Service], *, grace_ms: int, timeout_ms: int) -> None:
-    """Returns once their containers have ended. Raises CloudlessError."""
+    """Stops the guests' containers, and waits until they have ended. Raises CloudlessError."""
     request = control_pb2.StopWorkloadsRequest(
         namespace=app.namespace, containers=containers(guests), grace_ms=grace_ms
     )
@@ -55,7 +55,7 @@ def stop(app: App, guests: Sequence[Service], *, grace_ms: int, timeout_ms: int)
         raise FailedPrecondition(what, reason="FeatureMissing", remedy=remedy) from None
     end_ms = app.clock.monotonic_ms() + timeout_ms
     with Progress(app) as progress:
-        while pending := listed([each.name for each in guests if not _has_stopped(app, each)]):
+        while pending := listed([guest.name for guest in guests if not _has_stopped(app, guest)]):
             if app.clock.monotonic_ms() >= end_ms:
                 raise DeadlineExceeded(f"{pending} has not stopped yet", remedy="it stops when its node is reachable")
             progress.show(f"stopping {pending}")
@@ -64,8 +64,8 @@ def stop(app: App, guests: Sequence[Service], *, grace_ms: int, timeout_ms: int)
 
 def _has_stopped(app: App, guest: Service) -> bool:
     return all(
-        each.state == "exited" or (each.state, each.reason) == ("waiting", STOPPED_BY_USER)
+        container.state == "exited" or (container.state, container.reason) == ("waiting", STOPPED_BY_USER)
         for replica in list_replicas(app, namespace=guest.key[0], workload=guest.key[1])
-        for each in replica.status.containers
-        if each.name == guest.container and not replica.finished
+        for container in replica.status.containers
+        if container.name == guest.container and not replica.finished
     )

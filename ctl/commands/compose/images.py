@@ -1,4 +1,4 @@
-"""`compose pull` and `compose build`: bring images to the nodes, and restart nothing."""
+"""Implements `compose pull` and `compose build`, which bring images to the nodes and restart nothing."""
 
 from __future__ import annotations
 
@@ -42,10 +42,12 @@ def pull(
     project = Project.of(app)
     read = project.render(names)
     app.fabric.check_directory(project.model)
-    chosen, built = chosen_workloads(read, names, with_dependencies=include_deps), {e.image for e in read.builds}
+    chosen, built = chosen_workloads(read, names, with_dependencies=include_deps), {item.image for item in read.builds}
     request = app_pb2.PullAppImagesRequest(namespace=project.key[0], name=project.key[1])
     for manifest in read.manifests:
-        if manifest.metadata.name in chosen and built.isdisjoint(each.image for each in manifest.spec.containers):
+        if manifest.metadata.name in chosen and built.isdisjoint(
+            container.image for container in manifest.spec.containers
+        ):
             fill_spec(manifest, request.workloads.add())
     if not request.workloads:
         app.note("note: none of these services has an image to pull")
@@ -95,11 +97,11 @@ def build(
         remedy = "write it under build.args with a variable, as in VERSION: ${VERSION}"
         raise usage("--build-arg is not supported, because the next `up` would build without it", remedy)
     read = Project.of(app).render(names, offline=True)
-    flags = ("--no-cache",) * no_cache + ("--pull",) * pull
+    flags = [flag for flag, is_set in (("--no-cache", no_cache), ("--pull", pull)) if is_set]
     builds = tuple(
-        replace(each, options=(*each.options, *flags), may_pull=False)
-        for each in read.builds
-        if not names or each.service in names
+        replace(item, options=(*item.options, *flags), may_pull=False)
+        for item in read.builds
+        if not names or item.service in names
     )
     if builds:
         compose_builds.build(app, replace(read, builds=builds))

@@ -1,4 +1,5 @@
-"""`compose ps` and `compose ls`: list replicas and projects, with the columns and JSON keys of Docker Compose."""
+"""Implements `compose ps` and `compose ls`, which list replicas and projects with Docker Compose's columns and JSON
+keys."""
 
 from __future__ import annotations
 
@@ -55,13 +56,13 @@ def ps(
     cloudlessctl compose ps --services --status running
     """
     states += (filter.removeprefix("status="),) if filter else ()
-    if unknown := [each for each in states if each not in _STATES]:
+    if unknown := [state for state in states if state not in _STATES]:
         raise usage(f"{unknown[0]!r} is not a state", f"use {', '.join(_STATES)}")
     project = Project.of(app)
     services = project.services(names) if names else project.deployed()
     rows = [
         row
-        for row in _rows(app, project, sorted(services, key=lambda each: each.name))
+        for row in _rows(app, project, sorted(services, key=lambda service: service.name))
         if (row["State"] in states if states else every or row["State"] != "exited")
     ]
     if quiet or only_services:
@@ -88,10 +89,10 @@ def ls(
     cloudlessctl compose ls -a
     """
     listed = partial(app.fabric.listed, keys=[(app.namespace, "")], label=COMPOSE_PROJECT)
-    apps = [each for each in listed("App") if each.history]
-    origins = {each.metadata.labels[COMPOSE_PROJECT]: each.history[-1].origin for each in apps}
+    apps = [record for record in listed("App") if record.history]
+    origins = {record.metadata.labels[COMPOSE_PROJECT]: record.history[-1].origin for record in apps}
     states: dict[str, Counter[str]] = {name: Counter() for name in origins}
-    for workload in (each for each in listed("Workload") if not each.deleting):
+    for workload in (item for item in listed("Workload") if not item.deleting):
         name, status = workload.metadata.labels[COMPOSE_PROJECT], workload.status
         has_ended = workload.stopped_by or status.failed or verdicts.is_complete(workload) or not status.desired
         state = "running" if status.running or status.ready else "exited" if has_ended else "created"
@@ -111,21 +112,24 @@ def ls(
 
 
 def _rows(app: App, project: Project, services: Sequence[Service]) -> Iterator[dict[str, Any]]:
+    """Yields a row for each replica of the services, with the JSON keys of `docker compose ps`."""
     records = project.listed("Service")
-    ports = [each for each in published_ports(app, records) if not each.problem]
+    ports = [port for port in published_ports(app, records) if not port.problem]
     every = ordered(project.all_replicas())
     replicas = [
-        (service, each)
+        (service, replica)
         for service in services
-        for each in [each for each in every if each.workload == service.key[1]] or _placeholder(service.workload)
+        for replica in [item for item in every if item.workload == service.key[1]] or _placeholder(service.workload)
     ]
-    away = unready_nodes(app, {each.node_id for _, each in replicas})
+    away = unready_nodes(app, {replica.node_id for _, replica in replicas})
     for service, replica in replicas:
-        spec = next(each for each in service.workload.spec.containers if each.name == service.container)
-        found = (each for each in replica.status.containers if each.name == service.container)
+        spec = next(item for item in service.workload.spec.containers if item.name == service.container)
+        found = (item for item in replica.status.containers if item.name == service.container)
         container = next(found, types_pb2.ContainerStatus())
-        own = {each.metadata.name for each in records if each.metadata.labels.get(COMPOSE_SERVICE) == service.name}
-        published = [each for each in ports if each.service in own]
+        own = {
+            record.metadata.name for record in records if record.metadata.labels.get(COMPOSE_SERVICE) == service.name
+        }
+        published = [port for port in ports if port.service in own]
         state = _state(replica, container)
         is_probed = state == "running" and spec.HasField("readiness_probe")
         status = replica_status(replica, away)
@@ -146,21 +150,27 @@ def _rows(app: App, project: Project, services: Sequence[Service]) -> Iterator[d
             "Health": ("healthy" if container.ready else "starting") if is_probed else "",
             "ExitCode": container.exit_code,
             "Status": status,
-            "Ports": ", ".join(list(dict.fromkeys(map(_port, published)))[:_PORTS_SHOWN]),
+            "Ports": ", ".join(list(dict.fromkeys(map(_describe_port, published)))[:_PORTS_SHOWN]),
             "Publishers": [
-                {"URL": p.address, "TargetPort": _number(p), "PublishedPort": p.port, "Protocol": p.protocol.lower()}
-                for p in published
+                {
+                    "URL": port.address,
+                    "TargetPort": _target_port_number(port),
+                    "PublishedPort": port.port,
+                    "Protocol": port.protocol.lower(),
+                }
+                for port in published
             ],
         }
 
 
 def _placeholder(workload: types_pb2.Workload) -> list[Any]:
-    """A stopped workload has no replicas, while Docker still lists its container."""
+    """Returns a stand-in replica for a stopped workload, which has none, because Docker still lists its container."""
     stopped = types_pb2.Replica(id=workload.metadata.name, created_at_ms=workload.created_at_ms, finished=True)
     return [stopped] if workload.stopped_by else []
 
 
 def _state(replica: types_pb2.Replica, container: types_pb2.ContainerStatus) -> str:
+    """Returns Docker's name for the container's state."""
     if replica.stopping:
         return "removing"
     if container.state == "running":
@@ -170,10 +180,10 @@ def _state(replica: types_pb2.Replica, container: types_pb2.ContainerStatus) -> 
     return "restarting" if container.restart_count or container.retry_at_ms else "created"
 
 
-def _port(port: PublishedPort) -> str:
+def _describe_port(port: PublishedPort) -> str:
     where = host_port(port.address, port.port) if port.address else port.port  # not every user may list nodes
     return f"{where}->{port.target_port}/{port.protocol.lower()}"
 
 
-def _number(port: PublishedPort) -> int:
+def _target_port_number(port: PublishedPort) -> int:
     return int(port.target_port) if port.target_port.isdecimal() else 0

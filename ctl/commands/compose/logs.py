@@ -1,4 +1,4 @@
-"""`compose logs`: prints the logs of services, and follows them across replicas."""
+"""Implements `compose logs`, which prints the logs of services and follows them across replicas."""
 
 from __future__ import annotations
 
@@ -61,12 +61,12 @@ def logs(
     reader.since_ms, reader.index = ago_ms(since, "--since", now_ms=app.clock.now_ms()), index
     if not reader.services:
         app.note(f"note: no such service of the project {project.name!r} is deployed in namespace {app.namespace}")
-    follow = follow and not all(is_stopped(each.workload) for each in reader.services)
+    follow = follow and not all(is_stopped(service.workload) for service in reader.services)
     return reader.follow(tail=lambda _: lines) if follow else reader.show(tail=lines)
 
 
 class ServiceLogs:
-    """`show` and `follow` return the exit status."""
+    """Prints the logs of a project's services. `show` and `follow` return the exit status."""
 
     def __init__(
         self, app: App, project: Project, services: Sequence[Service], *, prefix: bool, timestamps: bool
@@ -79,26 +79,29 @@ class ServiceLogs:
 
     def show(self, *, tail: int) -> int:
         found = list(self._containers(self._project.all_replicas()))
-        removed = list(self._removed([each for each in self.services if all(each != one for one, _, _ in found)]))
+        removed = list(
+            self._removed([service for service in self.services if all(service != logged for logged, _, _ in found)])
+        )
         found += removed
         if len(found) > plain.REPLICAS_MAX:
             raise usage(f"{len(found)} logs exceed the limit of {plain.REPLICAS_MAX}", "name fewer services")
-        readers = [self._reader(*each, follow=False, tail=tail) for each in found]
+        readers = [self._reader(*entry, follow=False, tail=tail) for entry in found]
         merge.together(readers, self._write, follow=False, timestamps=self._timestamps)
         existing = len(readers) - len(removed)
-        for reader in (each for each in readers[existing:] if each.error is not None):
+        for reader in (item for item in readers[existing:] if item.error is not None):
             self._app.note(f"warning: the log of the stopped replica {reader.replica.id} is not available")
         return plain.failures(self._app, readers[:existing], single=False)
 
     def _removed(self, services: Sequence[Service]) -> Iterator[tuple[Service, int, types_pb2.Replica]]:
-        """The last replicas of stopped services. Only events name them, and their nodes keep their logs for a while."""
-        stopped = [each for each in services if each.workload.stopped_by]
+        """Yields the last replicas of stopped services. Only events name them; their nodes keep the logs for a
+        while."""
+        stopped = [service for service in services if service.workload.stopped_by]
         request = control_pb2.ListEventsRequest(namespace=self._app.namespace, type_prefix="replica.stopped")
         events = rpc.ListEvents(self._app.client, request).events if stopped else []
-        ids = [each.resource.removeprefix("replica/") for each in sorted(events, key=lambda each: each.index)]
+        ids = [event.resource.removeprefix("replica/") for event in sorted(events, key=lambda event: event.index)]
         for service in stopped:
             ordinal = r"-\d+" if service.workload.spec.HasField("ordinals") else ""
-            own = [each for each in ids if re.fullmatch(rf"{service.key[1]}{ordinal}-\w+", each)]
+            own = [name for name in ids if re.fullmatch(rf"{service.key[1]}{ordinal}-\w+", name)]
             for number, id in enumerate(own[-max(1, service.workload.spec.replicas) :], start=1):
                 if self.index in (0, number):
                     yield service, number, types_pb2.Replica(id=id, namespace=service.key[0])
@@ -106,8 +109,10 @@ class ServiceLogs:
     def follow(
         self, *, tail: Callable[[Any], int], is_over: Callable[[Sequence[Any], Sequence[Any]], bool] | None = None
     ) -> int:
-        """Until every service has exited or is stopped, or `is_over(workloads, replicas)`. `tail(replica)` applies to
-        the replicas that run at the start."""
+        """Streams the logs until every service has exited or is stopped, or `is_over(workloads, replicas)`.
+
+        `tail(replica)` applies to the replicas that run at the start.
+        """
         clock, arrived = self._app.clock, queue.Queue[merge.Line | None](merge.LINES_HELD)
         readers: dict[tuple[str, str], plain.LogReader] = {}
         open_count, is_first, is_ending = 0, True, False
@@ -132,41 +137,51 @@ class ServiceLogs:
                     if len(exited) == len(self.services):  # nothing more is written, so all of it is read
                         until_ms = clock.monotonic_ms() + _LAST_LINES_MS
         code = plain.failures(self._app, list(readers.values()), single=False)
-        for each in readers.values():
-            each.stop()
+        for opened in readers.values():
+            opened.stop()
         return code
 
     def _containers(self, replicas: Sequence[types_pb2.Replica]) -> Iterator[tuple[Service, int, types_pb2.Replica]]:
-        """Those that have a log, each with its number in its service."""
+        """Yields the service, number and replica of each container that has a log."""
         for service in self.services:
-            own = ordered([each for each in replicas if each.workload == service.key[1]])
+            own = ordered([replica for replica in replicas if replica.workload == service.key[1]])
             for number, replica in enumerate(own, start=1):
                 ran = (
-                    c.started_at_ms or c.restart_count for c in replica.status.containers if c.name == service.container
+                    container.started_at_ms or container.restart_count
+                    for container in replica.status.containers
+                    if container.name == service.container
                 )
                 if self.index in (0, number) and any(ran):
                     yield service, number, replica
 
     def _exited(self, workloads: Sequence[types_pb2.Workload], replicas: Sequence[types_pb2.Replica]) -> dict[str, int]:
-        found, by_name = {}, {each.metadata.name: each for each in workloads if not each.deleting}
+        """Returns the exit code of each service that has ended; a stopped or deleted one has 0."""
+        found, by_name = {}, {workload.metadata.name: workload for workload in workloads if not workload.deleting}
         for service in self.services:
             workload = by_name.get(service.key[1])
-            own = [each for each in replicas if each.workload == service.key[1]]
+            own = [replica for replica in replicas if replica.workload == service.key[1]]
             if (
                 workload is None
                 or is_stopped(workload)
                 or (verdicts.is_available(workload) and not workload.status.desired and not is_sleeping(workload))
             ):
-                if all(each.finished for each in own):
+                if all(replica.finished for replica in own):
                     found[service.name] = 0
-            elif verdicts.is_complete(workload) or (workload.status.failed and all(r.finished for r in own)):
-                codes = (c.exit_code for each in own for c in each.status.containers if c.name == service.container)
+            elif verdicts.is_complete(workload) or (
+                workload.status.failed and all(replica.finished for replica in own)
+            ):
+                codes = (
+                    container.exit_code
+                    for replica in own
+                    for container in replica.status.containers
+                    if container.name == service.container
+                )
                 found[service.name] = max(codes, default=0)
         return found
 
     def _reader(self, service: Service, number: int, replica: Any, *, follow: bool, tail: int) -> plain.LogReader:
         request = plain.request_of(replica, container=service.container, follow=follow, tail=tail)
         request.since_ms = self.since_ms
-        width = max(len(each.name) for each in self.services) + len("-1 ")
+        width = max(len(other.name) for other in self.services) + len("-1 ")
         prefix = f"{f'{service.name}-{number}':<{width}} | " if self._prefix else ""
         return plain.LogReader(self._app, replica, request, prefix=prefix, archived=True)

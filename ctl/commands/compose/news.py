@@ -37,10 +37,12 @@ class News:
         return str(self._record.metadata.annotations.get(NOTED, "")) if self._record else ""
 
     def is_new_warning(self, warning: Problem) -> bool:
+        """Records the warning, and returns whether the last deployment did not report it."""
         self._digests.add(digest := _digest(warning))
         return digest not in self._noted.split()
 
     def is_new_orphan(self, workload: types_pb2.Workload) -> bool:
+        """Returns whether an orphaned workload was still in the app's last revision, or there is no revision."""
         if self._record is None or not self._record.history:
             return True
         members = self._record.history[-1].members
@@ -52,13 +54,16 @@ class News:
         return {NOTED: digests} if digests or self._noted else {}
 
     def look_before(self, workloads: Collection[tuple[str, str]]) -> None:
+        """Records the audience lines and protection notes that are true before the deployment."""
         if self._record is not None:
             self._known = {*audience_lines(self._app, *self._project.key), *self._protection(workloads)}
 
     def print_audiences(self) -> None:
+        """Prints the audience lines that are new."""
         self._app.print_lines(line for line in audience_lines(self._app, *self._project.key) if line not in self._known)
 
     def note_protection(self, workloads: Collection[tuple[str, str]]) -> None:
+        """Prints the notes on the volumes' protection that are new."""
         for note in self._protection(workloads):
             if note not in self._known:
                 self._app.note(note)
@@ -68,5 +73,5 @@ class News:
 
 
 def _digest(warning: Problem) -> str:
-    """Leaves out the line, which every edit above it moves."""
+    """Returns a short hash of the warning, without its line number, which every edit above it changes."""
     return hashlib.sha256(f"{warning.path}\n{warning.message}".encode(errors="replace")).hexdigest()[:6]

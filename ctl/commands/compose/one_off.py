@@ -1,4 +1,4 @@
-"""The job of a `compose run`: a copy of a service's workload that runs one command.
+"""Defines the job of a `compose run`: a copy of a service's workload that runs one command.
 
 A container has no attachable streams. So in the foreground the job's container only waits, and the command is an exec
 in it. The job has a deadline that the CLI extends, so it ends and is deleted if the CLI dies.
@@ -38,7 +38,10 @@ class Overrides:
 
 
 def metadata_of(service: s.Metadata, *, app: str, suffix: str) -> s.Metadata:
-    """The service's labels give the job its networks. Services select by the workload's name, so it is no endpoint."""
+    """Returns the job's metadata, with a name and labels derived from the service's.
+
+    The service's labels give the job its networks. Services select by the workload's name, so it is no endpoint.
+    """
     ending = f"-run-{suffix}"
     name = service.name[: NAME_LENGTH_MAX - len(ending)].rstrip("-") + ending
     addresses = {key: value for key, value in service.annotations.items() if key == COMPOSE_ADDRESSES}
@@ -46,7 +49,7 @@ def metadata_of(service: s.Metadata, *, app: str, suffix: str) -> s.Metadata:
 
 
 def spec_of(service: s.WorkloadSpec, given: Overrides, *, keep: bool) -> s.WorkloadSpec:
-    """A job that runs the command as its first process. With `keep`, its logs stay for a day."""
+    """Returns the spec of a job that runs the command as its first process. With `keep`, its logs stay for a day."""
     own = service.containers[0]
     command, args = own.command, tuple(given.program) or own.args
     if given.entrypoint is not None:
@@ -56,7 +59,7 @@ def spec_of(service: s.WorkloadSpec, given: Overrides, *, keep: bool) -> s.Workl
         own,
         command=command,
         args=args,
-        env=(*(each for each in own.env if each.name not in given.env), *variables),
+        env=(*(var for var in own.env if var.name not in given.env), *variables),
         working_dir=given.working_dir or own.working_dir,
         ports=(),
         health_check=None,
@@ -85,30 +88,34 @@ def spec_of(service: s.WorkloadSpec, given: Overrides, *, keep: bool) -> s.Workl
 
 
 def _own_volume(volume: s.Volume) -> s.Volume:
-    """As in Docker, anonymous volumes are not shared with the service."""
+    """Returns an ephemeral volume in place of an anonymous one, which, as in Docker, the service does not share."""
     if volume.persistent is None or volume.persistent.per_replica is None:
         return volume
     return s.Volume(volume.name, ephemeral=s.EphemeralVolume(from_image=not volume.persistent.start_empty))
 
 
 def _aliases(service: s.WorkloadSpec) -> tuple[s.HostAlias, ...]:
-    """The service's names must lead to the service, as for `compose run db psql -h db`."""
-    return tuple(each for each in service.host_aliases if each.ip != "self")
+    """Returns the host aliases without those of `self`, so that `compose run db psql -h db` reaches the service."""
+    return tuple(alias for alias in service.host_aliases if alias.ip != "self")
 
 
 def waiting(spec: s.WorkloadSpec) -> s.WorkloadSpec:
+    """Returns the spec with a container that only waits, so that the command can run as an exec in it."""
     own = replace(spec.containers[0], command=_WAITING, args=(), stdin=True, tty=False, init=False)
     return replace(spec, containers=(replace(own, stop_signal="SIGKILL"),))
 
 
 def with_lease(spec: s.WorkloadSpec, elapsed_ms: int) -> s.WorkloadSpec:
-    """`completion` is no part of the template, so a new deadline replaces no replica."""
+    """Returns the spec with a deadline one lease after `elapsed_ms`.
+
+    `completion` is no part of the template, so a new deadline replaces no replica.
+    """
     completion = s.Completion(ttl_after_finished_ms=_READ_MS, active_deadline_ms=elapsed_ms + LEASE_MS)
     return replace(spec, completion=completion)
 
 
 def create(app: App, metadata: s.Metadata, spec: s.WorkloadSpec) -> None:
-    _write(app, rpc.CreateWorkload, metadata, spec)
+    _send_workload(app, rpc.CreateWorkload, metadata, spec)
 
 
 @contextmanager
@@ -122,7 +129,7 @@ def leased(app: App, metadata: s.Metadata, spec: s.WorkloadSpec) -> Iterator[Non
     def renew() -> None:
         while not done.wait(_RENEWAL_S):
             with suppress(CloudlessError):  # the next attempts are in time too
-                _write(app, rpc.UpdateWorkload, metadata, extended())
+                _send_workload(app, rpc.UpdateWorkload, metadata, extended())
 
     create(app, metadata, extended())
     try:
@@ -138,7 +145,7 @@ def leased(app: App, metadata: s.Metadata, spec: s.WorkloadSpec) -> Iterator[Non
             app.note(f"warning: workload/{metadata.name} is deleted within 3 minutes, not now: {error.message}")
 
 
-def _write(app: App, method: Unary[Any, Any], metadata: s.Metadata, spec: s.WorkloadSpec) -> None:
+def _send_workload(app: App, method: Unary[Any, Any], metadata: s.Metadata, spec: s.WorkloadSpec) -> None:
     request = method.request()
     convert.fill(metadata, request.metadata)
     convert.fill(spec, request.spec)

@@ -1,4 +1,4 @@
-"""The Compose project that a command line means: its files, its name and its deployed services."""
+"""Finds the Compose project that a command line refers to: its files, its name and its deployed services."""
 
 from __future__ import annotations
 
@@ -41,7 +41,8 @@ class Service:
 
 
 class Project:
-    """Reads files and calls the API on first use. Every member may raise CloudlessError."""
+    """Represents a Compose project. It reads files and calls the API on first use; any member may raise
+    CloudlessError."""
 
     def __init__(self, app: App, files: Sequence[str], settings: ComposeSettings) -> None:
         self._app, self._given, self.settings = app, tuple(files), settings
@@ -50,6 +51,7 @@ class Project:
 
     @classmethod
     def of(cls, app: App, *, import_data: bool = False) -> Project:
+        """Returns the project that the flags of `compose` select."""
         settings = replace(app.settings.flags["compose_settings"], import_data=import_data)
         return cls(app, app.settings.flags["compose_files"], settings)
 
@@ -60,6 +62,7 @@ class Project:
 
     @cached_property
     def _found(self) -> list[str]:
+        """Returns the paths of the Compose files: those given, or else the nearest project's."""
         start = manifests.working_directory() / self.settings.project_directory
         return list(self._given) or compose_directories.nearest_project(self._app.environment, start)
 
@@ -75,7 +78,7 @@ class Project:
         from cloudless.manifest.foreign.compose.files.model import load_model
 
         model, problems = load_model(
-            [(each.name, each.data) for each in self.sources], manifests.workstation(self._app, self.settings)
+            [(source.name, source.data) for source in self.sources], manifests.workstation(self._app, self.settings)
         )
         manifests.refuse_problems(self._app, problems)
         assert model is not None
@@ -107,8 +110,11 @@ class Project:
         consequence: str = "",
         is_shown: Callable[[Problem], bool] | None = None,
     ) -> Parsed:
-        """The project's resources as an app. As in Compose, naming a service enables its profiles. `more` are override
-        files. With `offline`, deployed services may have other names."""
+        """Translates the project's files into the resources of an app.
+
+        As in Compose, naming a service enables its profiles. `more` are override files. With `offline`, deployed
+        services may have other names.
+        """
         self.require(names)
         profiles = tuple(sorted(self.model.profiles | self.model.profiles_of(names)))
         local = manifests.workstation(self._app, replace(self.settings, profiles=profiles, app=True))
@@ -125,7 +131,7 @@ class Project:
 
     @property
     def has_file(self) -> bool:
-        """As in Compose, a command that can do without the file does not read it if only -p is given."""
+        """Returns whether the command uses the Compose file. As in Compose, it does not if only -p is given."""
         if self.settings.project_name:
             return bool(self._given)
         return bool(self._found or not self._app.environment.get("COMPOSE_PROJECT_NAME"))
@@ -138,11 +144,11 @@ class Project:
 
     @property
     def key(self) -> tuple[str, str]:
-        """The namespace and name of the project's app."""
+        """Returns the namespace and name of the project's app."""
         return self._app.namespace, dns_label(self.name)
 
     def listed(self, kind: str) -> list[Any]:
-        """The project's stored resources of a kind, read again on each call."""
+        """Returns the project's stored resources of a kind, read again on each call."""
         found = compose_apps.of_project(self._app.fabric, kind, self.key[0], self.name)
         self.names.learn(kind, found)
         return found
@@ -151,45 +157,48 @@ class Project:
         return REPLICA.items(self._app, Query(self.key[0], selector=f"{COMPOSE_PROJECT}={label_value(self.name)}"))[0]
 
     def deployed(self) -> list[Service]:
-        """All deployed services, also orphans, each after those that it depends on. Read again on each call."""
-        workloads = {w.metadata.name: w for w in self.listed("Workload") if _is_service(w)}
+        """Fetches all deployed services, also orphans, each after those that it depends on."""
+        workloads = {item.metadata.name: item for item in self.listed("Workload") if _is_service(item)}
         if self.has_file and not self._is_checked:
             self._app.fabric.check_directory(self.model)
             self._is_checked = True
         found = {
-            name: [Service(each.metadata.labels[COMPOSE_SERVICE], each, each.spec.containers[0].name)]
-            for name, each in workloads.items()
+            name: [Service(workload.metadata.labels[COMPOSE_SERVICE], workload, workload.spec.containers[0].name)]
+            for name, workload in workloads.items()
         }
-        if any(len(each.spec.containers) > 1 for each in workloads.values()):
-            for each in self.listed("Service"):
-                name, host = each.metadata.labels.get(COMPOSE_SERVICE, ""), workloads.get(each.spec.workload)
+        if any(len(workload.spec.containers) > 1 for workload in workloads.values()):
+            for service in self.listed("Service"):
+                name, host = service.metadata.labels.get(COMPOSE_SERVICE, ""), workloads.get(service.spec.workload)
                 joined = {dns_label(f"with-{dns_label(name, unique_by=unique)}") for unique in ("", name)}
                 containers = host.spec.containers[1:] if host is not None else ()
-                for container in (each.name for each in containers if each.name in joined):
-                    found[each.spec.workload].append(Service(name, host, container))
+                for container in (spec.name for spec in containers if spec.name in joined):
+                    found[service.spec.workload].append(Service(name, host, container))
         needs = {name: [need.workload for need in workloads[name].spec.depends_on] for name in sorted(workloads)}
-        return [each for name in TopologicalSorter(needs).static_order() for each in found.get(name, ())]
+        return [service for name in TopologicalSorter(needs).static_order() for service in found.get(name, ())]
 
     def services(self, names: Sequence[str] = ()) -> list[Service]:
-        """The deployed ones among these services, in the order of `deployed`. Without names: those of the enabled
-        profiles, or without a file all. Raises NotFound for a name that is neither in the file nor deployed."""
+        """Returns the deployed ones among the named services, in the order of `deployed`.
+
+        Without names, returns those of the enabled profiles, or all if there is no file. Raises NotFound for a name
+        that is neither in the file nor deployed.
+        """
         deployed = self.deployed()
-        known = {*(each.name for each in deployed), *(self.model.services if self.has_file else ())}
+        known = {*(service.name for service in deployed), *(self.model.services if self.has_file else ())}
         if not self.has_file and not known.issuperset(names):
             known.update(filter(None, map(compose_apps.service_of, self.listed("ProxyConfig"))))
         self._require(names, known)
         wanted = names or (self.model.enabled if self.has_file else known)
-        return [each for each in deployed if each.name in wanted]
+        return [service for service in deployed if service.name in wanted]
 
     def service(self, name: str) -> Service:
-        """Raises NotFound, also if the service is in the file but not deployed."""
-        for each in self.services([name]):
-            return each
+        """Returns a deployed service. Raises NotFound, also if the service is in the file but not deployed."""
+        for match in self.services([name]):
+            return match
         remedy = f"start it: cloudlessctl compose up -d {name}"
         raise NotFound(f"the service {name!r} is not running", reason="ServiceNotRunning", remedy=remedy)
 
     def replicas(self, service: Service) -> list[types_pb2.Replica]:
-        """Oldest first, or by ordinal. Compose's `--index` counts them from 1."""
+        """Returns the service's replicas, oldest first or by ordinal. Compose's `--index` counts them from 1."""
         return ordered(list_replicas(self._app, namespace=service.key[0], workload=service.key[1]))
 
 
@@ -198,14 +207,17 @@ def _is_service(workload: types_pb2.Workload) -> bool:
 
 
 def ordered(replicas: Sequence[types_pb2.Replica]) -> list[types_pb2.Replica]:
-    return sorted(replicas, key=lambda each: (each.stopping, each.ordinal, each.created_at_ms, each.id))
+    """Sorts replicas by ordinal and then by age, with those that are stopping last."""
+    return sorted(replicas, key=lambda replica: (replica.stopping, replica.ordinal, replica.created_at_ms, replica.id))
 
 
 def chosen_workloads(read: Parsed, names: Sequence[str], *, with_dependencies: bool) -> set[str]:
-    """The workloads of the named services, or all."""
-    needs = {each.metadata.name: [need.workload for need in each.spec.depends_on] for each in read.manifests}
+    """Returns the workload names of the named services, or all if none is named."""
+    needs = {item.metadata.name: [need.workload for need in item.spec.depends_on] for item in read.manifests}
     labels = set(map(label_value, names))
-    found = [each.spec.workload for each in read.services if each.metadata.labels.get(COMPOSE_SERVICE) in labels]
+    found = [
+        service.spec.workload for service in read.services if service.metadata.labels.get(COMPOSE_SERVICE) in labels
+    ]
     for name in found if with_dependencies else ():  # the list grows
-        found += [each for each in needs[name] if each not in found]
+        found += [needed for needed in needs[name] if needed not in found]
     return set(found if names else needs)

@@ -1,4 +1,4 @@
-"""The project's reverse proxy in `compose` commands. It has no replica: its ProxyConfig stands for it."""
+"""Handles the project's reverse proxy in `compose` commands. It has no replica: its ProxyConfig stands for it."""
 
 from __future__ import annotations
 
@@ -15,18 +15,18 @@ if TYPE_CHECKING:
 
 
 def _configs(project: Project) -> list[proxyconfig_pb2.ProxyConfig]:
-    return [each for each in project.listed("ProxyConfig") if each.spec.program]
+    return [config for config in project.listed("ProxyConfig") if config.spec.program]
 
 
 def _unrecorded(project: Project, names: Sequence[str]) -> list[str]:
-    """Those that are proxies, although an earlier release stored nothing for them."""
+    """Returns the named services that are proxies, but for which an earlier release stored nothing."""
     from cloudless.manifest.foreign.compose.proxy_labels.proxies import program_of
 
     images = {name: str(project.model.services.get(name, {}).get("image", "")) for name in names if project.has_file}
     found = [name for name, image in images.items() if program_of(image)]
-    if not found or all(each.spec.HasField("proxy") for each in project.listed("Ingress")):
+    if not found or all(ingress.spec.HasField("proxy") for ingress in project.listed("Ingress")):
         return []
-    running = {each.name for each in project.deployed()}
+    running = {service.name for service in project.deployed()}
     return [name for name in found if name not in running]
 
 
@@ -57,7 +57,7 @@ def refuse_stop(project: Project, names: Sequence[str]) -> str:
 
 def refuse_start(project: Project, names: Sequence[str]) -> None:
     """Raises FailedPrecondition if a name is that of the proxy."""
-    for name in (service_of(each) for each in _configs(project) if service_of(each) in map(label_value, names)):
+    for name in (service_of(config) for config in _configs(project) if service_of(config) in map(label_value, names)):
         raise FailedPrecondition(
             f"the fabric's ingress does the work of {name}, so there is no container to start",
             reason="ProxyReplaced",

@@ -23,33 +23,43 @@ if TYPE_CHECKING:
 
 
 def offer(app: App, read: Parsed, *, agreed: bool | None, asks: bool = False) -> None:
-    """Call before the workloads are written; the coordinator adds the secrets to them. `agreed` is the user's flag.
-    Without it, `asks` allows a question on a terminal. Raises CloudlessError."""
+    """Stores the user's registry logins as secrets, if the user agrees. Raises CloudlessError.
+
+    Call it before the workloads are written; the coordinator adds the secrets to them. `agreed` is the user's flag.
+    Without it, `asks` allows a question on a terminal.
+    """
     for (project, registry), images in _pulled(read).items() if agreed is not False else ():
         name = secret_name(project=project, registry=registry)
         if agreed or (_may_need_login(app, name, registry, images) and _agrees(app, registry, asks=asks)):
-            _store(app, name, registry)
+            _store_login(app, name, registry)
 
 
 def _pulled(read: Parsed) -> dict[tuple[str, str], set[str]]:
-    """The repositories for which the files name no credentials, by project and registry."""
-    built, found = {each.image for each in read.builds}, dict[tuple[str, str], set[str]]()
-    for each in read.manifests:
-        if (project := each.metadata.labels.get(COMPOSE_PROJECT)) and not each.spec.image_pull_secrets:
-            for name in (qualified_name(one.image) for one in each.spec.containers if one.image not in built):
-                if (registry := name.partition("/")[0]) in registries_of(each.spec):
+    """Returns the repositories for which the files name no credentials, by project and registry."""
+    built, found = {build.image for build in read.builds}, dict[tuple[str, str], set[str]]()
+    for manifest in read.manifests:
+        if (project := manifest.metadata.labels.get(COMPOSE_PROJECT)) and not manifest.spec.image_pull_secrets:
+            for name in (
+                qualified_name(container.image)
+                for container in manifest.spec.containers
+                if container.image not in built
+            ):
+                if (registry := name.partition("/")[0]) in registries_of(manifest.spec):
                     found.setdefault((project, registry), set()).add(name)
     return found
 
 
 def _may_need_login(app: App, secret: str, registry: str, images: set[str]) -> bool:
+    """Returns whether the user has a login, no secret holds it yet, and some image is not known to work without it."""
     try:
-        if not any(each.is_listed for each in docker_logins.find(app.environment, registry)):
+        if not any(login.is_listed for login in docker_logins.find(app.environment, registry)):
             return False
     except FailedPrecondition:  # the user has not asked for these files
         return False
-    working = (each for each in list_workloads(app, app.namespace) if each.image_digests or each.status.ready)
-    if images <= {qualified_name(container.image) for each in working for container in each.spec.containers}:
+    working = (
+        workload for workload in list_workloads(app, app.namespace) if workload.image_digests or workload.status.ready
+    )
+    if images <= {qualified_name(container.image) for workload in working for container in workload.spec.containers}:
         return False
     try:
         STUB.get(app, app.namespace, secret)
@@ -59,6 +69,7 @@ def _may_need_login(app: App, secret: str, registry: str, images: set[str]) -> b
 
 
 def _agrees(app: App, registry: str, *, asks: bool) -> bool:
+    """Returns whether the user agrees to store the login. Without an answer, prints a note."""
     question = (
         f"Private images of {registry} need a login. Store yours in namespace {app.namespace}, whose operators can "
         "use it?"
@@ -68,8 +79,8 @@ def _agrees(app: App, registry: str, *, asks: bool) -> bool:
     return answer == "yes"
 
 
-def _store(app: App, name: str, registry: str) -> None:
-    configs = (each.read(app.environment) for each in docker_logins.find(app.environment, registry))
+def _store_login(app: App, name: str, registry: str) -> None:
+    configs = (login.read(app.environment) for login in docker_logins.find(app.environment, registry))
     if (config := next(filter(None, configs), None)) is None:
         app.note(f"warning: you have no login for {registry}; if its images are private, run `docker login {registry}`")
         return

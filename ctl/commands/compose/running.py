@@ -1,4 +1,4 @@
-"""`compose run`: runs one command in a copy of a service."""
+"""Implements `compose run`, which runs one command in a copy of a service."""
 
 from __future__ import annotations
 
@@ -81,6 +81,7 @@ def run(
     spec = one_off.spec_of(service.spec, given, keep=not remove)
 
     def named() -> Metadata:
+        """Returns the job's metadata, with a new random name."""
         return one_off.metadata_of(service.metadata, app=project.key[1], suffix=secrets.token_hex(3))
 
     if detach:
@@ -99,6 +100,7 @@ def run(
 
 
 def _words(entrypoint: str | None, *, has_program: bool) -> list[str] | None:
+    """Splits `--entrypoint` into words, or returns None if it is not given. Raises if nothing is left to run."""
     try:
         words = None if entrypoint is None else shlex.split(entrypoint)
     except ValueError as error:
@@ -113,57 +115,60 @@ def _deploy(app: App, project: Project, name: str, *, with_dependencies: bool, b
     read = project.render([name], consequence=NOTHING)
     (own,) = chosen_workloads(read, [name], with_dependencies=False)
     needed = chosen_workloads(read, [name], with_dependencies=with_dependencies)
-    deployed = {each.key[1] for each in project.deployed()}
+    deployed = {service.key[1] for service in project.deployed()}
     options = Options(settings=project.settings, cause="compose run", whole_project=True)
     front_end = Terminal(app, _TIMEOUT_MS, builds=build, offers_import=True)
     read = front_end.prepare(up.restricted(read, needed, deployed=deployed), options)
-    service = next(each for each in read.manifests if each.metadata.name == own)
+    service = next(manifest for manifest in read.manifests if manifest.metadata.name == own)
     if (host := compose_apps.service_of(service)) != label_value(name):
         what = f"the service {name!r} shares the network of {host}, so it cannot run alone"
         raise usage(what, f"use `cloudlessctl compose exec {name}`")
     applied = _without(read, host) if own in deployed else _with_placeholder(read, service)
     front_end.deployment(applied, replace(options, start=sorted(needed - {own}))).run().checked()
     started.wait(app, project, needed - {own}, timeout_ms=_TIMEOUT_MS)
-    depends_on = tuple(each for each in service.spec.depends_on if each.workload in needed)
+    depends_on = tuple(need for need in service.spec.depends_on if need.workload in needed)
     return replace(service, spec=replace(service.spec, depends_on=depends_on))
 
 
 def _without(read: Parsed, service: str) -> Parsed:
-    """Also without the services that share its replica."""
-    workloads = {each.metadata.name for each in read.manifests if compose_apps.service_of(each) == service}
-    names = {compose_apps.service_of(each) for each in read.services if each.spec.workload in workloads}
-    kept = [each for each in read.documents if each.metadata.labels.get(COMPOSE_SERVICE) not in names]
+    """Returns the resources without those of the service and of the services that share its replica."""
+    workloads = {manifest.metadata.name for manifest in read.manifests if compose_apps.service_of(manifest) == service}
+    names = {compose_apps.service_of(item) for item in read.services if item.spec.workload in workloads}
+    kept = [doc for doc in read.documents if doc.metadata.labels.get(COMPOSE_SERVICE) not in names]
     return only(read, kept)
 
 
 def _with_placeholder(read: Parsed, service: Manifest) -> Parsed:
-    """A service that is not deployed gets no replica and no port, but its Service, which defines its networks."""
+    """Returns the resources with the service scaled to zero replicas and its ports unpublished.
+
+    A service that is not deployed still needs its Service, which defines its networks.
+    """
     idle = replace(service.spec, type=WorkloadType.SERVICE, replicas=0, completion=None, depends_on=())
 
     def unpublished(spec: Any) -> Any:
-        ports = (replace(each, node_port=0, auto_node_port=False, node_address="") for each in spec.ports)
-        return replace(spec, ports=tuple(each for each in ports if not each.node_only))
+        ports = (replace(port, node_port=0, auto_node_port=False, node_address="") for port in spec.ports)
+        return replace(spec, ports=tuple(port for port in ports if not port.node_only))
 
     return replace(
         read,
-        manifests=tuple(replace(each, spec=idle) if each is service else each for each in read.manifests),
+        manifests=tuple(replace(item, spec=idle) if item is service else item for item in read.manifests),
         services=tuple(
-            replace(each, spec=unpublished(each.spec)) if each.spec.workload == service.metadata.name else each
-            for each in read.services
+            replace(item, spec=unpublished(item.spec)) if item.spec.workload == service.metadata.name else item
+            for item in read.services
         ),
     )
 
 
 def _started(app: App, project: Project, job: Metadata, *, unless: Callable[[str], bool] = lambda reason: False) -> Any:
-    """The job's replica once it has started; None if its container cannot start, for a reason of `unless`."""
+    """Waits for the job's replica to start and returns it, or None if it cannot start for a reason of `unless`."""
     try:
         started.wait(app, project, [job.name], timeout_ms=_TIMEOUT_MS, warn=False)
     except CloudlessError as error:
-        containers = [each for replica in _replicas(app, job) for each in replica.status.containers]
-        if any(unless(each.reason) for each in containers):
+        containers = [container for replica in _replicas(app, job) for container in replica.status.containers]
+        if any(unless(container.reason) for container in containers):
             return None
-        if not any(each.started_at_ms for each in containers):
-            why = next((each.message for each in containers if each.message), "")
+        if not any(container.started_at_ms for container in containers):
+            why = next((container.message for container in containers if container.message), "")
             error.message += f": {why}" if why and why not in error.message else ""
             error.remedy = "the command has not run"
             raise
@@ -173,10 +178,13 @@ def _started(app: App, project: Project, job: Metadata, *, unless: Callable[[str
 
 
 def _replicas(app: App, job: Metadata) -> list[Any]:
-    return [each for each in list_replicas(app, namespace=job.namespace, workload=job.name) if not each.stopping]
+    return [
+        replica for replica in list_replicas(app, namespace=job.namespace, workload=job.name) if not replica.stopping
+    ]
 
 
 def _run_with_logs(app: App, project: Project, job: Metadata, spec: WorkloadSpec) -> int:
+    """Runs the command as the job's first process, streams its log, and returns its exit code."""
     from cloudless.ctl.commands.logs.command import LogReader, request_of
 
     with one_off.leased(app, job, spec):
@@ -185,7 +193,7 @@ def _run_with_logs(app: App, project: Project, job: Metadata, spec: WorkloadSpec
         reader.run()
         if reader.error is not None:
             raise reader.error
-        while replica := next((each for each in _replicas(app, job) if each.id == replica.id), None):
+        while replica := next((item for item in _replicas(app, job) if item.id == replica.id), None):
             if (container := replica.status.containers[0]).state == "exited":
                 return int(container.exit_code)
             time.sleep(started.POLL_S)

@@ -39,13 +39,13 @@ class Watch:
 
     def pending(self, workloads: Sequence[types_pb2.Workload], replicas: Sequence[types_pb2.Replica]) -> list[str]:
         """Describes each workload that has not started. Raises CloudlessError if one will not start by itself."""
-        by_name, now_ms = {each.metadata.name: each for each in workloads}, self._app.clock.monotonic_ms()
+        by_name, now_ms = {workload.metadata.name: workload for workload in workloads}, self._app.clock.monotonic_ms()
         lines, blocked = [], {}
         must_complete = {
             need.workload
-            for each in workloads
-            for need in each.spec.depends_on
-            if each.metadata.name in self.names
+            for workload in workloads
+            for need in workload.spec.depends_on
+            if workload.metadata.name in self.names
             and need.condition == spec_pb2.DEPENDENCY_CONDITION_COMPLETED
             and not need.optional
         }
@@ -60,12 +60,12 @@ class Watch:
             if workload.HasField("preparation") and not workload.preparation.reason:
                 lines.append(f"{service_of(workload)}: {workload.status.message}")
                 continue
-            own = [each for each in replicas if each.workload == name and not each.stopping]
+            own = [replica for replica in replicas if replica.workload == name and not replica.stopping]
             if verdicts.is_complete(workload) if name in must_complete else has_started(workload, own):
                 continue
             if failure := verdicts.failure(workload):
                 raise failure
-            waiting = [each for each in own if not _has_run(each)]
+            waiting = [replica for replica in own if not _has_run(replica)]
             lines.append(f"{service_of(workload)}: {_state(waiting[0]) if waiting else workload.status.message}")
             if obstacle := _obstacle(workload, waiting, by_name):
                 blocked[name] = self._blocked_since_ms.get(name, now_ms)
@@ -84,8 +84,11 @@ def wait(
     warn: bool = True,
     known: Sequence[types_pb2.Workload] = (),
 ) -> None:
-    """A service that starts and then fails gets a warning. `known` are earlier records of workloads, whose own
-    warnings are not repeated. Raises CloudlessError."""
+    """Waits until the named workloads have started. Raises CloudlessError.
+
+    A service that starts and then fails gets a warning. `known` are earlier records of workloads, whose own warnings
+    are not repeated.
+    """
     watch, end_ms = Watch(app, names), app.clock.monotonic_ms() + timeout_ms
     with Progress(app) as progress:
         while pending := watch.pending(workloads := project.listed("Workload"), project.all_replicas()):
@@ -94,28 +97,31 @@ def wait(
                 raise DeadlineExceeded(message, reason="NotAvailable", remedy=_GOES_ON)
             progress.show("; ".join(pending))
             time.sleep(POLL_S)
-    own = [each for each in workloads if warn and each.metadata.name in names]
+    own = [workload for workload in workloads if warn and workload.metadata.name in names]
     said = {(workload.metadata.name, workload.warning) for workload in known}
     warned = [
         workload for workload in own if workload.warning and (workload.metadata.name, workload.warning) not in said
     ]
-    for warning in dict.fromkeys(each.warning for each in warned):
-        subjects = [f"workload/{each.metadata.name}" for each in warned if each.warning == warning]
-        app.note_once(f"warning: {listed(subjects)}: {warning}", covers=(f"warning: {e}: {warning}" for e in subjects))
-    for each in own:
-        if each.status.failed or each.status.reason:
-            app.note(f"warning: {service_of(each)}: {each.status.message}; {_see_logs(each)}")
+    for warning in dict.fromkeys(workload.warning for workload in warned):
+        subjects = [f"workload/{item.metadata.name}" for item in warned if item.warning == warning]
+        covered = (f"warning: {subject}: {warning}" for subject in subjects)
+        app.note_once(f"warning: {listed(subjects)}: {warning}", covers=covered)
+    for item in own:
+        if item.status.failed or item.status.reason:
+            app.note(f"warning: {service_of(item)}: {item.status.message}; {_see_logs(item)}")
 
 
 def check_health(app: App, workload: types_pb2.Workload) -> None:
-    """Ends `up --wait`. Raises FailedPrecondition if a current replica is unhealthy or keeps exiting."""
+    """Raises FailedPrecondition, which ends `up --wait`, if a current replica is unhealthy or keeps exiting."""
     if workload.status.reason not in ("Unhealthy", "CrashLoopBackOff"):
         return
     for replica in list_replicas(app, namespace=workload.metadata.namespace, workload=workload.metadata.name):
         if replica.stopping or replica.generation != workload.generation:
             continue
-        down = [each for each in replica.status.containers if each.state != "running"]
-        is_looping = any(each.reason == "CrashLoopBackOff" and each.restart_count >= RESTARTS_MAX for each in down)
+        down = [container for container in replica.status.containers if container.state != "running"]
+        is_looping = any(
+            container.reason == "CrashLoopBackOff" and container.restart_count >= RESTARTS_MAX for container in down
+        )
         if is_looping or replica.status.reason == "Unhealthy":
             what = "keeps exiting" if is_looping else "is unhealthy"
             raise FailedPrecondition(
@@ -126,18 +132,25 @@ def check_health(app: App, workload: types_pb2.Workload) -> None:
 
 
 def has_started(workload: types_pb2.Workload, replicas: Sequence[types_pb2.Replica]) -> bool:
-    stopped = {c.name for each in replicas for c in each.status.containers if c.reason == STOPPED_BY_USER}
-    if stopped - {each.name for each in workload.stopped_containers}:
+    stopped = {
+        container.name
+        for replica in replicas
+        for container in replica.status.containers
+        if container.reason == STOPPED_BY_USER
+    }
+    if stopped - {container.name for container in workload.stopped_containers}:
         return False
     if verdicts.is_available(workload) or verdicts.pending_command(workload):
         return True
-    current = [each for each in replicas if each.generation == workload.generation and _has_run(each)]
+    current = [replica for replica in replicas if replica.generation == workload.generation and _has_run(replica)]
     return len(current) >= max(1, int(workload.status.desired))
 
 
 def _has_run(replica: types_pb2.Replica) -> bool:
-    containers = [each for each in replica.status.containers if each.reason != STOPPED_BY_USER]
-    return replica.finished or (bool(containers) and all(c.started_at_ms or c.restart_count for c in containers))
+    containers = [container for container in replica.status.containers if container.reason != STOPPED_BY_USER]
+    return replica.finished or (
+        bool(containers) and all(container.started_at_ms or container.restart_count for container in containers)
+    )
 
 
 def _state(replica: types_pb2.Replica) -> str:
@@ -152,9 +165,10 @@ def _see_logs(workload: Any) -> str:
 def _obstacle(
     workload: types_pb2.Workload, waiting: Sequence[types_pb2.Replica], workloads: Mapping[str, types_pb2.Workload]
 ) -> CloudlessError | None:
+    """Returns the error that keeps a workload from starting, of a replica or a dependency, or None."""
     cannot, name = f"the service {service_of(workload)} cannot start", workload.metadata.name
     for replica in waiting:
-        reasons = {replica.status.reason, *(each.reason for each in replica.status.containers)}
+        reasons = {replica.status.reason, *(container.reason for container in replica.status.containers)}
         # A replica whose command cannot be executed is Failed, and its workload has no reason.
         has_failed = replica.generation == workload.generation and field_word(replica.status, "phase") == "Failed"
         if has_failed or workload.status.reason or not reasons.isdisjoint(_BLOCKING):

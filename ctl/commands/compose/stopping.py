@@ -1,4 +1,4 @@
-"""`compose stop`, `start`, `restart` and `kill`."""
+"""Implements `compose stop`, `start`, `restart` and `kill`."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ def stop(app: App, *, names: Services = (), grace_s: Grace = -1, erase_data: opt
     """
     project = Project.of(app)
     project.use_file_names()
-    _mind_proxy(app, project, names)
+    _check_proxy_stop(app, project, names)
     _stop(app, project, project.services(names), grace_ms=_grace_ms(grace_s), erase_data=erase_data)
 
 
@@ -61,7 +61,7 @@ def start(app: App, *, names: Services = ()) -> None:
     project = Project.of(app)
     project.use_file_names()
     services = _with_related(project, _existing(project, names), _depends_on)
-    guests.note_others(app, project, [each for each in services if each.workload.stopped_by], "starts")
+    guests.note_others(app, project, [service for service in services if service.workload.stopped_by], "starts")
     _start(app, project, services, control_pb2.StartWorkloadsRequest(rerun=True), "started")
 
 
@@ -87,7 +87,7 @@ def restart(
     services = _existing(project, names)
     if alone := _stopped_for_restart(app, project, services, _grace_ms(grace_s)):
         _start(app, project, project.services(alone), control_pb2.StartWorkloadsRequest(), "restarted")
-    if not (services := [each for each in services if each.name not in alone]):
+    if not (services := [service for service in services if service.name not in alone]):
         return
     guests.note_others(app, project, services, "restarts")
     services = services if no_deps else _with_related(project, services, _restarts)
@@ -116,12 +116,14 @@ def kill(
 
     number, project = _signal_number(signal_name), Project.of(app)
     project.use_file_names()
-    _mind_proxy(app, project, names)
+    _check_proxy_stop(app, project, names)
     services = project.deployed() if orphans and not names else project.services(names)
     if number == _signal_number("KILL"):
         _stop(app, project, services, grace_ms=1, erase_data=erase_data)
         return
-    running = [(each, replica) for each in services for replica in project.replicas(each) if runs(each, replica)]
+    running = [
+        (service, replica) for service in services for replica in project.replicas(service) if runs(service, replica)
+    ]
     if not running:
         raise FailedPrecondition("no container is running", reason="ServiceNotRunning", remedy="see `compose ps -a`")
     for service, replica in running:
@@ -130,63 +132,70 @@ def kill(
         app.print(f"replica/{replica.id} was sent signal {number}")
 
 
-def _mind_proxy(app: App, project: Project, names: Sequence[str]) -> None:
+def _check_proxy_stop(app: App, project: Project, names: Sequence[str]) -> None:
     if note := proxy.refuse_stop(project, names):
         app.note(note)
 
 
 def runs(service: Service, replica: types_pb2.Replica) -> bool:
-    states = {each.name: each.state for each in replica.status.containers}
+    """Returns whether the service's container is running in a replica that is not stopping."""
+    states = {container.name: container.state for container in replica.status.containers}
     return states.get(service.container) == "running" and not replica.stopping
 
 
 def stop_services(app: App, services: Sequence[Service], *, grace_ms: int = 0, erase_data: bool = False) -> None:
-    """Returns once their replicas have ended. Raises CloudlessError."""
+    """Stops the services, and waits until their replicas have ended. Raises CloudlessError."""
     if alone := guests.without_host(services):
         _stop_guests(app, alone, grace_ms)
-        app.print_lines(f"{each.name} stopped in workload/{each.key[1]}" for each in alone)
-    workloads = {each.key: each.workload for each in services if each not in alone}
+        app.print_lines(f"{guest.name} stopped in workload/{guest.key[1]}" for guest in alone)
+    workloads = {service.key: service.workload for service in services if service not in alone}
     if not workloads:
         return
     request = control_pb2.StopWorkloadsRequest(
         namespace=app.namespace, names=[name for _, name in workloads], grace_ms=grace_ms, erase_data=erase_data
     )
     rpc.StopWorkloads(app.client, request)
-    graces_ms = sum(grace_ms or each.spec.termination.grace_period_ms for each in workloads.values())
+    graces_ms = sum(grace_ms or workload.spec.termination.grace_period_ms for workload in workloads.values())
     waiting.stopped(app, workloads, timeout_ms=graces_ms + _STOP_MARGIN_MS, done=_report(app, "stopped"))
 
 
 def _start(
     app: App, project: Project, services: Sequence[Service], request: control_pb2.StartWorkloadsRequest, word: str
 ) -> None:
+    """Starts or restarts the services with `request`, waits for them, and prints `word` for each that changed."""
     from cloudless.ctl.commands.compose import started
 
-    before = {each.key[1]: each.workload.revision for each in services}
+    before = {service.key[1]: service.workload.revision for service in services}
     request.MergeFrom(control_pb2.StartWorkloadsRequest(namespace=app.namespace, names=list(before)))
-    request.containers.extend(guests.containers([each for each in services if each.workload.stopped_containers]))
+    request.containers.extend(
+        guests.containers([service for service in services if service.workload.stopped_containers])
+    )
     workloads = rpc.StartWorkloads(app.client, request).workloads
-    for each in (each for each in workloads if each.stopped_by):
-        what = f"workload/{each.metadata.name} is still stopped by {', '.join(each.stopped_by)}"
+    for stopped in (workload for workload in workloads if workload.stopped_by):
+        what = f"workload/{stopped.metadata.name} is still stopped by {', '.join(stopped.stopped_by)}"
         raise FailedPrecondition(what, reason="WorkloadStopped", remedy="it starts when that has ended")
     started.wait(app, project, before, timeout_ms=_WAIT_MS)
-    for each in workloads:
-        name = each.metadata.name
-        alone = ", ".join(one.name for one in guests.without_host(services) if one.key[1] == name)
-        outcome = word if each.revision != before[name] else "unchanged"
+    for workload in workloads:
+        name = workload.metadata.name
+        alone = ", ".join(guest.name for guest in guests.without_host(services) if guest.key[1] == name)
+        outcome = word if workload.revision != before[name] else "unchanged"
         app.print(f"{alone} {outcome} in workload/{name}" if alone else f"workload/{name} {outcome}")
 
 
 def _report(app: App, word: str) -> Callable[[Any], None]:
+    """Returns a callback that prints a workload's name, followed by `word`."""
     return lambda workload: app.print(f"workload/{workload.metadata.name} {word}")
 
 
 def _stop(app: App, project: Project, services: Sequence[Service], *, grace_ms: int, erase_data: bool) -> None:
-    guests.note_others(app, project, [each for each in services if each not in guests.without_host(services)], "stops")
+    guests.note_others(
+        app, project, [service for service in services if service not in guests.without_host(services)], "stops"
+    )
     stop_services(app, services, grace_ms=grace_ms, erase_data=erase_data)
 
 
 def _stop_guests(app: App, services: Sequence[Service], grace_ms: int) -> None:
-    longest_ms = grace_ms or max(each.workload.spec.termination.grace_period_ms for each in services)
+    longest_ms = grace_ms or max(service.workload.spec.termination.grace_period_ms for service in services)
     guests.stop(app, services, grace_ms=grace_ms, timeout_ms=longest_ms + _STOP_MARGIN_MS)
 
 
@@ -194,22 +203,28 @@ def _stopped_for_restart(app: App, project: Project, services: Sequence[Service]
     """Stops the guests that can restart alone, and returns their names. One that has exited needs a new replica."""
 
     def is_alive(guest: Service) -> bool:
-        own = [c for each in project.replicas(guest) for c in each.status.containers if c.name == guest.container]
-        return bool(own) and all(each.state != "exited" for each in own)
+        own = [
+            container
+            for replica in project.replicas(guest)
+            for container in replica.status.containers
+            if container.name == guest.container
+        ]
+        return bool(own) and all(container.state != "exited" for container in own)
 
-    if alone := [each for each in guests.without_host(services) if is_alive(each)]:
+    if alone := [guest for guest in guests.without_host(services) if is_alive(guest)]:
         try:
             _stop_guests(app, alone, grace_ms)
         except FailedPrecondition as error:
             if error.reason not in ("FeatureMissing", "UpgradeNotFinished"):
                 raise
             return []
-    return [each.name for each in alone]
+    return [guest.name for guest in alone]
 
 
 def _existing(project: Project, names: Sequence[str]) -> list[Service]:
+    """Returns the named services. Raises if one is not deployed, or if the project has none."""
     services = project.services(names)
-    missing = [name for name in names if all(each.name != name for each in services)]
+    missing = [name for name in names if all(service.name != name for service in services)]
     if missing or not services:
         proxy.refuse_start(project, missing)
         what = f"the service {missing[0]!r}" if missing else "the project"
@@ -218,19 +233,22 @@ def _existing(project: Project, names: Sequence[str]) -> list[Service]:
 
 
 def _with_related(project: Project, services: Iterable[Service], brings: Callable[[Any, Any], bool]) -> list[Service]:
-    """`brings(one, other)`: whether the workload `other` is included with `one`."""
+    """Returns the services and, transitively, each deployed `other` for which `brings(one, other)` is true."""
     deployed, found = project.deployed(), list(services)
-    for one in found:  # the list grows
-        keys = {each.key for each in found}
-        found += [each for each in deployed if each.key not in keys and brings(one.workload, each.workload)]
+    for member in found:  # the list grows
+        keys = {service.key for service in found}
+        found += [
+            service for service in deployed if service.key not in keys and brings(member.workload, service.workload)
+        ]
     return found
 
 
 def _depends_on(one: types_pb2.Workload, other: types_pb2.Workload) -> bool:
-    return any(each.workload == other.metadata.name for each in one.spec.depends_on)
+    return any(need.workload == other.metadata.name for need in one.spec.depends_on)
 
 
 def _restarts(one: types_pb2.Workload, other: types_pb2.Workload) -> bool:
+    """Returns whether the workload `other` restarts together with `one`."""
     return one.metadata.name in other.metadata.annotations.get(COMPOSE_RESTART_WITH, "").split()
 
 
@@ -239,7 +257,7 @@ def _grace_ms(seconds: int) -> int:
 
 
 def _signal_number(text: str) -> int:
-    """Linux's number, whatever system the CLI runs on."""
+    """Returns Linux's number for a signal name or number, whatever system the CLI runs on."""
     name = text.upper().removeprefix("SIG")
     if name in _SIGNALS:
         return _SIGNALS.index(name) + 1

@@ -1,4 +1,4 @@
-"""`compose up`: applies the project as an app, starts it, and follows its logs."""
+"""Implements `compose up`, which applies the project as an app, starts it, and follows its logs."""
 
 from __future__ import annotations
 
@@ -110,16 +110,18 @@ def up(
     news = News(app, project, repeats=app.settings.verbose or dry_run)
     read = project.render(names, more=_scaled(project, scale), consequence=NOTHING, is_shown=news.is_new_warning)
     chosen = chosen_workloads(read, names, with_dependencies=not no_deps)
-    configs = [each for each in read.documents if each.kind.name == "ProxyConfig"]
+    configs = [doc for doc in read.documents if doc.kind.name == "ProxyConfig"]
     if not chosen and not _named_among(configs, names):
         raise usage("no service is selected", "enable a profile with --profile, or name a service")
-    before = {each.metadata.name: each for each in project.listed("Workload")}
+    before = {workload.metadata.name: workload for workload in project.listed("Workload")}
     if not before:
         for warning in renamed.warnings(app.fabric, read):
             app.note(warning)
     if names or no_recreate:
         # A proxy that is not named stays as it is, unless the project's routes have never had it.
-        is_known = any(each.spec.proxy.config for each in project.listed("Ingress")) or project.listed("ProxyConfig")
+        is_known = any(ingress.spec.proxy.config for ingress in project.listed("Ingress")) or project.listed(
+            "ProxyConfig"
+        )
         configs = _named_among(configs, names) if is_known and names else configs
         read = restricted(
             read, chosen - before.keys() if no_recreate else chosen, deployed=before.keys(), configs=configs
@@ -151,9 +153,9 @@ def up(
     deployment.apps[0].request.metadata.annotations.update(news.annotations())
     news.look_before({(app.namespace, name) for name in chosen})
     if not wanted.remove_orphans and not _is_set(app, "COMPOSE_IGNORE_ORPHANS"):
-        for each in filter(news.is_new_orphan, deployment.orphans):
-            app.note(compose_apps.orphan_warning(each, "add --remove-orphans"))
-    earlier = {each.id for each in project.all_replicas()}
+        for orphan in filter(news.is_new_orphan, deployment.orphans):
+            app.note(compose_apps.orphan_warning(orphan, "add --remove-orphans"))
+    earlier = {replica.id for replica in project.all_replicas()}
     if (detach or wait) and not dry_run:  # it prints the audience of each new way in
         app.expects = lambda finding: finding.reason == Reason.REACH_OPENED
     try:
@@ -163,24 +165,30 @@ def up(
             error.remedy = "choose another published port"
         raise
     _print_changes(app, answer, dry_run=dry_run, restarts=force_recreate and not dry_run, files=front_end.changes_files)
-    for each in (each for each in answer.changes if (each.kind, each.changed) == ("ProxyConfig", "orphaned")):
+    for proxy in (change for change in answer.changes if (change.kind, change.changed) == ("ProxyConfig", "orphaned")):
         what = "the proxy is not in the project's files, and still applies; to remove it: add --remove-orphans"
-        app.note(f"warning: proxyconfig/{each.name} is an orphan: {what}")
+        app.note(f"warning: proxyconfig/{proxy.name} is an orphan: {what}")
     if dry_run:
         return 0
     _note_routes_that_are_down(app, project)
-    services = [each for each in project.deployed() if each.key[1] in chosen]
+    services = [service for service in project.deployed() if service.key[1] in chosen]
     if force_recreate:  # a new generation starts by itself, and a one-shot must not run twice
-        same = {name: each.generation for name, each in before.items()}
-        due = {e.key[1] for e in services if e.workload.stopped_by or same.get(e.key[1]) == e.workload.generation}
+        same = {name: workload.generation for name, workload in before.items()}
+        due = {
+            item.key[1]
+            for item in services
+            if item.workload.stopped_by or same.get(item.key[1]) == item.workload.generation
+        }
         restart = control_pb2.StartWorkloadsRequest(
             namespace=app.namespace, names=due, restart=True, erase_data=erase_data
         )
         if due:
             rpc.StartWorkloads(app.client, restart)
             app.print_lines(f"workload/{name} restarted" for name in sorted(due))
-    keys = {each.key for each in services}
-    new = {(each.kind, each.name) for each in answer.changes if each.changed != "unchanged" or app.settings.verbose}
+    keys = {service.key for service in services}
+    new = {
+        (change.kind, change.name) for change in answer.changes if change.changed != "unchanged" or app.settings.verbose
+    }
     if chosen and not (detach or wait):
         news.note_protection(keys)
         _report_addresses(app, project, chosen, new=new, wait_ms=0)
@@ -197,7 +205,9 @@ def up(
                 waiting.print_available(app, workload)
 
         waiting.available(app, keys, timeout_ms=timeout_ms, done=done, check=partial(started.check_health, app))
-        for name in (each.name for each in answer.changes if (each.kind, each.changed) == ("Workload", "deleted")):
+        for name in (
+            change.name for change in answer.changes if (change.kind, change.changed) == ("Workload", "deleted")
+        ):
             waiting.gone(app, (app.namespace, name), timeout_ms=timeout_ms)
     image_volumes.warn_of_ephemeral(app, {key for key in keys if ("Workload", key[1]) in new})
     news.note_protection(keys)  # also of the volumes that their images have asked for meanwhile
@@ -219,7 +229,8 @@ def _note_routes_that_are_down(app: App, project: Project) -> None:
 
 
 def _named_among(configs: Sequence[Document], names: Sequence[str]) -> list[Any]:
-    return [each for each in configs if not names or compose_apps.service_of(each) in map(label_value, names)]
+    """Returns the proxy configs of the named services, or all if none is named."""
+    return [config for config in configs if not names or compose_apps.service_of(config) in map(label_value, names)]
 
 
 def _is_set(app: App, variable: str) -> bool:
@@ -227,7 +238,7 @@ def _is_set(app: App, variable: str) -> bool:
 
 
 def _scaled(project: Project, texts: Sequence[str]) -> list[Source]:
-    """An override file, so that the numbers are checked like those of the project's files."""
+    """Turns `--scale` flags into an override file, so that the numbers are checked like those of the project."""
     from cloudless.manifest import Source
 
     services = {}
@@ -243,15 +254,21 @@ def _scaled(project: Project, texts: Sequence[str]) -> list[Source]:
 def restricted(
     read: Parsed, workloads: Collection[str], *, deployed: Collection[str], configs: Sequence[Document] = ()
 ) -> Parsed:
-    """With --no-deps, a service must not wait for one that does not exist."""
-    documents = {(each.kind.name, each.metadata.name): each for each in read.documents}
+    """Returns only the resources that these workloads and proxy configs need.
+
+    It drops dependencies on workloads that are neither chosen nor deployed: with --no-deps, they would never start.
+    """
+    documents = {(doc.kind.name, doc.metadata.name): doc for doc in read.documents}
     needed = compose_apps.needed_by(documents, workloads) | compose_apps.with_secrets(documents, configs)
-    read = only(read, [each for name, each in documents.items() if name in needed or name[0] == "App"])
+    read = only(read, [doc for name, doc in documents.items() if name in needed or name[0] == "App"])
 
     def startable(spec: Any) -> Any:
-        return replace(spec, depends_on=tuple(e for e in spec.depends_on if e.workload in {*workloads, *deployed}))
+        """Returns the spec without its dependencies on workloads that will not exist."""
+        return replace(
+            spec, depends_on=tuple(need for need in spec.depends_on if need.workload in {*workloads, *deployed})
+        )
 
-    return replace(read, manifests=tuple(replace(each, spec=startable(each.spec)) for each in read.manifests))
+    return replace(read, manifests=tuple(replace(item, spec=startable(item.spec)) for item in read.manifests))
 
 
 def _print_changes(app: App, answer: app_pb2.ApplyAppResponse, *, dry_run: bool, restarts: bool, files: bool) -> None:
@@ -273,27 +290,30 @@ def _report_addresses(
     from cloudless.ctl.resources.ingress import wait as serving
     from cloudless.ctl.resources.service import published
 
-    services = published.reported(app, [each for each in project.listed("Service") if each.spec.workload in workloads])
+    services = published.reported(app, [item for item in project.listed("Service") if item.spec.workload in workloads])
     ports = published.published_ports(app, services)
     app.print_lines(published.summary([port for port in ports if port.problem or ("Service", port.service) in new]))
     published.require_open(app, services)
     ingresses = project.listed("Ingress")
     if ingresses and wait_ms:
-        keys = [(each.metadata.namespace, each.metadata.name) for each in ingresses]
+        keys = [(ingress.metadata.namespace, ingress.metadata.name) for ingress in ingresses]
         for ingress in serving.settled(app, keys, timeout_ms=wait_ms):
             is_new = ("Ingress", ingress.metadata.name) in new
             if is_new or not (ingress.status.ready and serving.answers(ingress)):
                 serving.report(app, ingress, table=True)
-    elif any(not each.status.nodes and ("Ingress", each.metadata.name) in new for each in ingresses):
+    elif any(not item.status.nodes and ("Ingress", item.metadata.name) in new for item in ingresses):
         app.note(NO_INGRESS_NODE)
 
 
 def _attach(
     app: App, project: Project, following: logs.ServiceLogs, earlier: set[str], *, abort: bool, exit_code_from: str
 ) -> int:
-    """As in Compose, only new lines of the replicas that ran `earlier` are shown."""
+    """Follows the services' logs, stops the services on Ctrl-C or abort, and returns the exit status.
+
+    As in Compose, only new lines of the replicas that ran `earlier` are shown.
+    """
     interrupted, is_starting = threading.Event(), True
-    watch = started.Watch(app, {each.key[1] for each in following.services})
+    watch = started.Watch(app, {service.key[1] for service in following.services})
 
     def interrupt(_number: int) -> bool:
         interrupted.set()

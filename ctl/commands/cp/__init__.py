@@ -1,1 +1,1 @@
-"""`cp`: copies files to and from replicas."""
+"""Implements `cp`, which copies files to and from replicas."""

@@ -19,7 +19,7 @@ _LINK = "only files and directories are copied on Windows"
 
 
 def packed(source: str, name: str, report: Report, *, contents: bool) -> Iterator[bytes]:
-    """Like `Packer.stream`, but raises OSError for any entry that cannot be read."""
+    """Yields a tar stream of `source`, like `Packer.stream`, but raises OSError for any unreadable entry."""
     waiting = [(os.path.realpath(source), "" if contents and os.path.isdir(source) else name)]
     while waiting:
         path, at = waiting.pop()
@@ -28,7 +28,7 @@ def packed(source: str, name: str, report: Report, *, contents: bool) -> Iterato
         if stat.S_ISDIR(status.st_mode) and not portable.is_link(status):
             if at:
                 yield header(Entry(at, Kind.DIRECTORY, mode, mtime_s=mtime_s))
-            waiting += [(os.path.join(path, each), f"{at}/{each}" if at else each) for each in os.listdir(path)]
+            waiting += [(os.path.join(path, child), f"{at}/{child}" if at else child) for child in os.listdir(path)]
         elif stat.S_ISREG(status.st_mode):
             with open(path, "rb") as file:
                 yield header(Entry(at, Kind.FILE, mode, left := status.st_size, mtime_s))
@@ -45,7 +45,7 @@ def packed(source: str, name: str, report: Report, *, contents: bool) -> Iterato
 
 
 class Unpacker:
-    """Like `archive.unpacking.Unpacker`. The archive is kept in a temporary file until `finish`."""
+    """Unpacks a tar stream like `archive.unpacking.Unpacker`, but keeps it in a temporary file until `finish`."""
 
     def __init__(self, base: str, *, rename: str | None, only: str) -> None:
         self._base, self._rename, self._only = base, rename, only

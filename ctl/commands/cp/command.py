@@ -1,4 +1,4 @@
-"""`cp`: the command and its arguments."""
+"""Defines the `cp` command and its arguments."""
 
 from __future__ import annotations
 

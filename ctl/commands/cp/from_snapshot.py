@@ -1,4 +1,4 @@
-"""`cp` from a snapshot, to this machine or into a volume."""
+"""Implements `cp` from a snapshot, to this machine or into a volume."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from cloudless.errors import CloudlessError, Corrupt
 
 
 class _Reading:
-    """The archive of one path. It keeps the error that names damaged files, which follows a complete archive."""
+    """Reads the archive of one path, and keeps the error that names damaged files, which follows a complete archive."""
 
     def __init__(self, app: App, source: transfer.Place, *, exact: bool) -> None:
         name = transfer.snapshot_name(source[0])
@@ -26,7 +26,7 @@ class _Reading:
     def pieces(self) -> Iterator[bytes]:
         messages, cancel = rpc.ReadSnapshotPath(self._app.client, self._request)
         try:
-            yield from (each.data for each in messages)
+            yield from (message.data for message in messages)
         except CloudlessError as error:
             self.error = error
             if error.reason != "FilesDamaged":
@@ -42,7 +42,7 @@ class _Reading:
 
 
 def download(app: App, source: transfer.Place, to: str) -> int:
-    """Returns the exit code. Raises CloudlessError."""
+    """Copies a path of a snapshot to this machine, and returns the exit code. Raises CloudlessError."""
     reading = _Reading(app, source, exact=to == transfer.STREAM)
     try:
         code = transfer.receive(app, source[1], to, reading.receive)
@@ -58,7 +58,10 @@ def download(app: App, source: transfer.Place, to: str) -> int:
 
 
 def put_back(app: App, source: transfer.Place, to: transfer.Place) -> int:
-    """Into a volume, with owners and all else that a snapshot keeps. Returns the exit code. Raises CloudlessError."""
+    """Copies a path of a snapshot into a volume, with owners and all else that a snapshot keeps.
+
+    Returns the exit code. Raises CloudlessError.
+    """
     reading = _Reading(app, source, exact=True)
     pieces = reading.pieces()
     first = next(pieces)  # so that a wrong path fails before the volume is opened

@@ -1,4 +1,4 @@
-"""The local side of `cp`: packs and unpacks the tar archive, and streams it in chunks over one call."""
+"""Implements the local side of `cp`: packs and unpacks the tar archive, and streams it in chunks over one call."""
 
 from __future__ import annotations
 
@@ -56,19 +56,19 @@ def remote(text: str) -> Place | None:
 
 
 def volume_name(word: str) -> str:
-    """NAME of `volume/NAME`; empty for any other word."""
+    """Returns the NAME of `volume/NAME`, or an empty string for any other word."""
     kind, _, name = word.partition("/")
     return name if kind.lower() in (VOLUME.singular, VOLUME.plural, *VOLUME.short) else ""
 
 
 def snapshot_name(word: str) -> str:
-    """NAME of `snapshot/NAME`; empty for any other word."""
+    """Returns the NAME of `snapshot/NAME`, or an empty string for any other word."""
     kind, _, name = word.partition("/")
     return name if kind.lower().removesuffix("s") in ("snapshot", "volumesnapshot") else ""
 
 
 def send_archive(app: App, pieces: Iterator[bytes], to: Place, *, contents: bool) -> int:
-    """Into a volume, with the archive's owners. Returns the exit code. Raises CloudlessError."""
+    """Unpacks a tar stream into a volume, with the archive's owners. Returns the exit code. Raises CloudlessError."""
     start = _start(app, to, "", "", upload=True, contents=contents)
     start.keep_owners = True
     with Progress(app) as line:
@@ -79,8 +79,10 @@ def send_archive(app: App, pieces: Iterator[bytes], to: Place, *, contents: bool
 def upload(
     app: App, source: str, to: Place, *, container: str = "", keep_owners: bool = False, namespace: str = ""
 ) -> int:
-    """`keep_owners` and `namespace` (empty: the app's) concern a volume. Returns the exit code. Raises
-    CloudlessError."""
+    """Copies a local path, or a tar stream from stdin, to a replica or a volume, and returns the exit code.
+
+    `keep_owners` and `namespace` (empty: the app's) concern a volume. Raises CloudlessError.
+    """
     with contextlib.ExitStack() as stack:
         meter = _Meter(stack.enter_context(Progress(app)), "sent")
         packer = Packer(owners=keep_owners)
@@ -100,7 +102,7 @@ def upload(
 
 
 def download(app: App, source: Place, to: str, *, container: str) -> int:
-    """Returns the exit code. Raises CloudlessError."""
+    """Copies a path of a replica or a volume to this machine, and returns the exit code. Raises CloudlessError."""
 
     def call(sink: Callable[[bytes], Any], on_bytes: Callable[[int], None]) -> Any:
         start = _start(app, source, container, "", upload=False, contents=not last_name(source[1]))
@@ -149,8 +151,10 @@ def receive(app: App, path: str, to: str, call: Callable[[Callable[[bytes], Any]
 
 
 def query(app: App, start: Any) -> Any | None:
-    """The node's report on a request that transfers no archive. None if the node, or the coordinator, is too old to
-    know the request and downloads `start.path` instead. Raises CloudlessError."""
+    """Sends a copy request that transfers no archive, and returns the node's report. Raises CloudlessError.
+
+    Returns None if the node, or the coordinator, is too old to know the request and downloads `start.path` instead.
+    """
     try:
         with contextlib.closing(_answers(app, start)) as messages:
             for message in messages:
@@ -164,7 +168,7 @@ def query(app: App, start: Any) -> Any | None:
 
 
 def is_empty(app: App, namespace: str, volume: str) -> bool:
-    """Whether a volume has no entry at all. Reads only the beginning of its archive. Raises CloudlessError."""
+    """Returns whether a volume has no entry at all, reading only the start of its archive. Raises CloudlessError."""
     start = control_pb2.CopyStart(namespace=namespace, volume=volume, path="/", contents=True)
     with contextlib.closing(_answers(app, start)) as messages:
         for message in messages:
@@ -190,6 +194,7 @@ def _answers(app: App, start: control_pb2.CopyStart) -> Generator[control_pb2.Co
 def _start(
     app: App, place: Place, container: str, namespace: str, *, upload: bool, contents: bool
 ) -> control_pb2.CopyStart:
+    """Returns the CopyStart message for a place, after finding its replica or waiting for its volume's creation."""
     word, path = place
     start = control_pb2.CopyStart(container=container, path=path, upload=upload, contents=contents)
     if name := volume_name(word):
@@ -205,7 +210,7 @@ def _start(
 
 @dataclass(frozen=True)
 class CopyCall:
-    """The RPC of one copy. Only a few packed chunks are buffered at a time."""
+    """Runs the RPC of one copy. Only a few packed chunks are buffered at a time."""
 
     _app: App
     _start: Any
@@ -217,12 +222,14 @@ class CopyCall:
         frames, window = _framed(pieces), Window()
 
         def following() -> bytes | None:
+            """Returns the next frame once the window has room for it, or None at the end or after the call has
+            ended."""
             with reading:
                 frame = None if over.is_set() else next(frames, None)
             return frame if frame is None or window.take(len(frame)) else None
 
         def requests() -> Iterator[control_pb2.CopyRequest]:
-            """Consumed by gRPC on a thread of its own."""
+            """Yields the upload's requests. gRPC consumes them on a thread of its own."""
             yield control_pb2.CopyRequest(start=self._start)
             try:
                 while (frame := following()) is not None:
@@ -245,7 +252,7 @@ class CopyCall:
                     on_bytes(window.acknowledge(message.received_bytes))
         except CloudlessError as error:
             if not failure.empty():
-                raise _unreadable(failure.get()) from None
+                raise _cannot_read_error(failure.get()) from None
             raise self._interrupted(error) from None
         finally:
             over.set()
@@ -253,7 +260,7 @@ class CopyCall:
             cancel()
             if reading.acquire(timeout=_LAST_READ_S):  # wait for the last read: the caller closes the source
                 reading.release()
-        return self._required(report)
+        return self._require_report(report)
 
     def receive(self, sink: Callable[[bytes], object], on_bytes: Callable[[int], None]) -> Any:
         """Passes all downloaded data to `sink`, then returns the node's report."""
@@ -290,14 +297,15 @@ class CopyCall:
         finally:
             outgoing.put(None)
             cancel()
-        return self._required(report if whole else None)
+        return self._require_report(report if whole else None)
 
-    def _required(self, report: session_pb2.CopyReport | None) -> session_pb2.CopyReport:
+    def _require_report(self, report: session_pb2.CopyReport | None) -> session_pb2.CopyReport:
         if report is None:
             raise Unavailable("the copy ended without a result", reason="CopyInterrupted")
         return report
 
     def _interrupted(self, error: CloudlessError) -> CloudlessError:
+        """Turns the error of a broken stream into CopyInterrupted, and returns any other error unchanged."""
         if not isinstance(error, Unavailable) or error.reason not in ("StreamBroken", "ShuttingDown", "ChannelBroken"):
             return error
         return Unavailable(
@@ -308,7 +316,7 @@ class CopyCall:
 
 
 class _Meter:
-    """Progress in bytes; `total` 0: not known."""
+    """Shows progress in bytes. A `total` of 0 means that the size is not known."""
 
     def __init__(self, progress: Progress, verb: str) -> None:
         self.total = 0
@@ -333,6 +341,7 @@ def note_left_out(app: App, report: Report) -> None:
 
 
 def _report_skipped(app: App, files: int, left_out: list[str], count: int) -> int:
+    """Prints the entries that were not copied, and returns the exit code, which is 0 if there are none."""
     if not count:
         return 0
     note_left_out(app, Report(left_out=left_out, left_out_count=count))
@@ -358,6 +367,7 @@ def _stdin() -> Iterator[bytes]:
 
 
 def _packed(stack: contextlib.ExitStack, packer: Packer, source: str, *, contents: bool) -> Iterator[bytes]:
+    """Returns the tar stream of a local path, which stays open until `stack` closes."""
     try:
         name = os.path.basename(os.path.realpath(source, strict=not portable.POSIX)) or "root"
         if not portable.POSIX:
@@ -372,7 +382,7 @@ def _packed(stack: contextlib.ExitStack, packer: Packer, source: str, *, content
 
 
 def _size(path: Path) -> int:
-    """The size of a file; 0 for a directory, whose size is unknown until it is read."""
+    """Returns the size of a file, or 0 for a directory, whose size is unknown until it is read."""
     return path.stat().st_size if path.is_file() else 0
 
 
@@ -403,11 +413,11 @@ def _refuse_home(app: App, path: str, to: str) -> None:
 
 
 def _open_directory(path: Path) -> int | str:
-    """A descriptor; on Windows the path."""
+    """Returns a descriptor of the directory, or on Windows its path."""
     return os.open(path, os.O_RDONLY | os.O_DIRECTORY) if portable.POSIX else os.path.realpath(path, strict=True)
 
 
-def _unreadable(error: BaseException) -> CloudlessError:
+def _cannot_read_error(error: BaseException) -> CloudlessError:
     return FailedPrecondition(
         f"cannot create the archive: {getattr(error, 'strerror', '') or error}", reason="CannotRead"
     )

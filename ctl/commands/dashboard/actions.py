@@ -1,4 +1,4 @@
-"""Shared by all screens: the key bindings that act on the selected resource, and the outage banner."""
+"""Defines what all screens share: the key bindings that act on the selected resource, and the outage banner."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ _FOR: Final = {
 
 
 class ActionScreen(Screen[None]):
-    """`target` is the resource that the keys act on. The dashboard calls `tick` on the frontmost screen."""
+    """A base screen whose keys act on the resource `target`. The dashboard calls `tick` on the frontmost screen."""
 
     app: Dashboard
     BINDINGS: ClassVar[list[BindingType]] = [
@@ -56,10 +56,11 @@ class ActionScreen(Screen[None]):
 
     @property
     def shows_nodes(self) -> bool:
-        """Whether the screen shows the nodes' resource usage."""
+        """Returns whether the screen shows the nodes' resource usage."""
         return False
 
     def tick(self) -> None:
+        """Shows, updates or hides the outage banner."""
         outage = self.app.cache.outage
         banner = self.query_one("#outage", Static)
         self.set_class(outage is not None, "-stale")
@@ -84,7 +85,9 @@ class ActionScreen(Screen[None]):
         replicas = [item]
         if resource is WORKLOAD:
             key = (item.metadata.namespace, item.metadata.name)
-            replicas = [r for r in self.app.cache.items(REPLICA) if (r.namespace, r.workload) == key]
+            replicas = [
+                replica for replica in self.app.cache.items(REPLICA) if (replica.namespace, replica.workload) == key
+            ]
         replicas = [replica for replica in replicas if replica.node_id]
         if replicas:
             self.app.push_screen(LogScreen(resource.full_name(item), replicas))
@@ -143,6 +146,7 @@ class ActionScreen(Screen[None]):
         return self.target[1]
 
     def _confirm(self, question: str, consequence: str, what: str, call: tuple[Unary[Request, Any], Request]) -> None:
+        """Asks for confirmation in a dialog, and on yes makes the write `call`."""
         self.app.push_screen(
             Confirm(question, consequence, what), lambda yes: self._write(what, *call) if yes else None
         )
@@ -151,6 +155,7 @@ class ActionScreen(Screen[None]):
         """Makes a write call and reports the result. An error stays on the screen until it is dismissed."""
 
         def ask() -> CloudlessError | None:
+            """Makes the call, and returns its error or None."""
             try:
                 method(self.app.ctl.client, request)
             except CloudlessError as error:
@@ -158,6 +163,7 @@ class ActionScreen(Screen[None]):
             return None
 
         def tell(error: CloudlessError | None) -> None:
+            """Shows a notification of success, or a dialog with the error."""
             if error is None:
                 self.app.notify(f"{what}: done", markup=False)
             else:

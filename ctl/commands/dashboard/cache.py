@@ -1,4 +1,4 @@
-"""The dashboard's cache: the latest state of each resource, and whether the coordinators are reachable."""
+"""Caches the latest state of each resource for the dashboard, and whether the coordinators are reachable."""
 
 from __future__ import annotations
 
@@ -31,14 +31,14 @@ def key_of(resource: Resource, item: Message | None) -> Key:
 
 @dataclass(frozen=True)
 class Outage:
-    """No coordinator is reachable. `heard_ms` is the monotonic time of the last response, or None if there was none."""
+    """Records that no coordinator is reachable. `heard_ms` is the monotonic time of the last response, if any."""
 
     heard_ms: int | None
     error: CloudlessError
 
 
 class ResourceCache:
-    """Written by the threads of the feeds, read by the screen. Items are never changed once they are here."""
+    """Holds the resources that the feeds' threads write and the screen reads. A stored item is never changed."""
 
     def __init__(self) -> None:
         self._lock = threading.Lock()
@@ -81,6 +81,7 @@ class ResourceCache:
             self._versions[resource.plural] += 1
 
     def refuse(self, resource: Resource, error: CloudlessError) -> None:
+        """Records why the user may not list a kind."""
         with self._lock:
             self.refusals[resource.plural] = error
             self._versions[resource.plural] += 1
@@ -96,7 +97,7 @@ class ResourceCache:
             self._versions[NODE.plural] += 1
 
     def items(self, resource: Resource) -> list[Any]:
-        """The items of a kind, in order of arrival."""
+        """Returns the items of a kind, in order of arrival."""
         with self._lock:
             return list(self._tables[resource.plural].values())
 
@@ -105,16 +106,16 @@ class ResourceCache:
             return self._tables[resource.plural].get(key)
 
     def version(self, *resources: Resource) -> tuple[int, ...]:
-        """A value that changes whenever an item of these kinds changes."""
+        """Returns a value that changes whenever an item of these kinds changes."""
         with self._lock:
             return tuple(self._versions[resource.plural] for resource in resources)
 
     def is_complete(self, resource: Resource) -> bool:
-        """Whether the first full listing has completed."""
+        """Returns whether the first full listing has completed."""
         with self._lock:
             return resource.plural in self._complete
 
     def away(self) -> dict[str, str]:
-        """The nodes that are not ready, each with its state: see `resources.away`."""
+        """Returns the state of each node that is not ready, by name; see `resources.away`."""
         states = {view.node.id: field_word(view.node, "state") for view in self.items(NODE)}
         return {name: state for name, state in states.items() if state != "Ready"}

@@ -25,11 +25,12 @@ class Field:
 
 
 def fit(fields: Sequence[Field], widths: Sequence[int], total: int) -> list[tuple[int, int]]:
-    """(index, width) of the fields to show. `widths` is what each would need."""
+    """Returns the index and width of each field to show in `total` cells. `widths` is what each would need."""
     width_min = [min(width, field.width_min or width) for field, width in zip(fields, widths, strict=True)]
     shown = list(range(len(fields)))
 
     def missing(wanted: Sequence[int]) -> int:
+        """Returns by how many cells the shown columns exceed the total at these widths."""
         return sum(wanted[at] for at in shown) + GAP * (len(shown) - 1) - total
 
     while missing(width_min) > 0 and any(fields[at].rank for at in shown):

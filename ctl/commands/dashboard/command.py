@@ -1,4 +1,4 @@
-"""`dashboard`: the command that starts the terminal UI."""
+"""Defines the `dashboard` command, which starts the terminal UI."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The detail screen of one resource: a list of its replicas and a description of its state."""
+"""Defines the detail screen of one resource: a list of its replicas and a description of its state."""
 
 from __future__ import annotations
 
@@ -28,8 +28,8 @@ PAUSE_MS: Final = 2_000  # minimum interval between refreshes of a resource that
 
 
 class DetailScreen(ActionScreen):
-    """The list updates immediately, and the description when the resource itself changes. Keys act on the selected
-    replica if they apply to it, else on the resource."""
+    """Shows one resource's replicas and description. The list updates immediately, and the description when the
+    resource itself changes. Keys act on the selected replica if they apply to it, else on the resource."""
 
     BINDINGS: ClassVar[list[BindingType]] = [
         Binding("q,escape", "app.leave", "Back"),
@@ -92,7 +92,7 @@ class DetailScreen(ActionScreen):
         at = TableContext(clock.now_ms(), cache.away())
         self._update_title(at, gone=present is None)
         if self._has_replicas:
-            self._list(at)
+            self._refresh_replicas(at)
         now_ms = clock.monotonic_ms()
         if (
             self._item is not self._described
@@ -115,7 +115,7 @@ class DetailScreen(ActionScreen):
         if text != title.content:
             title.update(text)
 
-    def _list(self, at: TableContext) -> None:
+    def _refresh_replicas(self, at: TableContext) -> None:
         listing, version = self.query_one(Listing), self.app.cache.version(*REPLICAS.depends)
         if version == self._shown:
             listing.repaint(at)

@@ -25,8 +25,7 @@ if TYPE_CHECKING:
 
 
 def text(app: App, resource: Resource, item: Message, replicas: Sequence[types_pb2.Replica]) -> str:
-    """The full description of a resource. `replicas` are all known replicas. API errors are included in the text, not
-    raised."""
+    """Returns a resource's full description, with API errors in the text. `replicas` are all known replicas."""
     return sanitize("\n".join(_lines(app, resource, item, replicas)))
 
 
@@ -45,6 +44,7 @@ def _lines(app: App, resource: Resource, item: Any, replicas: Sequence[types_pb2
 
 
 def _or_error(lines: Any) -> Iterator[str]:
+    """Yields the lines that the callable returns, or those of the API error that it raises."""
     try:
         yield from list(lines())
     except CloudlessError as error:
@@ -68,7 +68,7 @@ def scheduling_lines(view: control_pb2.NodeView, replicas: Sequence[types_pb2.Re
         f"cpu {rough_cpu(cpu)} of {rough_cpu(capacity.cpu_millis)}, "
         f"memory {rough_bytes(memory)} of {rough_bytes(capacity.memory_bytes)}",
     )
-    waiting = sorted((r for r in replicas if not r.node_id and not r.stopping), key=_workload)
+    waiting = sorted((item for item in replicas if not item.node_id and not item.stopping), key=_workload)
     if not waiting:
         yield describe.pair("waiting", "none: every replica is placed")
     for (namespace, name), group in groupby(waiting, key=_workload):
@@ -79,10 +79,12 @@ def scheduling_lines(view: control_pb2.NodeView, replicas: Sequence[types_pb2.Re
 
 
 def _workload(replica: types_pb2.Replica) -> tuple[str, str]:
+    """Returns the namespace and name of the replica's workload."""
     return replica.namespace, replica.workload
 
 
 def _obstacles(view: control_pb2.NodeView) -> Iterator[str]:
+    """Yields each reason why the node accepts no new replicas."""
     node = view.node
     if field_word(node, "state") != "Ready":
         yield f"no: it is {field_word(node, 'state').lower()}"
@@ -95,6 +97,6 @@ def _obstacles(view: control_pb2.NodeView) -> Iterator[str]:
 
 
 def _rejection_reasons(node: str, replica: types_pb2.Replica) -> str:
-    """Why the scheduler rejected this node for the replica."""
+    """Returns why the scheduler rejected this node for the replica."""
     reasons = [rejection.reason for rejection in replica.placement.rejections if node in rejection.node_ids]
     return "; ".join(reasons) or replica.placement.summary or "not scheduled yet"

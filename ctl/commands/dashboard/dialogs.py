@@ -1,4 +1,4 @@
-"""Modal dialogs: confirmations, prompts and help."""
+"""Defines the modal dialogs: confirmations, prompts and help."""
 
 from __future__ import annotations
 
@@ -82,6 +82,7 @@ class MessageDialog(ModalScreen[None]):
 
     @classmethod
     def refused(cls, what: str, error: CloudlessError) -> MessageDialog:
+        """Returns a dialog that reports the failure of an action."""
         return cls("\n".join([f"{what}: failed", "", *error_lines(error)]))
 
     def compose(self) -> ComposeResult:

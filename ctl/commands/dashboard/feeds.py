@@ -1,4 +1,4 @@
-"""Threads that keep the cache current: one watch per kind, and a periodic liveness check (the pulse).
+"""Runs the threads that keep the cache current: one watch per kind, and a periodic liveness check (the pulse).
 
 A broken watch resumes from its last revision, on another coordinator if there is one. A silent watch may mean an idle
 fabric or an outage, so only the pulse, a small read that the leader must confirm, detects outages. While nodes are
@@ -38,8 +38,11 @@ EVERYTHING: Final = Query(all_namespaces=True)  # everything that the caller may
 
 
 class Feeds:
-    """Start it once; `stop` ends the threads and waits briefly for them. The screen sets `shows_nodes`. `on_fault`
-    receives unexpected exceptions from the threads, which would otherwise freeze a list silently."""
+    """Runs the watches and the pulse. Start it once; `stop` ends the threads and waits briefly for them.
+
+    The screen sets `shows_nodes`. `on_fault` receives unexpected exceptions from the threads, which would otherwise
+    freeze a list silently.
+    """
 
     def __init__(
         self, client: Client, cache: ResourceCache, clock: Clock, *, on_fault: Callable[[Exception], None]
@@ -81,6 +84,7 @@ class Feeds:
         return self._stopped.is_set()
 
     def _until_stopped(self, run: Callable[[], None]) -> None:
+        """Calls `run`, and passes its exception to `on_fault` unless the feeds were stopped."""
         try:
             run()
         except Exception as error:
@@ -88,10 +92,12 @@ class Feeds:
                 self._on_fault(error)
 
     def _reopen(self) -> None:
+        """Cancels every watch's stream, so that it reconnects unless the feeds are stopped."""
         for watch in self._watches:
             watch.cancel()
 
     def _beat(self) -> None:
+        """Runs the pulse until the feeds stop: records outages, and reopens the watches if the coordinator changes."""
         heard_ms: int | None = None
         answering = ""
         while not self.stopped:
@@ -113,6 +119,7 @@ class Feeds:
             self._hurry.wait(min(max(PULSE_MS, PULSE_SHARE * (now_ms - began_ms)), PULSE_MS_MAX) / 1000)
 
     def _ask(self) -> None:
+        """Makes one pulse call, and refreshes the nodes' usage while they are shown."""
         request = control_pb2.ListNodesRequest(options=control_pb2.ListOptions(page_size=1))
         rpc.ListNodes(self._client, request, timeout_ms=PULSE_TIMEOUT_MS)
         if self.shows_nodes:
@@ -152,6 +159,7 @@ class _Watch:
         raise NotImplementedError
 
     def _messages(self, method: Streaming[Request, Response], request: Request) -> Iterator[Response]:
+        """Opens the stream and yields its messages, each of which resets the count of failures."""
         messages, self.cancel = method(self._client, request)
         if self._feeds.stopped:
             self.cancel()
@@ -161,7 +169,7 @@ class _Watch:
 
 
 class _ResourceWatch(_Watch):
-    """A watch of nodes, workloads or replicas."""
+    """Watches nodes, workloads or replicas."""
 
     def _follow(self) -> None:
         resource, cache = self._resource, self._cache
@@ -183,7 +191,7 @@ class _ResourceWatch(_Watch):
 
 
 class _EventWatch(_Watch):
-    """A watch of events: lists the newest ones, then follows."""
+    """Watches events: lists the newest ones, then follows."""
 
     _sequence: int | None = None  # the last sequence seen in entry `_revision`; None: all of them
 

@@ -1,4 +1,4 @@
-"""A table widget for any number of rows. It repaints only the visible rows that changed."""
+"""Defines a table widget for any number of rows. It repaints only the visible rows that changed."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ _CURSOR = Style(bold=True, reverse=True)
 
 
 class Listing(ScrollView, can_focus=True):
-    """The rows of one view. `show` replaces them; `repaint` updates cells that depend on the time."""
+    """Shows the rows of one view. `show` replaces them; `repaint` updates cells that depend on the time."""
 
     BINDINGS: ClassVar[list[BindingType]] = [
         Binding("up,k", "move(-1)", "Up", show=False),
@@ -98,16 +98,16 @@ class Listing(ScrollView, can_focus=True):
         self.virtual_size = Size(self.size.width, len(self._items) + 1)
         self._arrange()
         if self._cursor != before:
-            self._reveal()
+            self._scroll_to_cursor()
 
     def repaint(self, at: TableContext) -> None:
         """Repaints if the text of a visible cell has changed."""
         self._at = at
-        visible = self._visible()
+        visible = self._visible_cells()
         if visible != self._painted:
             for cells in visible:
                 self._measure(cells)  # an age gets wider over time
-            self._layout = self._fitting()
+            self._layout = self._fit_columns()
             self._painted = visible
             self.repainted += 1
             self.refresh()
@@ -115,18 +115,20 @@ class Listing(ScrollView, can_focus=True):
     def _cells(self, item: message.Message) -> list[str]:
         return [table.safe(field.cell(item, self._at)) for field in self._fields]
 
-    def _visible(self) -> list[list[str]]:
+    def _visible_cells(self) -> list[list[str]]:
         first = self.scroll_offset.y
         return [self._cells(item) for item in self._items[first : first + max(self.size.height - 1, 0)]]
 
     def _measure(self, cells: Sequence[str]) -> None:
+        """Widens each column's needed width to fit these cells."""
         self._needed = [max(width, table.width(cell)) for width, cell in zip(self._needed, cells, strict=True)]
 
-    def _fitting(self) -> list[tuple[int, int]]:
+    def _fit_columns(self) -> list[tuple[int, int]]:
         return columns.fit(self._fields, self._needed, self.size.width - 1) if self._needed else []
 
     def _arrange(self) -> None:
-        layout = self._fitting()
+        """Fits the columns to the present width, and repaints what has changed."""
+        layout = self._fit_columns()
         if layout != self._layout or not self._items:
             self._layout = layout
             self.refresh()
@@ -134,7 +136,7 @@ class Listing(ScrollView, can_focus=True):
 
     def on_resize(self, _event: Resize) -> None:
         self._arrange()
-        self._reveal()
+        self._scroll_to_cursor()
 
     def render_line(self, y: int) -> Strip:
         width, base = self.size.width, self.rich_style
@@ -149,7 +151,7 @@ class Listing(ScrollView, can_focus=True):
         return self._strip(self._cells(self._items[row]), width, base, own)
 
     def _strip(self, cells: Sequence[str], width: int, base: Style, own: Style | None) -> Strip:
-        """`own` styles the whole line; without it, each state cell gets its colour."""
+        """Renders one row. `own` styles the whole line; without it, each state cell gets its colour."""
         line, segments = base + own if own else base, []
         for at, wide in self._layout:
             colour = "" if own else table.style(cells[at])
@@ -160,7 +162,7 @@ class Listing(ScrollView, can_focus=True):
     def action_move(self, by: int) -> None:
         self._cursor = min(max(self._cursor + by, 0), max(len(self._items) - 1, 0))
         self._remember()
-        self._reveal()
+        self._scroll_to_cursor()
         self.refresh()
 
     def action_page(self, by: int) -> None:
@@ -179,9 +181,10 @@ class Listing(ScrollView, can_focus=True):
         self.action_move(row - self._cursor)
 
     def _remember(self) -> None:
+        """Remembers the key of the item under the cursor, so that the selection can follow it."""
         self._selected = key_of(self.view.resource, self._items[self._cursor]) if self._items else self._selected
 
-    def _reveal(self) -> None:
+    def _scroll_to_cursor(self) -> None:
         first, rows = self.scroll_offset.y, max(self.size.height - 1, 1)
         if self._cursor < first:
             self.scroll_to(y=self._cursor, animate=False)
@@ -190,8 +193,10 @@ class Listing(ScrollView, can_focus=True):
 
 
 def _namespace(view: View) -> Field:
+    """Returns the NAMESPACE column for a view."""
     return Field("NAMESPACE", lambda item, _: view.resource.namespace(item), rank=1, width_min=8)
 
 
 def _matches(line: str, words: Sequence[str]) -> bool:
+    """Returns whether the line has every word, and none of those that start with `!`."""
     return all(word[1:] not in line if word[:1] == "!" and word[1:] else word in line for word in words)

@@ -1,4 +1,4 @@
-"""The screen that streams replica logs."""
+"""Defines the screen that streams replica logs."""
 
 from __future__ import annotations
 
@@ -84,6 +84,7 @@ class LogScreen(Screen[None]):
         self.query_one(Log).scroll_relative(y=by, animate=False)
 
     def _read(self, reader: LogReader, prefix: str) -> None:
+        """Queues a replica's log lines for the next tick, until the log ends."""
         rest = b""
         for data in reader.chunks():
             *lines, rest = (rest + data).split(b"\n")

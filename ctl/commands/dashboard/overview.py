@@ -1,4 +1,4 @@
-"""The overview screen, which lists nodes, workloads, replicas or events."""
+"""Defines the overview screen, which lists nodes, workloads, replicas or events."""
 
 from __future__ import annotations
 
@@ -95,10 +95,11 @@ class Overview(ActionScreen):
         self._count(at)
 
     def _is_here(self, view: View, item: Message) -> bool:
-        """Whether the item is in the selected namespace, or has none."""
+        """Returns whether the item is in the selected namespace, or has none."""
         return not self._namespace or view.resource.namespace(item) in ("", self._namespace)
 
     def _when_empty(self, view: View, words: list[str]) -> str:
+        """Returns the text to show in place of an empty list."""
         cache = self.app.cache
         refused = cache.refusals.get(view.resource.plural)
         if refused is not None:
@@ -140,6 +141,7 @@ class Overview(ActionScreen):
         self.action_view(VIEWS[(VIEWS.index(self._view) + by) % len(VIEWS)].resource.plural)
 
     def action_namespaces(self) -> None:
+        """Switches between all namespaces and the user's own."""
         own = self.app.namespace or self.app.ctl.namespace
         self._namespace = "" if self._namespace else own
         self.tick()
@@ -156,6 +158,7 @@ class Overview(ActionScreen):
         self._close()
 
     def _open(self, which: str) -> None:
+        """Shows and focuses the input line with this selector."""
         line = self.query_one(which, Input)
         line.add_class("-open")
         line.focus()
@@ -182,6 +185,7 @@ class Overview(ActionScreen):
         self._close()
 
     def _go_to(self, word: str) -> None:
+        """Switches to the list of the kind that `word` names, or shows why it cannot."""
         if not word:
             return
         try:

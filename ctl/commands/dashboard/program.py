@@ -1,4 +1,4 @@
-"""The Textual application: its screens, refresh timer and background threads."""
+"""Defines the Textual application: its screens, refresh timer and background threads."""
 
 from __future__ import annotations
 
@@ -49,7 +49,7 @@ Nodes
 
 
 class Dashboard(Terminal[None]):
-    """`first` is the initial list. An empty `namespace` shows all namespaces."""
+    """The dashboard's Textual application. `first` is the initial list; an empty `namespace` shows all."""
 
     ENABLE_COMMAND_PALETTE = False
     TITLE = "cloudlessctl dashboard"

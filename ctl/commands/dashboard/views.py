@@ -25,8 +25,8 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True)
 class View:
-    """`order` sorts the items. `is_healthy` tests an item's health, if the kind has any. `depends` are the kinds whose
-    changes can affect the view."""
+    """Describes one list of the dashboard. `order` sorts the items. `is_healthy` tests an item's health, if the kind
+    has any. `depends` are the kinds whose changes can affect the view."""
 
     resource: Resource
     fields: tuple[Field, ...]
@@ -38,26 +38,27 @@ class View:
 
 
 def battery(view: control_pb2.NodeView) -> str:
-    """The battery level: `84%`, or `84%+` on mains power. Empty if there is no battery or no report."""
+    """Returns the battery level: `84%`, or `84%+` on mains power; empty if there is no battery or no report."""
     if not view.HasField("usage") or view.usage.battery_percent < 0:
         return ""
     return f"{view.usage.battery_percent}%" + ("" if view.usage.power_source == "battery" else "+")
 
 
 def _used(view: control_pb2.NodeView, amount: str, write: Callable[[int], str]) -> str:
+    """Returns a node's usage of one resource as `USED/CAPACITY`, formatted by `write`."""
     used = write(getattr(view.usage, amount)) if view.HasField("usage") else "?"
     return f"{used}/{write(getattr(view.node.device.capacity, amount))}"
 
 
 def rollout(workload: types_pb2.Workload) -> str:
-    """The progress of the newest generation: `Complete`, `Progressing 1/3`."""
+    """Returns the progress of the newest generation, such as `Complete` or `Progressing 1/3`."""
     phase = verdicts.rollout_phase(workload)
     if phase in ("", "Complete", "Degraded"):
         return phase
     return f"{phase} {workload.status.updated}/{workload.status.desired}"
 
 
-def _why(replica: types_pb2.Replica) -> str:
+def _status_message(replica: types_pb2.Replica) -> str:
     waiting = [container.message for container in replica.status.containers if container.message]
     status = replica.status.message or (waiting[0] if waiting else "")
     return str(status or ("" if replica.node_id else replica.placement.summary))
@@ -107,7 +108,7 @@ REPLICAS: Final = View(
         Field("NODE", lambda r, _: r.node_id, rank=1, width_min=10),
         Field("RESTARTS", lambda r, _: str(restarts(r)), rank=4),
         Field("AGE", lambda r, at: age(r.created_at_ms, at.now_ms), rank=3),
-        Field("MESSAGE", lambda r, _: _why(r), rank=5, width_min=16),
+        Field("MESSAGE", lambda r, _: _status_message(r), rank=5, width_min=16),
     ),
     lambda r: (r.namespace, r.workload, r.id),
     lambda r, at: replica_status(r, at.away) in ("Ready", "Succeeded"),

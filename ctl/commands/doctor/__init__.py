@@ -1,1 +1,1 @@
-"""`doctor`: health checks of coordinators, nodes and workloads."""
+"""Implements `doctor`, which checks the health of coordinators, nodes and workloads."""

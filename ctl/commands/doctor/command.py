@@ -44,7 +44,7 @@ _MOVED_STEP: Final = "if its address has changed, correct `coordinators` in the 
 
 @dataclass(frozen=True)
 class StatusReply:
-    """What one coordinator answered, or why it did not."""
+    """Holds one coordinator's status, or the error that kept it from answering."""
 
     address: str
     status: control_pb2.GetStatusResponse | None = None
@@ -102,6 +102,7 @@ def of_coordinators(app: App, *, format: options.DataOutput = "table") -> int:
 
 
 def _show(app: App, findings: list[Finding], format: str) -> int:
+    """Prints the findings and returns the exit status."""
     if format == "table":
         app.print_lines(in_words(findings))
     else:
@@ -132,11 +133,14 @@ def _skews_ms(asked: list[StatusReply]) -> list[int]:
 
 
 def _statuses(asked: list[StatusReply]) -> list[control_pb2.GetStatusResponse]:
-    return [one.status for one in asked if one.status is not None]
+    return [reply.status for reply in asked if reply.status is not None]
 
 
 def _fabric(app: App, statuses: list[control_pb2.GetStatusResponse]) -> list[Finding]:
-    """The facts are read here, not by `ListProblems`: this works without a leader and with older coordinators."""
+    """Returns the findings about nodes, workloads, data, routes, settings, logins and releases.
+
+    The facts are read here, not by `ListProblems`: this works without a leader and with older coordinators.
+    """
     facts, unread = read_facts(app, statuses, None)
     failures = [
         Finding(PROBLEM if what == "nodes" else WARNING, what, f"cannot be listed: {error.message}", error.remedy)
@@ -153,6 +157,7 @@ def _fabric(app: App, statuses: list[control_pb2.GetStatusResponse]) -> list[Fin
 
 
 def _smoke_tests(app: App, only: str) -> list[Finding]:
+    """Runs the smoke test on the node `only`, or on every node, and returns the findings."""
     from cloudless.ctl.commands.doctor import smoke_test
 
     app.settings.update({"stale": False})
@@ -160,14 +165,15 @@ def _smoke_tests(app: App, only: str) -> list[Finding]:
     found: list[Finding] = []
     for name in [only] if only else [view.node.id for view in views]:
         found += (
-            replace(each, check=f"smoke test of {name}") for each in smoke_test.run(app, name, needs_ingress=True)
+            replace(finding, check=f"smoke test of {name}") for finding in smoke_test.run(app, name, needs_ingress=True)
         )
     return found
 
 
 def _earlier_routes(app: App, ingresses: Sequence[ingress_pb2.Ingress]) -> list[Finding]:
-    translated = (each for each in ingresses if COMPOSE_SERVICE in each.metadata.labels)
-    if not (routes := [each for each in translated if not each.spec.HasField("proxy")]):
+    """Returns the findings about Compose routes that an earlier release opened too widely."""
+    translated = (ingress for ingress in ingresses if COMPOSE_SERVICE in ingress.metadata.labels)
+    if not (routes := [ingress for ingress in translated if not ingress.spec.HasField("proxy")]):
         return []
     from cloudless.ctl.commands.doctor import earlier_routes  # it loads the Compose translator
 
@@ -178,13 +184,18 @@ def _earlier_routes(app: App, ingresses: Sequence[ingress_pb2.Ingress]) -> list[
 
 
 def _compare(asked: list[StatusReply]) -> list[Finding]:
-    """Returns the findings about the coordinators, in a fixed order."""
+    """Checks the coordinators' reachability, quorum, leader, logs and clocks, and returns the findings in that
+    order."""
     if statuses := _statuses(asked):
-        return [*_reachable(asked), *coordinator_checks.compare(statuses), coordinator_checks.clocks(_skews_ms(asked))]
+        return [
+            *_check_reachable(asked),
+            *coordinator_checks.compare(statuses),
+            coordinator_checks.clocks(_skews_ms(asked)),
+        ]
     # A restarted coordinator waits for a leader before it can authorise calls.
     if any(isinstance(reply.error, DeadlineExceeded) for reply in asked):
-        return [*_reachable(asked), coordinator_checks.LEADERLESS_SINCE_START]
-    return _reachable(asked)
+        return [*_check_reachable(asked), coordinator_checks.LEADERLESS_SINCE_START]
+    return _check_reachable(asked)
 
 
 def ask_all(app: App) -> list[StatusReply]:
@@ -196,24 +207,24 @@ def ask_all(app: App) -> list[StatusReply]:
         done.update(zip(waiting, answers, strict=True))
         known = [
             view.coordinator.api_addresses
-            for one in answers
-            if one.status is not None
-            for view in one.status.coordinators
+            for reply in answers
+            if reply.status is not None
+            for view in reply.status.coordinators
             if view.role != "removed"
         ]
         waiting = [addresses[0] for addresses in known if addresses and not set(addresses) & set(done)]
         waiting = list(dict.fromkeys(waiting))
     # Several addresses may belong to one coordinator.
     found: dict[str, StatusReply] = {}
-    for one in done.values():
-        found.setdefault(one.status.coordinator_id if one.status is not None else one.address, one)
-    reached = {address for one in found.values() if one.status for view in one.status.coordinators
+    for reply in done.values():
+        found.setdefault(reply.status.coordinator_id if reply.status is not None else reply.address, reply)
+    reached = {address for reply in found.values() if reply.status for view in reply.status.coordinators
                if view.asked for address in view.coordinator.api_addresses}  # fmt: skip
-    return [one for one in found.values() if one.status is not None or one.address not in reached]
+    return [reply for reply in found.values() if reply.status is not None or reply.address not in reached]
 
 
 def _addresses(app: App) -> tuple[str, ...]:
-    """The context's addresses, or the current ones if the coordinators have moved."""
+    """Returns the context's coordinator addresses, or the current ones if the coordinators have moved."""
     app.client.locate()
     if not app.client.moved_from:
         return app.context.coordinators
@@ -223,6 +234,7 @@ def _addresses(app: App) -> tuple[str, ...]:
 
 
 def _ask(app: App, address: str) -> StatusReply:
+    """Fetches one coordinator's status and measures its clock skew. An error is returned in the reply."""
     client = app.client_at((address,), timeout_ms=ASK_TIMEOUT_MS)
     try:
         before_ms = app.clock.now_ms()
@@ -234,20 +246,22 @@ def _ask(app: App, address: str) -> StatusReply:
         client.close()
 
 
-def _reachable(asked: list[StatusReply]) -> list[Finding]:
+def _check_reachable(asked: list[StatusReply]) -> list[Finding]:
     found = []
-    views = [view.coordinator for one in asked if one.status is not None for view in one.status.coordinators]
+    views = [view.coordinator for reply in asked if reply.status is not None for view in reply.status.coordinators]
     ids = {address: known.id for known in views for address in known.api_addresses}
-    for one in asked:
-        if one.error is not None:
+    for reply in asked:
+        if reply.error is not None:
             remedy = UNREACHABLE_STEP if views else f"{_ALL_SILENT_STEP}; {_MOVED_STEP}"
-            if one.error.reason == "CoordinatorCertificateInvalid":  # the coordinator is running, but a clock is wrong
-                remedy = one.error.remedy
-            cause = one.error.message
-            text = cause if one.address in cause else f"{one.address}: {cause}"
-            text = f"{ids[one.address]}: {text}" if one.address in ids else text
+            if (
+                reply.error.reason == "CoordinatorCertificateInvalid"
+            ):  # the coordinator is running, but a clock is wrong
+                remedy = reply.error.remedy
+            cause = reply.error.message
+            text = cause if reply.address in cause else f"{reply.address}: {cause}"
+            text = f"{ids[reply.address]}: {text}" if reply.address in ids else text
             found.append(Finding(PROBLEM, "reachable", text, remedy))
-    names = sorted(one.status.coordinator_id for one in asked if one.status is not None)
+    names = sorted(reply.status.coordinator_id for reply in asked if reply.status is not None)
     if names:
         found.insert(0, Finding(OK, "reachable", f"{', '.join(names)} answer{'s' if len(names) == 1 else ''}"))
     return found
@@ -255,7 +269,7 @@ def _reachable(asked: list[StatusReply]) -> list[Finding]:
 
 def _log_rollback(app: App, asked: list[StatusReply]) -> list[Finding]:
     """Checks whether nodes have assignments newer than the log. They ignore the log until it passes that index."""
-    led = [one.status for one in asked if one.status is not None and one.status.leader_id]
+    led = [reply.status for reply in asked if reply.status is not None and reply.status.leader_id]
     if not led:
         return []
     request = control_pb2.ListEventsRequest(all_namespaces=True, type_prefix="cluster.set_back")
@@ -267,7 +281,7 @@ def _log_rollback(app: App, asked: list[StatusReply]) -> list[Finding]:
     nodes = sorted({event.resource for event in events if int(event.metadata.get("known", 0)) > newest})
     if not nodes:
         return []
-    named = ", ".join(nodes[:5]) + ", ..." * (len(nodes) > 5)
+    named = ", ".join(nodes[:5]) + (", ..." if len(nodes) > 5 else "")
     text = f"the coordinators' log was rolled back: updates are ignored by {named}"
     remedy = "stop all coordinators, run `cloudlessctl backup restore-quorum --data-dir DIR` for one, and start it"
     return [Finding(PROBLEM, "nodes' work", text, remedy)]

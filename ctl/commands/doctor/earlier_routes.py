@@ -33,29 +33,37 @@ _NAMED_MAX: Final = 5
 
 
 def findings(app: App, routes: Sequence[ingress_pb2.Ingress]) -> Iterator[Finding]:
-    """`routes`: the ingresses of Compose projects that lack `spec.proxy`."""
-    for namespace in sorted({each.metadata.namespace for each in routes}):
+    """Yields a finding for each route that is too open. `routes` are Compose ingresses that lack `spec.proxy`."""
+    for namespace in sorted({route.metadata.namespace for route in routes}):
         projects: dict[str, list[Any]] = {}
-        for each in (each for each in routes if each.metadata.namespace == namespace):
-            projects.setdefault(each.metadata.labels.get(COMPOSE_PROJECT, ""), []).append(each)
-        names = {project: own[0].metadata.labels.get(APP, "") for project, own in projects.items()}
+        for route in (item for item in routes if item.metadata.namespace == namespace):
+            projects.setdefault(route.metadata.labels.get(COMPOSE_PROJECT, ""), []).append(route)
+        names = {
+            project: project_routes[0].metadata.labels.get(APP, "") for project, project_routes in projects.items()
+        }
         read = {project: _translated(app, namespace, name) for project, name in names.items()}
-        configs: dict[str, Any] = {e.metadata.name: e for e in Listed(app.fabric).all("ProxyConfig", namespace)}
-        for parsed in (each for each in read.values() if isinstance(each, Parsed)):
-            configs |= {each.metadata.name: each for each in parsed.documents if each.kind.name == "ProxyConfig"}
-        for project, own in sorted(projects.items()):
-            yield from _of_project(namespace, project, own, read[project], list(configs.values()))
+        configs: dict[str, Any] = {
+            config.metadata.name: config for config in Listed(app.fabric).all("ProxyConfig", namespace)
+        }
+        for parsed in (result for result in read.values() if isinstance(result, Parsed)):
+            configs |= {doc.metadata.name: doc for doc in parsed.documents if doc.kind.name == "ProxyConfig"}
+        for project, project_routes in sorted(projects.items()):
+            yield from _of_project(namespace, project, project_routes, read[project], list(configs.values()))
 
 
 def _translated(app: App, namespace: str, name: str) -> Parsed | str:
-    """Or why that is not possible."""
+    """Translates an app's recorded files again. Returns the result, or the reason why that is not possible."""
     if not name:
         return "it is no app, so the fabric does not have its files"
     try:
         content = rpc.GetAppContent(app.client, app_pb2.GetAppContentRequest(namespace=namespace, name=name)).content
         record = rpc.GetApp(app.client, app_pb2.GetAppRequest(namespace=namespace, name=name)).app
-        puts = ((kind, getattr(e, kind)) for e in content.resources if (kind := e.WhichOneof("resource")) != "stored")
-        resources = {(kind, each.metadata.name): each for kind, each in puts}
+        puts = (
+            (kind, getattr(item, kind))
+            for item in content.resources
+            if (kind := item.WhichOneof("resource")) != "stored"
+        )
+        resources = {(kind, put.metadata.name): put for kind, put in puts}
         revision = app_source.Revision(record, source=content.source, resources=resources)
         local = app_source.opened(revision, {})
         parsed = parse(app_source.sources_of(revision, local), namespace=namespace, workstation=local)
@@ -69,21 +77,23 @@ def _translated(app: App, namespace: str, name: str) -> Parsed | str:
 def _of_project(
     namespace: str, project: str, routes: Sequence[ingress_pb2.Ingress], parsed: Parsed | str, configs: Sequence[Any]
 ) -> Iterator[Finding]:
+    """Yields a problem for each of a project's routes that is too open, and one warning for the doubtful ones."""
     step = f"run `cloudlessctl -n {namespace} compose up -d` in your proxy's project, if any, and in {project}"
     doubtful = []
     for route in routes:
         stored = from_proto(route.spec, IngressSpec)
         has, address = of_ingress(stored), _address(stored)
         if isinstance(parsed, str):
-            doubtful += [address] * (has.kind == ANYONE)
+            if has.kind == ANYONE:
+                doubtful.append(address)
             continue
-        services = {each.metadata.labels.get(COMPOSE_SERVICE) for each in parsed.services}
-        documents: list[Any] = [each for each in parsed.documents if each.kind.name == "Ingress"]
-        same = [each for each in documents if _address(each.spec) == address]
-        now = [effective(each.metadata, each.spec, configs) for each in same]
+        services = {service.metadata.labels.get(COMPOSE_SERVICE) for service in parsed.services}
+        documents: list[Any] = [doc for doc in parsed.documents if doc.kind.name == "Ingress"]
+        same = [doc for doc in documents if _address(doc.spec) == address]
+        now = [effective(doc.metadata, doc.spec, configs) for doc in same]
         if not same and route.metadata.labels[COMPOSE_SERVICE] not in services:
             continue  # its profile was not enabled in the last deployment
-        if not any(_is_within(has, of_ingress(each.spec)) for each in now):
+        if not any(_is_within(has, of_ingress(ingress.spec)) for ingress in now):
             closed = now[0].closed.message if now and now[0].closed else ""
             should = f"it is open only to {of_ingress(now[0].spec)}" if now else "its labels give no route"
             what = f"an earlier release opened {address} to {has}; with this release {closed or should}"
@@ -97,13 +107,14 @@ def _of_project(
 
 
 def _address(spec: IngressSpec) -> str:
-    return "".join(f"{each.host or 'any host'}{each.path}" for each in spec.rules[:1])
+    """Returns the host and path of the ingress's first rule."""
+    return "".join(f"{rule.host or 'any host'}{rule.path}" for rule in spec.rules[:1])
 
 
 def _is_within(one: Audience, other: Audience) -> bool:
-    """The secret of an entry point's password has a new name."""
+    """Returns whether `one` admits no more clients than `other`, ignoring the name of a password's secret."""
     return replace(one, password_secret=one.password_secret and other.password_secret).is_within(other)
 
 
 def _is_on_shared_network(project: str, spec: ingress_pb2.IngressSpec) -> bool:
-    return any(not each.startswith(f"{project}_") for each in spec.proxy.networks)
+    return any(not network.startswith(f"{project}_") for network in spec.proxy.networks)

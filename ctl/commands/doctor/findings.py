@@ -55,6 +55,7 @@ def findings_of(facts: Facts) -> list[Finding]:
 
 
 def _check(problem: Problem) -> str:
+    """Returns the name of the check under which a problem is shown."""
     if problem.reason.endswith("Unprotected"):
         return "volume" if problem.reason == "VolumesUnprotected" else "protection"
     if problem.kind == "node":
@@ -65,7 +66,7 @@ def _check(problem: Problem) -> str:
 
 
 def _findings(check: str, problems: Sequence[Problem]) -> list[Finding]:
-    """One finding for each cause, however many resources it affects."""
+    """Returns one finding for each cause, however many resources it affects."""
     affected: dict[tuple[str, str, str], list[str]] = {}
     for problem in problems:
         level = PROBLEM if problem.severity is Severity.CRITICAL else WARNING
@@ -87,7 +88,7 @@ def _findings(check: str, problems: Sequence[Problem]) -> list[Finding]:
 
 
 def _misdirected(ingresses: Sequence[ingress_pb2.Ingress]) -> list[str]:
-    """Checked in the CLI, because the result depends on this machine's DNS resolution."""
+    """Returns a message for each host that does not resolve to the ingress, as this machine's DNS sees it."""
     named = dict.fromkeys(host for ingress in ingresses for host in hosts(ingress))
     return list(dns.misdirected(named, _addresses(ingresses)).values())
 
@@ -97,13 +98,13 @@ def _addresses(ingresses: Sequence[ingress_pb2.Ingress]) -> list[str]:
 
 
 def _summaries(facts: Facts) -> Iterator[tuple[str, str]]:
-    """The check and text of each `ok` line."""
+    """Yields the check and text of each `ok` line."""
     statuses = facts.coordinators
     if free := [status.data_free_bytes for status in statuses if status.data_total_bytes]:
         yield "disk", f"{size(min(free))} or more is free for each log"
     if backup := good_backup(statuses):
         yield "backups", f"the latest backup is {span(backup.age_ms)} old, {backup.where}"
-    if left := [each.authority_expires_at_ms - each.wall_clock_ms for each in statuses if each.authority_expires_at_ms]:
+    if left := [s.authority_expires_at_ms - s.wall_clock_ms for s in statuses if s.authority_expires_at_ms]:
         yield "authority", f"the CA can issue certificates for another {span(min(left))}"
     if statuses and all(status.master_key_source not in ("", "derived") for status in statuses):
         yield "master key", "every coordinator that answers has the external key"
@@ -116,7 +117,7 @@ def _summaries(facts: Facts) -> Iterator[tuple[str, str]]:
         yield "ingress", f"{len(facts.ingresses)} served at {some(_addresses(facts.ingresses))}"
     if facts.protection is not None and facts.protection.copies:
         yield "protection", "volumes get a standby and snapshots by default"
-    volumes = [each for each in facts.volumes if not each.status.copy_of]
+    volumes = [volume for volume in facts.volumes if not volume.status.copy_of]
     for check, items in (("workload", facts.workloads), ("volume", volumes)):
         if items:
             yield check, f"{counted(len(items), check)} without problems"

@@ -19,13 +19,14 @@ _ADDRESSES_MAX: Final = 32
 
 
 def states(addresses: Iterable[str]) -> dict[str, str]:
-    """The state of each host:port. A refusal comes from the machine itself, so no firewall is in the way."""
+    """Connects to each host:port and returns its state. A refusal comes from the machine itself, not a firewall."""
     tried = list(dict.fromkeys(addresses))[:_ADDRESSES_MAX]
     with ThreadPoolExecutor(_ADDRESSES_MAX) as pool:
         return dict(zip(tried, pool.map(_state, tried), strict=True))
 
 
 def _state(address: str) -> str:
+    """Tries a TCP connection to host:port, and returns OPEN, REFUSED or FILTERED."""
     host, _, port = address.rpartition(":")
     try:
         socket.create_connection((host.strip("[]"), int(port)), timeout=TIMEOUT_S).close()
@@ -37,7 +38,8 @@ def _state(address: str) -> str:
 
 
 def is_for_others(host: str) -> bool:
-    """False for the near end of a tunnel, for example."""
+    """Returns whether other machines could use this host, unlike a loopback or link-local one, such as a tunnel's
+    end."""
     try:
         address = ip_address(host.strip("[]"))
     except ValueError:
@@ -46,14 +48,16 @@ def is_for_others(host: str) -> bool:
 
 
 def how_to_open(addresses: Iterable[str]) -> str:
-    ports = ", ".join(dict.fromkeys(f"{each.rpartition(':')[2]}/tcp" for each in addresses))
+    """Returns the advice on opening the ports of these addresses in firewalls and routers."""
+    ports = ", ".join(dict.fromkeys(f"{address.rpartition(':')[2]}/tcp" for address in addresses))
     return f"open {ports} in the machine's firewall and in that of its provider, or forward it in the router"
 
 
 def of_ingresses(ingresses: Sequence[ingress_pb2.Ingress]) -> Iterator[Finding]:
-    public = [each.status for each in ingresses if not each.spec.private]
-    listed = (address for each in public for address in (*each.addresses, *each.https_addresses))
-    found = states(each for each in listed if is_for_others(each.rpartition(":")[0]))
+    """Connects to the public ingresses' addresses from this computer, and yields the result as a finding."""
+    public = [ingress.status for ingress in ingresses if not ingress.spec.private]
+    listed = (address for status in public for address in (*status.addresses, *status.https_addresses))
+    found = states(address for address in listed if is_for_others(address.rpartition(":")[0]))
     if closed := [address for address, state in found.items() if state != OPEN]:
         text = f"this computer cannot connect to the ingress at {', '.join(closed)}, so visitors may not either"
         yield Finding(WARNING, "from outside", text, how_to_open(closed))

@@ -19,7 +19,7 @@ _REMEDY: Final = "run `cloudlessctl upgrade` on the computer that has the releas
 
 
 def findings(app: App, nodes: Sequence[control_pb2.NodeView]) -> Iterator[Finding]:
-    """`nodes` are NodeView messages."""
+    """Yields a warning for each needed release whose files are lost. `nodes` are NodeView messages."""
     try:
         releases = rpc.ListReleases(app.client, release_pb2.ListReleasesRequest())
     except CloudlessError:  # this user may not list them, or another check reports the cause
@@ -27,6 +27,8 @@ def findings(app: App, nodes: Sequence[control_pb2.NodeView]) -> Iterator[Findin
     if releases.current in releases.lost:
         yield Finding(WARNING, "releases", "no coordinator has the files of the release for new devices", _REMEDY)
     running = {view.node.id: view.node.device.release for view in nodes}
-    if affected := [name for name, own in running.items() if f"{own.version}-{own.serial}" in releases.lost]:
+    if affected := [
+        name for name, release in running.items() if f"{release.version}-{release.serial}" in releases.lost
+    ]:
         text = f"no coordinator has the files of the release on {listed(affected)}, so no further part can be fetched"
         yield Finding(WARNING, "releases", f"{text} for snapshots, modules or git", _REMEDY)

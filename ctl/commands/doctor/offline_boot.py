@@ -17,12 +17,15 @@ _OPT_IN: Final = "sudo cloudless-agent owner set --keep-secrets sealed"
 
 
 def offline_findings(nodes: Sequence[control_pb2.NodeView]) -> Iterator[Finding]:
-    """A node that fails to seal is a problem of that node, and is left out."""
+    """Yields findings on whether the nodes keep their secrets for a boot without a coordinator.
+
+    A node that fails to seal is a problem of that node, and is left out.
+    """
     by_detail: dict[tuple[bool, str], list[str]] = {}
     for view in nodes:
-        for each in view.node.device.features:
-            if each.name == offline_boot.FEATURE:
-                by_detail.setdefault((each.available, each.detail), []).append(view.node.id)
+        for feature in view.node.device.features:
+            if feature.name == offline_boot.FEATURE:
+                by_detail.setdefault((feature.available, feature.detail), []).append(view.node.id)
     for (available, detail), names in sorted(by_detail.items()):
         if detail == offline_boot.NOT_OPTED_IN:
             text = f"{some(names)}: after a reboot, apps with secrets and HTTPS wait for a coordinator"

@@ -27,12 +27,14 @@ def findings(app: App, statuses: Sequence[control_pb2.GetStatusResponse]) -> lis
 
 
 def compare(statuses: Sequence[control_pb2.GetStatusResponse], nodes: Sequence[types_pb2.Node]) -> Iterator[Finding]:
-    told = {each.coordinator_id: each.shared_settings for each in statuses if each.shared_settings}
+    """Yields a warning for each setting that differs between coordinators, and for a node subnet outside their
+    ranges."""
+    told = {status.coordinator_id: status.shared_settings for status in statuses if status.shared_settings}
     for key in sorted({key for settings in told.values() for key in settings}):
         if len({settings.get(key, "") for settings in told.values()}) > 1:
             values = ", ".join(f"{name} has {settings.get(key) or 'none'}" for name, settings in sorted(told.items()))
             yield Finding(WARNING, "settings", f"{key} differs: {values}", f"make it the same {_REMEDY}")
-    texts = (each.get(key, "") for each in told.values() for key in ("network.replicas", "network.own_subnets"))
+    texts = (settings.get(key, "") for settings in told.values() for key in ("network.replicas", "network.own_subnets"))
     allowed = [IPv4Network(network) for text in texts for network in text.split(",") if network]
     for node in nodes if allowed else ():
         if node.network.subnets and not any(map(IPv4Network(node.network.subnets[0]).subnet_of, allowed)):

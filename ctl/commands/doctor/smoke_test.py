@@ -59,7 +59,10 @@ T = TypeVar("T")
 
 
 def run(app: App, node_id: str, *, needs_ingress: bool = False) -> list[Finding]:
-    """`needs_ingress`: it is a problem, not a warning, if this computer cannot connect to the ingress."""
+    """Runs the smoke test on a node, and returns its findings together with the node's known faults.
+
+    With `needs_ingress`, it is a problem, not a warning, if this computer cannot connect to the ingress.
+    """
     node = exact_node(app, node_id).node
     if obstacle := _obstacle(node):
         return [obstacle, *_known_faults(app, node_id, is_cause=False)]
@@ -73,13 +76,14 @@ def run(app: App, node_id: str, *, needs_ingress: bool = False) -> list[Finding]
         findings = [Finding(WARNING, "container", f"not tried on {node_id}: {error.message}", error.remedy)]
     finally:
         trial.remove()
-    known = _known_faults(app, node_id, is_cause=any(each.level == PROBLEM for each in findings))
-    return [*findings, *(each for each in known if each.text not in {found.text for found in findings})]
+    known = _known_faults(app, node_id, is_cause=any(finding.level == PROBLEM for finding in findings))
+    return [*findings, *(fault for fault in known if fault.text not in {finding.text for finding in findings})]
 
 
 def _obstacle(node: Any) -> Finding | None:
+    """Returns a finding if the test cannot run on this node, or else None."""
     device = node.device
-    features = {each.name: each for each in (*device.runtimes, *device.features)}
+    features = {feature.name: feature for feature in (*device.runtimes, *device.features)}
     if (runtime := features.get("containerd")) is not None and not runtime.available:
         remedy = "run `sudo cloudless-agent doctor` there"
         return Finding(PROBLEM, "container", f"{node.id} cannot run containers: {runtime.detail}", remedy)
@@ -97,18 +101,18 @@ def _obstacle(node: Any) -> Finding | None:
 
 
 def _known_faults(app: App, node_id: str, *, is_cause: bool) -> Iterator[Finding]:
-    """What the node says of itself. It is only a warning if the container worked."""
+    """Yields the faults that the node's network diagnosis and its problems report; only warnings unless `is_cause`."""
     with suppress(CloudlessError):
         for answer in rpc.DiagnoseNetwork(app.client, control_pb2.DiagnoseNetworkRequest(id=node_id))[0]:
-            for each in (found for found in answer.findings if found.level == PROBLEM):
-                yield Finding(PROBLEM if is_cause else WARNING, each.check, each.text, each.remedy)
+            for fault in (finding for finding in answer.findings if finding.level == PROBLEM):
+                yield Finding(PROBLEM if is_cause else WARNING, fault.check, fault.text, fault.remedy)
         for problem in rpc.ListProblems(app.client, problem_pb2.ListProblemsRequest(all_namespaces=True)).problems:
             if (problem.kind, problem.name) == ("node", node_id):
                 yield Finding(WARNING, "node", problem.cause, problem.next_step)
 
 
 class _Trial:
-    """Its name follows from the node's, so that it replaces what an interrupted one has left."""
+    """Runs one smoke test. Its name follows from the node's, so that it replaces what an interrupted one has left."""
 
     def __init__(self, app: App, node_id: str) -> None:
         self._app, self._node = app, node_id
@@ -116,6 +120,7 @@ class _Trial:
         self._host, self._word = f"{self._name}.cloudless.invalid", secrets.token_hex(8)
 
     def findings(self, *, needs_ingress: bool) -> Iterator[Finding]:
+        """Deploys the test container, and yields the results of its start and of calls from peers and the ingress."""
         from cloudless.client import _apply
 
         listed = rpc.ListNodes.pages(self._app.client, control_pb2.ListNodesRequest())[0]
@@ -156,18 +161,20 @@ class _Trial:
         return [{**head, "kind": kind, "spec": spec} for kind, spec in specs.items()]
 
     def _start(self) -> Finding:
+        """Waits for the test container to become ready, and returns the outcome."""
         failing_since_ms: int | None = None
 
         def verdict() -> Finding:
+            """Returns a finding for the replica's present state."""
             replicas = list_replicas(self._app, namespace=NAMESPACE, workload=self._name)
-            replica = next((each for each in replicas if not each.stopping), None)
+            replica = next((item for item in replicas if not item.stopping), None)
             if replica is None or not replica.node_id:
                 why = replica.placement.summary if replica else "it has no replica"
                 return Finding(WARNING, "container", f"not tried on {self._node}: {why}")
             status = replica.status
             if field_word(status, "phase") == "Ready":
                 return Finding(OK, "container", f"a container runs on {self._node}, and finds services by name")
-            if any(_NO_DNS in (each.exit_code, each.last_exit_code) for each in status.containers):
+            if any(_NO_DNS in (container.exit_code, container.last_exit_code) for container in status.containers):
                 remedy = f"see `cloudlessctl network doctor {self._node}`"
                 return Finding(PROBLEM, "container", f"containers on {self._node} cannot resolve names", remedy)
             text = f"a container does not start on {self._node}: {status.message or field_word(status, 'phase')}"
@@ -177,7 +184,10 @@ class _Trial:
             )
 
         def is_final(found: Finding) -> bool:
-            """The time to settle begins at the first failure: however late a server starts, its first probe fails."""
+            """Returns whether the container is ready, or has kept failing for the time to settle.
+
+            That time begins at the first failure: however late a server starts, its first probe fails.
+            """
             nonlocal failing_since_ms
             if found.level == OK or found.check != "container":
                 return found.level == OK
@@ -188,6 +198,8 @@ class _Trial:
         return self._until(verdict, is_final, _START_MS)
 
     def _from_peers(self, peers: Sequence[str]) -> Finding:
+        """Returns a finding on whether another node reaches the container, retrying for a while."""
+
         def verdict() -> Finding:
             causes = []
             for peer in peers[:_PEERS_MAX]:
@@ -200,6 +212,7 @@ class _Trial:
         return self._until(verdict, lambda found: found.level == OK, _SETTLE_MS)
 
     def _ping(self, peer: str) -> str:
+        """Pings the test service from a peer, and returns the cause of failure, or an empty string on success."""
         request = control_pb2.PingRequest(source=peer, service=self._name, namespace=NAMESPACE, count=1)
         try:
             return "".join(answer.pong.lost for answer in rpc.Ping(self._app.client, request)[0])
@@ -207,27 +220,33 @@ class _Trial:
             return error.message
 
     def _through_ingress(self, unreachable: str) -> Iterator[Finding]:
+        """Yields findings on reaching the container through the ingress. `unreachable` is the level for a closed
+        port."""
+
         def is_judged(ingress: Any) -> bool:
+            """Returns whether the ingress has no transient problem left."""
             passing = ("NotApplied", "NodeSilent", "BackendPending", "NoReadyReplica")
-            return not any(each.reason in passing for each in ingress.status.problems)
+            return not any(problem.reason in passing for problem in ingress.status.problems)
 
         status = self._until(
             lambda: self._app.fabric.get("Ingress", NAMESPACE, self._name), is_judged, _SETTLE_MS
         ).status
-        for each in status.problems:
-            of_ports = each.reason in ("PortTaken", "PortBlocked", "ProxyMissing", "ProxyFailed")
-            level = unreachable if of_ports else WARNING if each.warning else PROBLEM
-            yield Finding(level, "ingress", each.message, each.remedy)
+        for problem in status.problems:
+            of_ports = problem.reason in ("PortTaken", "PortBlocked", "ProxyMissing", "ProxyFailed")
+            level = unreachable if of_ports else WARNING if problem.warning else PROBLEM
+            yield Finding(level, "ingress", problem.message, problem.remedy)
         found = from_outside.states((*status.addresses, *status.https_addresses))
         closed = [address for address, state in found.items() if state != from_outside.OPEN]
-        if closed and not any(each.reason == "PortBlocked" for each in status.problems):
+        if closed and not any(problem.reason == "PortBlocked" for problem in status.problems):
             text = f"this computer cannot connect to the ingress at {', '.join(closed)}"
-            is_usual = any(each.endswith((":80", ":443")) for each in closed)  # other ports may be behind a proxy
+            is_usual = any(address.endswith((":80", ":443")) for address in closed)  # other ports may be behind a proxy
             yield Finding(unreachable if is_usual else WARNING, "ingress", text, from_outside.how_to_open(closed))
-        for address in (each for each in status.addresses if found.get(each) == from_outside.OPEN):
+        for address in (address for address in status.addresses if found.get(address) == from_outside.OPEN):
             yield self._until(lambda at=address: self._call(at, unreachable), lambda f: f.level == OK, _SETTLE_MS)  # type: ignore[misc]
 
     def _call(self, address: str, misdirected: str) -> Finding:
+        """Requests the test page through the ingress. `misdirected` is the finding's level if something else
+        answers."""
         connection = http.client.HTTPConnection(address, timeout=from_outside.TIMEOUT_S)
         try:
             connection.request("GET", "/", headers={"Host": self._host})
@@ -247,6 +266,7 @@ class _Trial:
         return Finding(misdirected, "ingress", text, remedy)
 
     def _until(self, read: Callable[[], T], is_final: Callable[[T], bool], timeout_ms: int) -> T:
+        """Polls `read` until its result is final or the timeout passes, and returns the last result."""
         end_ms = self._app.clock.monotonic_ms() + timeout_ms
         with Progress(self._app) as progress:
             while not is_final(found := read()) and self._app.clock.monotonic_ms() < end_ms:

@@ -1,1 +1,1 @@
-"""`image`: imports, pulls, lists and prunes images on nodes."""
+"""Implements `image`, which imports, pulls, lists and prunes images on nodes."""

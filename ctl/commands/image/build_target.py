@@ -49,20 +49,20 @@ def own_architecture() -> str:
 
 
 def target_of(app: App, build: ImageBuild, manifests: Sequence[Manifest]) -> Target:
-    """Raises FailedPrecondition (NoNode) if no ready node could run the image."""
-    users = [each for each in manifests if any(one.image == build.image for one in each.spec.containers)]
+    """Chooses the platform to build an image for. Raises FailedPrecondition (NoNode) if no ready node could run it."""
+    users = [item for item in manifests if any(container.image == build.image for container in item.spec.containers)]
     ready = set(ready_nodes(app))
-    nodes = [from_proto(each.node, Node) for each in rpc.ListNodes.pages(app.client, control_pb2.ListNodesRequest())[0]]
-    able = [node for node in nodes if all(_selects(each.spec, node) for each in users)]
+    nodes = [from_proto(view.node, Node) for view in rpc.ListNodes.pages(app.client, control_pb2.ListNodesRequest())[0]]
+    able = [node for node in nodes if all(_selects(user.spec, node) for user in users)]
     is_mixed = len({_architecture(node) for node in nodes}) > 1
     for manifest in users if is_mixed else ():
         for allowed in _bindings(app, manifest):
             able = [node for node in able if node.id in allowed]
-    stated = next((each.removeprefix(OPTION) for each in build.options if each.startswith(OPTION)), "")
+    stated = next((option.removeprefix(OPTION) for option in build.options if option.startswith(OPTION)), "")
     if stated:
         target = Target(stated)
     else:
-        hosts = {each for manifest in users if is_mixed for each in _hosts(app, manifest)}
+        hosts = {node_id for manifest in users if is_mixed for node_id in _hosts(app, manifest)}
         # Without a suitable node, the deployment itself says what is missing.
         target = _best([n for n in able if n.id in ready] or able or [n for n in nodes if n.id in ready], hosts)
     if not any(node.id in ready and _architecture(node) == target.architecture for node in nodes):
@@ -70,20 +70,24 @@ def target_of(app: App, build: ImageBuild, manifests: Sequence[Manifest]) -> Tar
         raise FailedPrecondition(
             f"{build.at}: {build.service} needs an image for {target.platform}, and the ready nodes are {others}",
             reason="NoNode",
-            remedy=f"{'remove its `platform`, or ' * bool(stated)}start a node of that platform; nothing was applied",
+            remedy=("remove its `platform`, or " if stated else "")
+            + "start a node of that platform; nothing was applied",
         )
-    if any(each.spec.type is WorkloadType.SYSTEM for each in users):
+    if any(user.spec.type is WorkloadType.SYSTEM for user in users):
         return Target(target.platform, tuple(n.id for n in able if _architecture(n) != target.architecture))
     return target
 
 
 def _best(nodes: Sequence[Node], hosts: Collection[str]) -> Target:
-    """A service stays where it runs. Otherwise a build that needs no emulator is preferred."""
-    counts = Counter(map(_architecture, [each for each in nodes if each.id in hosts] or nodes))
+    """Chooses the platform among those of the nodes, or of the `hosts` on which the service runs.
+
+    It prefers this machine's, which needs no emulator, and otherwise the most common one.
+    """
+    counts = Counter(map(_architecture, [node for node in nodes if node.id in hosts] or nodes))
     best = own_architecture() if own_architecture() in counts else max(sorted(counts), key=counts.__getitem__)
     if best != "arm":
         return Target(f"linux/{best}")
-    return Target(min(platform_of(each.device) for each in nodes if _architecture(each) == best))  # newer ones run it
+    return Target(min(platform_of(node.device) for node in nodes if _architecture(node) == best))  # newer ones run it
 
 
 def _architecture(node: Node) -> str:
@@ -91,24 +95,26 @@ def _architecture(node: Node) -> str:
 
 
 def _selects(spec: WorkloadSpec, node: Node) -> bool:
-    terms = [each.match_expressions for each in spec.placement.node_affinity if each.required]
-    labels = {one.key: found for term in terms for one in term if (found := label_of(node, one.key)) is not None}
+    """Returns whether the spec's node selector and required node affinity admit the node."""
+    terms = [term.match_expressions for term in spec.placement.node_affinity if term.required]
+    labels = {rule.key: found for term in terms for rule in term if (found := label_of(node, rule.key)) is not None}
     if terms and not any(meets_all(term, labels) for term in terms):
         return False
     return all(value_of(node, key) == value for key, value in spec.placement.node_selector.items())
 
 
 def _hosts(app: App, manifest: Manifest) -> set[str]:
+    """Returns the ids of the nodes that have a replica of the workload."""
     namespace, name = manifest.metadata.namespace or app.namespace, manifest.metadata.name
     with suppress(NotFound):
-        return {each.node_id for each in list_replicas(app, namespace=namespace, workload=name)}
+        return {replica.node_id for replica in list_replicas(app, namespace=namespace, workload=name)}
     return set()
 
 
 def _bindings(app: App, manifest: Manifest) -> list[set[str]]:
-    """The nodes that each of its volumes, and its host grant, allow."""
+    """Returns the set of allowed nodes for each of the workload's placed volumes, and for its host grant."""
     namespace, found = manifest.metadata.namespace or app.namespace, []
-    for name in (each.persistent.name for each in manifest.spec.volumes if each.persistent and each.persistent.name):
+    for name in (vol.persistent.name for vol in manifest.spec.volumes if vol.persistent and vol.persistent.name):
         with suppress(NotFound):
             volume = rpc.GetVolume(app.client, volume_pb2.GetVolumeRequest(namespace=namespace, name=name)).volume
             if (node_id := volume.status.node_id or volume.spec.node) and not volume.spec.HasField("share"):
@@ -116,5 +122,5 @@ def _bindings(app: App, manifest: Manifest) -> list[set[str]]:
     if needs_of(manifest.spec):
         with suppress(NotFound):
             request = hostgrant_pb2.GetHostGrantRequest(namespace=namespace, name=grantee(manifest.metadata))
-            found.append({each.node for each in rpc.GetHostGrant(app.client, request).hostgrant.spec.nodes})
+            found.append({grant.node for grant in rpc.GetHostGrant(app.client, request).hostgrant.spec.nodes})
     return found

@@ -32,14 +32,14 @@ class BuiltImage:
 
 @dataclass(frozen=True, slots=True)
 class Builder:
-    """`name` is one of PROGRAMS. Methods raise FailedPrecondition (BuildFailed)."""
+    """Runs one builder program; `name` is one of PROGRAMS. Its methods raise FailedPrecondition (BuildFailed)."""
 
     name: str
     path: str
     environment: Mapping[str, str]
 
     def build(self, build: ImageBuild, work: Path) -> BuiltImage:
-        """The builder's output goes to standard error. `work` is an empty directory."""
+        """Builds the image, with the builder's output on standard error. `work` is an empty directory."""
         if build.context.startswith("/") and not Path(build.context).is_dir():
             raise InvalidArgument(
                 f"{build.at}: the build context {build.context} of {build.service} is not a directory",
@@ -89,14 +89,14 @@ class Builder:
         return self._run("image", "inspect", "--format={{.Architecture}}", image_id).strip()
 
     def _run(self, *arguments: str) -> str:
-        done = _captured([self.path, *arguments], self.environment)
+        done = _run_captured([self.path, *arguments], self.environment)
         if done.returncode:
             raise FailedPrecondition(f"`{self.name} {arguments[0]}` failed: {_last_line(done)}", reason="BuildFailed")
         return done.stdout
 
 
 def find(environment: Mapping[str, str]) -> Builder:
-    """The first builder that works. Raises FailedPrecondition (NoBuilder), with the problem of each candidate."""
+    """Returns the first builder that works. Raises FailedPrecondition (NoBuilder), with each candidate's problem."""
     chosen = environment.get(VARIABLE, "")
     if chosen and Path(chosen).name not in PROGRAMS:
         raise InvalidArgument(f"{VARIABLE} is {chosen[:80]!r}", remedy=f"set it to one of {', '.join(PROGRAMS)}")
@@ -115,8 +115,9 @@ def find(environment: Mapping[str, str]) -> Builder:
 
 
 def _fault(path: str, environment: Mapping[str, str]) -> str:
+    """Runs the program's `version` command, and returns why it fails, or an empty string."""
     try:
-        done = _captured([path, "version"], environment, timeout_s=_PROBE_S)
+        done = _run_captured([path, "version"], environment, timeout_s=_PROBE_S)
     except subprocess.TimeoutExpired:
         return f"no answer within {_PROBE_S} s"
     except OSError as error:
@@ -124,7 +125,7 @@ def _fault(path: str, environment: Mapping[str, str]) -> str:
     return _last_line(done) if done.returncode else ""
 
 
-def _captured(
+def _run_captured(
     command: Sequence[str], environment: Mapping[str, str], *, timeout_s: float | None = None
 ) -> subprocess.CompletedProcess[str]:
     return subprocess.run(

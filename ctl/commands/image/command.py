@@ -1,4 +1,5 @@
-"""`image import` and `image list`. Archives pass through the coordinator, so nodes need no open port or registry."""
+"""Implements `image import` and `image list`. Archives pass through the coordinator, so nodes need no open port or
+registry."""
 
 from __future__ import annotations
 
@@ -66,7 +67,7 @@ def import_(
             app.note_error(outcome, f"node/{node}: cannot import {source.name}: {outcome.message}")
             code = code or outcome.exit_code
             continue
-        names = ", ".join(found.reference or found.digest for found in outcome) or "nothing new"
+        names = ", ".join(info.reference or info.digest for info in outcome) or "nothing new"
         app.print(f"node/{node}: imported {names}")
     return code
 
@@ -93,7 +94,7 @@ def list_(
             app.note_error(answer, f"node/{node}: {answer.message}")
             code = code or answer.exit_code
             continue
-        rows += [{"node": node} | formats.plain(found) for found in answer]
+        rows += [{"node": node} | formats.plain(info) for info in answer]
     if format == "json":
         app.print(json.dumps({"items": rows}, indent=2))
     elif format == "yaml":
@@ -114,8 +115,7 @@ def list_(
 
 
 def _last_used(app: App, row: dict[str, Any]) -> str:
-    """The time since the image's last use, accurate to a few minutes, and whether it is pinned against garbage
-    collection."""
+    """Returns the time since the image's last use, accurate to a few minutes, and whether it is pinned against GC."""
     used = age(row["usedAtMs"], app.clock.now_ms())
     return f"{used} (pinned)" if row["pinned"] else used
 

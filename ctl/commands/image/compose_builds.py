@@ -33,30 +33,31 @@ def build(app: App, parsed: Parsed) -> Parsed:
     try:
         builder = builders.find(app.environment)
     except FailedPrecondition as error:
-        if not all(each.may_pull for each in parsed.builds):
+        if not all(item.may_pull for item in parsed.builds):
             raise
         app.note(f"warning: {error.message}; nodes will pull the images that `image:` names")
         return parsed
-    targets = [target_of(app, each, parsed.manifests) for each in parsed.builds]  # fails before the first build
+    targets = [target_of(app, item, parsed.manifests) for item in parsed.builds]  # fails before the first build
     pinned: dict[str, PinnedImage] = {}
-    for each, target in zip(parsed.builds, targets, strict=True):
-        if each.image not in pinned:
-            app.note(f"building {each.image} with {builder.name}, for {target.platform}")
+    for item, target in zip(parsed.builds, targets, strict=True):
+        if item.image not in pinned:
+            app.note(f"building {item.image} with {builder.name}, for {target.platform}")
             if target.left_out:
                 app.note(
-                    f"warning: {each.service} will not run on {', '.join(target.left_out)}: an image is built for one "
+                    f"warning: {item.service} will not run on {', '.join(target.left_out)}: an image is built for one "
                     "platform. Push one for all platforms to a registry (`docker buildx build --platform A,B --push`), "
                     "and replace `build:` with `image:`"
                 )
             with tempfile.TemporaryDirectory(prefix="cloudless-build-") as work:
-                image = _build_for(builder, each, target, Path(work))
-                pinned[each.image] = _distribute(app, builder, each, image, Path(work) / "image.tar")
+                image = _build_for(builder, item, target, Path(work))
+                pinned[item.image] = _distribute(app, builder, item, image, Path(work) / "image.tar")
     return replace(parsed, manifests=tuple(using(manifest, pinned) for manifest in parsed.manifests))
 
 
 def _build_for(builder: builders.Builder, build: ImageBuild, target: Target, work: Path) -> builders.BuiltImage:
+    """Builds the image for the target's platform, and raises if the result has another architecture."""
     is_stated, is_own = (
-        any(each.startswith(OPTION) for each in build.options),
+        any(option.startswith(OPTION) for option in build.options),
         target.architecture == own_architecture(),
     )
     # With the option, some builders ask the registry for a base image that they have. A remote builder, or one with
@@ -88,13 +89,14 @@ def _build_for(builder: builders.Builder, build: ImageBuild, target: Target, wor
 
 
 def without_building(app: App, parsed: Parsed) -> Parsed:
-    """`parsed` with the images of the last `apply` that built them, for commands that build nothing."""
-    names = {each.image for each in parsed.builds}
+    """Returns `parsed` with the images of the last `apply` that built them, for commands that build nothing."""
+    names = {item.image for item in parsed.builds}
     app.note(f"note: not building {', '.join(sorted(names))}; changes to their sources are not considered")
-    return replace(parsed, manifests=tuple(using(each, _deployed(app, each, names)) for each in parsed.manifests))
+    return replace(parsed, manifests=tuple(using(item, _deployed(app, item, names)) for item in parsed.manifests))
 
 
 def _deployed(app: App, manifest: Manifest, names: set[str]) -> dict[str, PinnedImage]:
+    """Returns the pinned images that the deployed workload uses for these built image names."""
     assert WORKLOAD.stub is not None
     if names.isdisjoint(container.image for container in manifest.spec.containers):
         return {}
@@ -107,6 +109,7 @@ def _deployed(app: App, manifest: Manifest, names: set[str]) -> dict[str, Pinned
 def _distribute(
     app: App, builder: builders.Builder, build: ImageBuild, image: builders.BuiltImage, archive: Path
 ) -> PinnedImage:
+    """Sends the image to the ready nodes of its architecture that lack it, and returns its pinned reference."""
     nodes = ready_nodes(app, architecture=image.architecture)
     repository = _repository(build.image)
     tagged = f"{repository}:{image.id[:16]}"
@@ -128,7 +131,7 @@ def _distribute(
 
 
 def already_there(app: App, nodes: list[str], reference: str) -> dict[str, str]:
-    """The image's digest on each node that has it."""
+    """Returns the image's digest on each node that has it."""
     answers = gather([lister(app, node) for node in nodes], threads=NODES_AT_ONCE)
     return {
         node: image.digest
@@ -140,5 +143,6 @@ def already_there(app: App, nodes: list[str], reference: str) -> dict[str, str]:
 
 
 def _repository(image: str) -> str:
+    """Returns the repository below `BUILT_REGISTRY` under which a built image is stored."""
     name = re.sub(r"(:[^/]*)?(@.*)?$", "", image)
     return f"{BUILT_REGISTRY}/{re.sub(r'[^a-z0-9]+', '-', name.lower()).strip('-')}"

@@ -1,4 +1,4 @@
-"""`image pull`, `image prefetch` and `image prune`: make nodes pull images from registries or remove unused ones."""
+"""Implements `image pull`, `prefetch` and `prune`, which make nodes pull images or remove unused ones."""
 
 from __future__ import annotations
 
@@ -120,7 +120,7 @@ def prune(
 
 
 def _wanted(app: App, nodes: tuple[str, ...], selector: str, all_nodes: bool) -> list[str]:
-    """The ids of the nodes that were asked for. Raises FailedPrecondition when there are none."""
+    """Returns the ids of the nodes that the flags select. Raises FailedPrecondition if there are none."""
     found = [exact_node(app, name).node.id for name in nodes]
     if selector or all_nodes:
         views, _ = NODE.items(app, Query(selector=selector))
@@ -128,7 +128,7 @@ def _wanted(app: App, nodes: tuple[str, ...], selector: str, all_nodes: bool) ->
             view.node.id
             for view in views
             if field_word(view.node, "state") == "Ready"
-            and any(r.available and r.name not in _WITHOUT_IMAGES for r in view.node.device.runtimes)
+            and any(runtime.available and runtime.name not in _WITHOUT_IMAGES for runtime in view.node.device.runtimes)
         ]
     if not found:
         raise FailedPrecondition(
@@ -140,6 +140,7 @@ def _wanted(app: App, nodes: tuple[str, ...], selector: str, all_nodes: bool) ->
 
 
 def _pull_on(app: App, images: tuple[str, ...], nodes: list[str]) -> int:
+    """Pulls every image on every node, prints each result, and returns the exit status."""
     work = [(node, image) for node in nodes for image in images]
     with Progress(app) as progress:
         pulls = _PullProgress(progress, total=len(work))
@@ -157,7 +158,7 @@ def _pull_on(app: App, images: tuple[str, ...], nodes: list[str]) -> int:
 
 
 class _PullProgress:
-    """The progress of all pulls, shown in one line."""
+    """Shows the progress of all pulls in one line."""
 
     def __init__(self, progress: Progress, *, total: int) -> None:
         self._progress, self._total, self._done = progress, total, 0
@@ -173,6 +174,8 @@ class _PullProgress:
 
 
 def _puller(app: App, node: str, image: str, pulls: _PullProgress) -> Callable[[], Any]:
+    """Returns a job that pulls the image on the node and returns its record."""
+
     def run() -> Any:
         request = control_pb2.PullImageRequest(node_id=node, image=image)
         messages, cancel = rpc.PullImage(app.client, request)

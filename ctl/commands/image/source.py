@@ -1,4 +1,4 @@
-"""The input of `image import`: a file, a pipe or standard input, plain or compressed with gzip, xz or zstd.
+"""Reads the input of `image import`: a file, a pipe or standard input, plain or compressed with gzip, xz or zstd.
 
 Nodes receive the uncompressed bytes, so a small device spends no CPU on decompression, and agents of any version
 accept them. Every failure is an InvalidArgument that names the input as the user typed it.
@@ -42,8 +42,10 @@ class ImageSource:
     size_bytes: int  # before decompression
 
     def chunks(self, consumed: Callable[[int], None] = lambda count: None) -> Iterator[bytes]:
-        """The uncompressed content from its start. Repeatable, also from several threads at once. `consumed` is called
-        with counts of input bytes, which add up to `size_bytes`. Raises InvalidArgument."""
+        """Yields the uncompressed content from its start. Repeatable, also from several threads at once.
+
+        `consumed` is called with counts of input bytes, which add up to `size_bytes`. Raises InvalidArgument.
+        """
         total = 0
         try:
             for chunk in decompressed(self.name, io.BufferedReader(_Reader(self.descriptor, consumed))):
@@ -63,8 +65,8 @@ class ImageSource:
 
 
 def decompressed(name: str, file: io.BufferedReader) -> Iterator[bytes]:
-    """Raises InvalidArgument, OSError."""
-    compression = _compression(file.peek())
+    """Detects the file's compression and yields its uncompressed chunks. Raises InvalidArgument, OSError."""
+    compression = _detect_compression(file.peek())
     try:
         yield from _DECODERS[compression](file)
     except EOFError:
@@ -84,8 +86,10 @@ def decompressed(name: str, file: io.BufferedReader) -> Iterator[bytes]:
 
 @contextmanager
 def opened(argument: str) -> Iterator[ImageSource]:
-    """The file of this name, or standard input for `-`. A stream is first copied to an unnamed temporary file, because
-    each node reads it from the start. Raises InvalidArgument."""
+    """Opens the file of this name, or standard input for `-`. Raises InvalidArgument.
+
+    A stream is first copied to an unnamed temporary file, because each node reads it from the start.
+    """
     name = "standard input" if argument == "-" else argument
     with ExitStack() as stack:
         try:
@@ -93,7 +97,7 @@ def opened(argument: str) -> Iterator[ImageSource]:
                 raise InvalidArgument("standard input is not a file or a pipe", remedy="pipe the archive into it")
             file: IO[bytes] = sys.stdin.buffer if argument == "-" else stack.enter_context(open(argument, "rb"))
             if argument == "-" or not stat.S_ISREG(os.fstat(file.fileno()).st_mode):
-                file = _spooled(file, name, stack)
+                file = _copy_to_temp_file(file, name, stack)
             size_bytes = os.fstat(file.fileno()).st_size
         except OSError as error:
             raise _unreadable(name, error) from None
@@ -103,7 +107,7 @@ def opened(argument: str) -> Iterator[ImageSource]:
         yield ImageSource(name, file.fileno(), size_bytes)
 
 
-def _spooled(stream: IO[bytes], name: str, stack: ExitStack) -> IO[bytes]:
+def _copy_to_temp_file(stream: IO[bytes], name: str, stack: ExitStack) -> IO[bytes]:
     try:
         spool = stack.enter_context(tempfile.TemporaryFile(buffering=0))  # noqa: SIM115 (the stack closes it)
         while chunk := stream.read(CHUNK_BYTES):
@@ -150,7 +154,7 @@ class _Reader(io.RawIOBase):
         return len(data)
 
 
-def _compression(head: bytes) -> str:
+def _detect_compression(head: bytes) -> str:
     if head.startswith(b"\x1f\x8b"):
         return "gzip"
     if head.startswith(b"\xfd7zXZ\0"):
@@ -164,6 +168,7 @@ def _compression(head: bytes) -> str:
 
 
 def _plain(file: io.BufferedIOBase) -> Iterator[bytes]:
+    """Yields the file's bytes in chunks."""
     while chunk := file.read(CHUNK_BYTES):
         yield chunk
 
@@ -173,7 +178,7 @@ def _gzip(file: io.BufferedReader) -> Iterator[bytes]:
 
 
 def _xz(file: io.BufferedReader) -> Iterator[bytes]:
-    """Avoids LZMAFile, which has no memory limit and silently stops at padding or a damaged second stream."""
+    """Yields the decompressed chunks. LZMAFile has no memory limit, and stops silently at padding or a bad stream."""
     data = b""
     while data or (data := file.read(CHUNK_BYTES)):
         if not (data := data.lstrip(b"\0")):

@@ -24,7 +24,7 @@ NODES_AT_ONCE: Final = 4
 
 
 def send(app: App, source: ImageSource, nodes: Sequence[str], reference: str = "") -> list[list[Any] | CloudlessError]:
-    """For each node, the images that it imported, or its error. Raises InvalidArgument if `source` is unreadable."""
+    """Imports the archive on the nodes, and returns each one's images or error. Raises if `source` is unreadable."""
     unreadable: list[CloudlessError] = []
     warnings: list[str] = []
     with Progress(app) as progress:
@@ -39,13 +39,13 @@ def send(app: App, source: ImageSource, nodes: Sequence[str], reference: str = "
 
 
 def ready_nodes(app: App, *, module: bool = False, architecture: str = "") -> list[str]:
-    """The ready nodes that have a runtime for images, or for modules. Raises FailedPrecondition if there are none."""
+    """Returns the ready nodes that have a runtime for images, or for modules. Raises FailedPrecondition if none."""
     views, _ = NODE.items(app, Query())
     found = [
         view.node
         for view in views
         if field_word(view.node, "state") == "Ready"
-        and any(r.available and _keeps(r.name, module=module) for r in view.node.device.runtimes)
+        and any(runtime.available and _keeps(runtime.name, module=module) for runtime in view.node.device.runtimes)
     ]
     if not found:
         raise FailedPrecondition(
@@ -65,11 +65,12 @@ def ready_nodes(app: App, *, module: bool = False, architecture: str = "") -> li
 
 
 def _keeps(runtime: str, *, module: bool) -> bool:
+    """Returns whether the runtime stores WebAssembly modules (with `module`), or else images."""
     return runtime in ("wasm", "fake") if module else runtime not in ("process", "wasm")
 
 
 class _Meter:
-    """Progress over all nodes together."""
+    """Shows the progress over all nodes together."""
 
     def __init__(self, progress: Progress, *, total: int) -> None:
         self._progress, self._total, self._sent = progress, total, 0
@@ -85,7 +86,10 @@ class _Meter:
 def _importer(
     app: App, chunks: Iterator[bytes], node: str, reference: str, unreadable: list[CloudlessError], warnings: list[str]
 ) -> Callable[[], list[Any]]:
-    """`unreadable` collects the errors of `chunks`: gRPC would only log what a request iterator raises."""
+    """Returns a job that streams `chunks` to the node and returns the imported images.
+
+    `unreadable` collects the errors of `chunks`: gRPC would only log what a request iterator raises.
+    """
 
     def requests() -> Iterator[control_pb2.ImportImageRequest]:
         start = control_pb2.ImportStart(node_id=node, reference=reference)
@@ -115,5 +119,6 @@ def _importer(
 
 
 def lister(app: App, node: str) -> Callable[[], list[Any]]:
+    """Returns a job that lists the node's images."""
     request = control_pb2.ListImagesRequest(node_id=node)
     return lambda: list(rpc.ListImages(app.client, request).images)

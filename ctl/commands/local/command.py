@@ -1,4 +1,4 @@
-"""`start` and `stop`."""
+"""Defines the commands `start` and `stop`."""
 
 from __future__ import annotations
 
@@ -165,11 +165,13 @@ def start(
 
 
 def _has_containers(app: App, name: str) -> bool:
-    return any(each.name == "containerd" and each.available for each in exact_node(app, name).node.device.runtimes)
+    return any(
+        runtime.name == "containerd" and runtime.available for runtime in exact_node(app, name).node.device.runtimes
+    )
 
 
 def _planned(app: App, target: LocalInstallation, wanted: _Wanted) -> preflight.Plan:
-    """Raises FailedPrecondition if something is in the way. Nothing has changed by then."""
+    """Plans the installation and runs its preflight checks, changing nothing. Raises FailedPrecondition."""
     machine = target.machine
     plan = preflight.Plan.of(machine, now_s=app.clock.now_ms() / 1000)
     if not machine.coordinator_roots:
@@ -191,6 +193,7 @@ def _planned(app: App, target: LocalInstallation, wanted: _Wanted) -> preflight.
 def _start_coordinator(
     app: App, computer: Computer, target: LocalInstallation, plan: preflight.Plan, wanted: _Wanted, *, restart: bool
 ) -> None:
+    """Installs and starts the coordinator unless it already serves, and selects its context."""
     before = app.contexts.current
     # systemd also calls a coordinator active that is still starting, or that fails again and again.
     serves = (
@@ -219,8 +222,8 @@ def _use_stored_context(app: App, target: LocalInstallation, plan: preflight.Pla
     if not machine.coordinator_roots:
         return False
     loopback = f"127.0.0.1:{plan.coordinator.port('listen.api', 8443)}"
-    own = [each for each in app.contexts.contexts if not machine.is_foreign_to(each) and named in ("", each.name)]
-    for context in sorted(own, key=lambda each: each.name != app.contexts.current):
+    own = [ctx for ctx in app.contexts.contexts if not machine.is_foreign_to(ctx) and named in ("", ctx.name)]
+    for context in sorted(own, key=lambda ctx: ctx.name != app.contexts.current):
         app.context = context
         try:
             with closing(app.client_at((loopback, *context.coordinators))) as client:
@@ -236,6 +239,7 @@ def _use_stored_context(app: App, target: LocalInstallation, plan: preflight.Pla
 
 
 def _start_node(app: App, computer: Computer, target: LocalInstallation, wanted: _Wanted, *, restart: bool) -> None:
+    """Joins this computer as a node, or restarts its agent if needed, and waits until it is ready."""
     keeps_closed = bool(wanted.recovery) and published_ports.were_closed(app, computer, wanted.name)
     if wanted.recovery:
         wanted.recovery.remove_lost_nodes(app)
@@ -273,7 +277,7 @@ def _start_member(
             "this computer is joining a fabric, or has handed its fabric over, and has no node",
             reason="MachineInUse",
             remedy="to make it a node, run the line of `cloudlessctl join` here. To start afresh, first run: "
-            + _uninstall(computer.layout),
+            + _uninstall_command(computer.layout),
         )
     if wanted.advertise and "coordinator" not in own:
         app.note("warning: --advertise changes nothing, because the coordinator is on another machine")
@@ -302,12 +306,14 @@ def _start_member(
             f"`cloudlessctl config import --use {wanted.name}.yaml`"
         )
     if not moved_to:
-        app.note(f"# for a fabric of its own, first remove it from that one, and run: {_uninstall(computer.layout)}")
+        app.note(
+            f"# for a fabric of its own, first remove it from that one, and run: {_uninstall_command(computer.layout)}"
+        )
     running = " and the ".join(own)
     formats.print_result(app, format, {"node": machine.node, "roles": own}, f"the {running} of this computer: running")
 
 
-def _uninstall(layout: Layout) -> str:
+def _uninstall_command(layout: Layout) -> str:
     installer = f"sh {layout.programs}/install" if layout.for_user else f"sudo {layout.programs}/current/install"
     return f"{installer} --uninstall --purge"
 
@@ -323,7 +329,7 @@ def _report(
     if computer.layout.for_user and not target.machine.node:
         app.note(_WITH_ROOT)
     app.note(f"These ports are open to other devices:\n{reach.described(ports)}")
-    warnings = [(each.text, each.remedy) for each in reach.firewalls(computer, target.machine, ports)]
+    warnings = [(finding.text, finding.remedy) for finding in reach.firewalls(computer, target.machine, ports)]
     warnings += _obstacles(app, node)
     for text, remedy in warnings:
         app.note(f"warning: {text}\nhint: {remedy}")
@@ -331,6 +337,7 @@ def _report(
 
 
 def _obstacles(app: App, node: types_pb2.Node) -> Iterator[tuple[str, str]]:
+    """Yields a warning and its remedy for each reason why this computer takes no work or cannot be reached."""
     if reason := node.device.owner.not_accepting_reason:
         remedy = batch.REMEDIES.get(reason, "cloudless-agent owner show")
         yield f"this computer takes no work now ({reason})", f"its owner's terms decide that; run: {remedy}"
@@ -365,7 +372,7 @@ def stop(app: App, *, erase_data: options.EraseData = False, format: options.Dat
     cloudlessctl stop
     """
     has_root = leave_sudo(app)
-    layouts = [each for each in (Layout.of_user(Path.home()), SYSTEM) if any(map(each.has, ROLES))]
+    layouts = [layout for layout in (Layout.of_user(Path.home()), SYSTEM) if any(map(layout.has, ROLES))]
     said: list[str] = []
     for layout in layouts:
         computer = Computer(layout, has_root=has_root)

@@ -74,6 +74,7 @@ def _become_root() -> None:
 
 @contextmanager
 def _as_root() -> Iterator[None]:
+    """Runs the block as root if the saved user id is root's, and restores the user's ids afterwards."""
     users, groups, others = os.getresuid(), os.getresgid(), os.getgroups()
     if users[0] == 0 or users[2] != 0:
         yield
@@ -120,10 +121,11 @@ class Computer(Remote):
         return "localhost"
 
     def is_running(self, role: str) -> bool:
-        """Whether the role's service runs, and will start again."""
+        """Returns whether the role's service is running and enabled to start again."""
         return self.attempt(_IS_RUNNING, role, self.layout.programs, "--user" if self.layout.for_user else "")[0] == 0
 
     def _started(self, command: Sequence[str], **streams: object) -> Running:
+        """Starts the command on this computer, as root unless the layout is the user's."""
         # Through a shell, which reports a missing sudo by its exit status. Root's programs must not write to the home.
         environment = os.environ if self.layout.for_user else {**os.environ, "HOME": "/root"}
         shell = ["sh", "-c", 'exec "$@"', "sh", *command]
@@ -131,7 +133,10 @@ class Computer(Remote):
 
 
 def layout_of(*, wants_root: bool) -> Layout:
-    """An existing installation keeps its kind. Raises FailedPrecondition if root is wanted beside a user's own."""
+    """Returns the layout to use: that of an existing installation, or else the system's or the user's.
+
+    Raises FailedPrecondition if root is wanted beside a user's own installation.
+    """
     own = Layout.of_user(Path.home())
     if any(map(SYSTEM.has, ROLES)) and (wants_root or not any(map(own.has, ROLES))):
         return SYSTEM
@@ -173,7 +178,11 @@ class LocalInstallation(Installation):
             super().offer_to_fabric()
 
     def _show(self, line: str) -> None:
+        """Shows the installer's progress lines and warnings at once, and keeps its other remarks for the end."""
         if line.startswith(("Installing", "Waiting", "warning")):
             super()._show(line)
         elif not line.startswith(_UNSHOWN):
-            self.remarks = [*(each for each in self.remarks if each != line), line]  # both roles say how to remove it
+            self.remarks = [
+                *(remark for remark in self.remarks if remark != line),
+                line,
+            ]  # both roles say how to remove it

@@ -74,14 +74,18 @@ def _listening(file: SettingsFile, listeners: Sequence[_Listener]) -> Iterator[O
 
 
 def described(ports: Sequence[OpenPort]) -> str:
+    """Returns a line for each use, with its ports."""
     rules: dict[str, list[str]] = {}
     for port in ports:
         rules.setdefault(port.use, []).append(port.rule)
-    return "\n".join(f"  {', '.join(each):<20}{use}" for use, each in rules.items())
+    return "\n".join(f"  {', '.join(group):<20}{use}" for use, group in rules.items())
 
 
 def firewalls(computer: Remote, machine: Survey, ports: Sequence[OpenPort]) -> Iterator[Finding]:
-    """Root reads the rules of the packet filter. An ordinary user only learns which firewall is on."""
+    """Yields a warning for each firewall that may block the needed ports.
+
+    Root reads the rules of the packet filter. An ordinary user only learns which firewall is on.
+    """
     rules = [port.rule for port in ports if port.is_needed]
     if not machine.layout.for_user:
         status, output = computer.attempt(_READ_RULES, f"{machine.layout.programs}/current/bin/python", *rules)
@@ -98,6 +102,7 @@ def firewalls(computer: Remote, machine: Survey, ports: Sequence[OpenPort]) -> I
 
 
 def _opening(firewall: str, rules: Sequence[str]) -> str:
+    """Returns the shell command that opens these ports in the named firewall."""
     if firewall == "ufw":
         return " && ".join(f"sudo ufw allow {rule}" for rule in rules)
     if firewall == "firewalld":

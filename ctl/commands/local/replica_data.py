@@ -27,7 +27,7 @@ def protect(app: App, computer: Computer) -> bool:
     if not computer.is_running("agent"):
         return False
     machine = survey(computer, computer.layout)
-    for context in (each for each in app.contexts.contexts if not machine.is_foreign_to(each)):
+    for context in (ctx for ctx in app.contexts.contexts if not machine.is_foreign_to(ctx)):
         app.context = context
         try:
             with closing(app.client_at(context.coordinators, timeout_ms=_TIMEOUT_MS)) as client:
@@ -35,10 +35,10 @@ def protect(app: App, computer: Computer) -> bool:
                 coordinators = rpc.ListCoordinators(client, control_pb2.ListCoordinatorsRequest()).coordinators
         except CloudlessError:
             continue
-        erased = [each for each in data if each.protected and each.effect == "erased" and each.name]
+        erased = [item for item in data if item.protected and item.effect == "erased" and item.name]
         if not erased or (len(coordinators) == 1 and computer.is_running("coordinator")):
             return bool(erased)
-        named = listed([table.safe(f"{each.name} of replica {each.namespace}/{each.replica_id}") for each in erased])
+        named = listed([table.safe(f"{item.name} of replica {item.namespace}/{item.replica_id}") for item in erased])
         raise FailedPrecondition(
             f"the fabric would replace this node's replicas, and erase data that is in no persistent volume: {named}",
             reason="DataAtStake",

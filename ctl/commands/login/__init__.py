@@ -1,1 +1,1 @@
-"""`login` and `logout`."""
+"""Implements `login` and `logout`."""

@@ -18,6 +18,7 @@ _ANSWER_BYTES_MAX: Final = 64 * 1024
 
 
 def of_job(environment: Mapping[str, str], *, audience: str) -> str:
+    """Returns the job's ID token, from CLOUDLESS_ID_TOKEN or from GitHub Actions."""
     if token := environment.get("CLOUDLESS_ID_TOKEN", "").strip():
         return token.encode("ascii", "replace").decode()
     url, bearer = (environment.get(f"ACTIONS_ID_TOKEN_REQUEST_{name}", "") for name in ("URL", "TOKEN"))

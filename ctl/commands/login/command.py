@@ -1,4 +1,4 @@
-"""`login` and `logout`."""
+"""Defines the commands `login` and `logout`."""
 
 from __future__ import annotations
 
@@ -95,7 +95,7 @@ def login(
         nonlocal context
         earlier = [known for known in contexts.contexts if known.is_replaced_by(context)]
         if earlier:
-            known = next((each for each in earlier if each.name == fabric.name), earlier[0])
+            known = next((ctx for ctx in earlier if ctx.name == fabric.name), earlier[0])
             context = dataclasses.replace(context, name=known.name, namespace=known.namespace)
         return contexts.add(context := dataclasses.replace(context, name=contexts.name_for(context)), make_current=True)
 
@@ -135,10 +135,12 @@ def logout(app: App) -> None:
 
 
 def _stored(app: App) -> Context:
+    """Returns the selected context as the contexts file has it, without a token from the environment."""
     return app.contexts.get(app.settings.text("context", "CLOUDLESS_CONTEXT"))
 
 
 def _context_of(fabric: Context, result: login_pb2.LoginResult) -> Context:
+    """Returns the new context for a successful login."""
     owner, namespaces = result.token.owner, [binding.namespace for binding in result.token.bindings]
     return Context(
         name=owner.partition("/")[2],

@@ -1,4 +1,4 @@
-"""The client side of the login flows. Each returns the coordinator's `LoginResult`."""
+"""Implements the client side of the login flows. Each returns the coordinator's `LoginResult`."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ def by_device_code(app: App, context: Context) -> login_pb2.LoginResult:
             continue
         if answer.HasField("result"):
             return answer.result
-        interval_ms, failures = interval_ms + answer.slow_down * _SLOW_DOWN_MS, 0
+        interval_ms, failures = interval_ms + (_SLOW_DOWN_MS if answer.slow_down else 0), 0
 
 
 def by_browser(app: App, context: Context, *, port: int) -> login_pb2.LoginResult:
@@ -119,7 +119,10 @@ class _Redirect(BaseHTTPRequestHandler):
 
 
 def _call(app: App, context: Context, method: Unary[Request, Response], request: Request) -> Response:
-    """Asks one coordinator at a time. `app.client` may ask two at once, and a code can be used only once."""
+    """Calls a login RPC without credentials, trying one coordinator at a time.
+
+    `app.client` may ask two at once, and a code can be used only once.
+    """
     for position, address in enumerate(context.coordinators, 1):
         try:
             with open_sync_channel(address, context.anonymous_credentials()) as channel:

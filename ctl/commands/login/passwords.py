@@ -21,6 +21,7 @@ def read(prompt: str, *, what: str = "password") -> str:
 
 
 def choose() -> str:
+    """Prompts for a new password, checks it, and on a terminal asks for it twice."""
     password = read(f"Choose a password of at least {PASSWORD_LENGTH_MIN} characters: ")
     check_password(password)
     if sys.stdin.isatty() and read("Repeat it: ") != password:

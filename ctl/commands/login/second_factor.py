@@ -40,6 +40,7 @@ def send(app: App, call: Callable[[Any], Response], request: Any, *, name: str) 
 
 
 def show_new_key(app: App, name: str) -> str:
+    """Generates a TOTP key, prints it with a QR code on a terminal, and returns it."""
     key = totp.new_key()
     app.note("Add this key to an authenticator app.")
     if sys.stdout.isatty():

@@ -24,6 +24,7 @@ _HASH: Final = re.compile(r"(?:sha256:)?([0-9a-f]{64})")
 
 
 def first_contact(address: str, *, ca_file: str, ca_hash: str) -> Context:
+    """Returns a context without a credential for the address, trusting the CA file or the root with this hash."""
     host, port = _split(address)
     if bool(ca_file) == bool(ca_hash):
         raise usage(
@@ -45,6 +46,7 @@ def first_contact(address: str, *, ca_file: str, ca_hash: str) -> Context:
 
 
 def _split(address: str) -> tuple[str, int]:
+    """Parses `HOST[:PORT]`; the port defaults to the API's."""
     try:
         parts = urlsplit(f"//{address}")
         if parts.hostname and parts.netloc == address and "@" not in address:
@@ -55,6 +57,7 @@ def _split(address: str) -> tuple[str, int]:
 
 
 def _read(path: str) -> bytes:
+    """Returns the file's contents, or empty bytes if it cannot be read."""
     try:
         with Path(path).expanduser().open("rb") as file:
             return file.read(MAX_BYTES)
@@ -78,6 +81,7 @@ def _pinned_root(host: str, port: int, ca_hash: str) -> x509.Certificate:
 
 
 def _presented(host: str, port: int) -> list[bytes]:
+    """Returns the certificate chain that the server presents, in DER and unverified."""
     tls = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     tls.check_hostname, tls.verify_mode = False, ssl.CERT_NONE
     tls.set_alpn_protocols(["h2"])

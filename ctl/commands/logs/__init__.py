@@ -1,1 +1,1 @@
-"""`logs`: reads, merges and resumes container logs."""
+"""Implements `logs`, which reads, merges and resumes container logs."""

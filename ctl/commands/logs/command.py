@@ -1,4 +1,4 @@
-"""`logs`: prints the logs of one or more replicas."""
+"""Implements `logs`, which prints the logs of one or more replicas."""
 
 from __future__ import annotations
 
@@ -137,7 +137,8 @@ def logs(
     kind, slash, name = what.partition("/")
 
     def read(target: Target) -> int | None:
-        """None: a node is unreachable, and the archive has nothing in its place."""
+        """Prints the merged logs and returns the exit status, or None if a node is unreachable and nothing is
+        archived."""
         request = target.request
         request.container = "" if all_containers else request.container
         request.since_time_ms, request.until_time_ms = since_ms and now_ms - since_ms, until_ms
@@ -194,7 +195,7 @@ def logs(
             return read(target._replace(missing=readers[0].error)) or 0
         except CloudlessError as error:
             readers[0].error = error
-    lost = [each for each in readers if each.error and each.error.reason in _LOST and not each.began]
+    lost = [item for item in readers if item.error and item.error.reason in _LOST and not item.began]
     for unread in lost[:_LAST_LINES_MAX]:
         unread.print_last_lines()
     return failures(app, readers, single=single and not several)
@@ -203,7 +204,8 @@ def logs(
 def _access_logs(
     app: App, ingress: ingress_pb2.Ingress, request: control_pb2.LogsRequest, *, prefix: bool | None
 ) -> int:
-    nodes, readers = [each.node for each in ingress.status.nodes], []
+    """Prints the merged access logs of the ingress's nodes, and returns the exit status."""
+    nodes, readers = [entry.node for entry in ingress.status.nodes], []
     if not nodes:
         remedy = f"cloudlessctl describe ingress {request.ingress}"
         raise NotFound("the fabric has no ingress node", reason="NoIngressNode", remedy=remedy)
@@ -238,12 +240,12 @@ def _replicas(app: App, what: str, selector: str, *, all_replicas: bool) -> tupl
 
 
 def _containers(app: App, replica: types_pb2.Replica, container: str, all_containers: bool) -> list[str]:
-    """Container names. An empty name selects the replica's first container."""
+    """Returns the names of the containers to read. An empty name selects the replica's first container."""
     if not all_containers:
         return [container]
-    names = [each.name for each in replica.status.containers]
+    names = [status.name for status in replica.status.containers]
     if not names and replica.workload:
-        names = [each.name for each in WORKLOAD.get(app, replica.workload).spec.containers]
+        names = [spec.name for spec in WORKLOAD.get(app, replica.workload).spec.containers]
     return names or [""]
 
 
@@ -295,10 +297,10 @@ class LogReader:
         with contextlib.suppress(CloudlessError):
             found = last_lines.fetch(self._app, request.namespace, replica_id=request.replica_id)
         oldest_ms = request.since_ms and self._app.clock.now_ms() - request.since_ms
-        for each in found:
-            if request.container in ("", each.container) and each.saved_at_ms >= oldest_ms and request.tail_lines:
-                self._note(f"{last_lines.title(self._app, each)}:")
-                lines = each.text.encode().split(b"\n")[-max(request.tail_lines, 0) :]
+        for saved in found:
+            if request.container in ("", saved.container) and saved.saved_at_ms >= oldest_ms and request.tail_lines:
+                self._note(f"{last_lines.title(self._app, saved)}:")
+                lines = saved.text.encode().split(b"\n")[-max(request.tail_lines, 0) :]
                 data = b"".join(self.prefix + line + b"\n" for line in lines)
                 (write_sanitized if sys.stdout.isatty() else write)(data)
 
@@ -318,13 +320,13 @@ class LogReader:
                     yield from self._from_archive()
 
     def _from_archive(self) -> Iterator[bytes]:
-        """Clears `error` if the archive has lines, and all of them are readable."""
+        """Yields the log from the archive. Clears `error` if the archive has lines, and all of them are readable."""
         request, gaps = self._request, list[Any]()
         asked = ReadLogsRequest(
             namespace=request.namespace,
             workload=self.replica.workload,
             replica_id=request.replica_id,
-            container=request.container or next((each.name for each in self.replica.status.containers), ""),
+            container=request.container or next((status.name for status in self.replica.status.containers), ""),
             since_time_ms=request.since_ms and self._app.clock.now_ms() - request.since_ms,
             tail_lines=request.tail_lines if 0 <= request.tail_lines <= search.TAIL_LINES_MAX else None,
         )
@@ -333,7 +335,7 @@ class LogReader:
             gaps += message.gaps
             if message.lines:
                 self.began = True
-                yield "".join(search.text_of(each, timestamps=request.timestamps) for each in message.lines).encode()
+                yield "".join(search.text_of(line, timestamps=request.timestamps) for line in message.lines).encode()
         if self.began:
             for gap in gaps:
                 self._note(terminal.sanitize(f"warning: logs of {request.replica_id}: {gap.message}"))

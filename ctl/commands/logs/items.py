@@ -1,4 +1,4 @@
-"""The running items of a batch, and the output of one."""
+"""Lists the running items of a batch, and prints the output of one."""
 
 from __future__ import annotations
 
@@ -28,11 +28,11 @@ def show(app: App, batch: str, text: str, *, follow: bool, tail: int, as_json: b
     running = survey.running
     if not running:
         _require_batch(app, batch)
-        if not text and any(each.items for each in survey.nodes):
+        if not text and any(node.items for node in survey.nodes):
             what = "the coordinators are too old to list the running items of a batch"
             raise FailedPrecondition(what, reason="FeatureMissing", remedy="see `cloudlessctl upgrade --help`")
     if as_json:
-        items = [{"input": each.input, "node": each.node, "seconds": each.running_ms / 1000} for each in running]
+        items = [{"input": entry.input, "node": entry.node, "seconds": entry.running_ms / 1000} for entry in running]
         app.print(json.dumps({"batch": batch, "running": items}, indent=2))
     elif not running:
         listing = calls.command(app, app.namespace, "logs", f"batch/{batch}")
@@ -47,7 +47,7 @@ def show(app: App, batch: str, text: str, *, follow: bool, tail: int, as_json: b
         reader = StepLogs(app, item.run, container="", follow=follow, tail=tail, prefix=False)
         reader.copy(Source("", item.token, is_item=True))
     else:
-        table.show(app, ("NODE", "TIME", "INPUT"), [(each.node, span(each.running_ms), each.input) for each in running])
+        table.show(app, ("NODE", "TIME", "INPUT"), [(job.node, span(job.running_ms), job.input) for job in running])
         following = calls.command(app, app.namespace, "logs", f"batch/{batch}", "INPUT", "-f")
         app.note(f"hint: `{following}` follows the output of one")
     return 0

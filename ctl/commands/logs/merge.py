@@ -30,7 +30,7 @@ class Source(Protocol):
 
 
 def together(sources: Sequence[Source], write: Callable[[bytes], object], *, follow: bool, timestamps: bool) -> None:
-    """Merges the logs until all have ended. Raises BrokenPipeError if the output is closed."""
+    """Writes the logs merged by timestamp, until all have ended. Raises BrokenPipeError if the output is closed."""
     if follow:
         _follow(sources, write, timestamps)
     else:
@@ -38,7 +38,7 @@ def together(sources: Sequence[Source], write: Callable[[bytes], object], *, fol
 
 
 def lines(source: Source, *, timestamps: bool) -> Iterator[Line]:
-    """A line without a timestamp (the continuation of a long line) inherits the previous one."""
+    """Yields each line's timestamp and text. The continuation of a long line inherits the previous timestamp."""
     rest, when = b"", b""
     for data in source.chunks(stamped=True):
         *whole, rest = (rest + data).split(b"\n")
@@ -51,6 +51,7 @@ def lines(source: Source, *, timestamps: bool) -> Iterator[Line]:
 
 
 def _split(line: bytes, when: bytes) -> Line:
+    """Splits a line into its timestamp, which defaults to `when`, and its text."""
     found = _STAMP.match(line)
     return (found.group(), line[found.end() :]) if found else (when, line)
 
@@ -69,13 +70,15 @@ def read_aside(source: Source, timestamps: bool, put: Callable[[Line | None], No
 
 
 def _merge(sources: Sequence[Source], write: Callable[[bytes], object], timestamps: bool) -> None:
+    """Writes finite logs in exact timestamp order."""
     queues: list[queue.Queue[Line | None]] = [queue.Queue(LINES_HELD) for _ in sources]
-    for source, own in zip(sources, queues, strict=True):
-        read_aside(source, timestamps, own.put)
+    for source, buffer in zip(sources, queues, strict=True):
+        read_aside(source, timestamps, buffer.put)
     heads: list[tuple[bytes, int, bytes]] = []
     held, size = [], 0
 
     def take(number: int) -> None:
+        """Moves the next line of one log onto the heap, waiting for it if necessary."""
         line = queues[number].get()
         if line is not None:
             heapq.heappush(heads, (line[0], number, line[1]))
@@ -94,6 +97,7 @@ def _merge(sources: Sequence[Source], write: Callable[[bytes], object], timestam
 
 
 def _follow(sources: Sequence[Source], write: Callable[[bytes], object], timestamps: bool) -> None:
+    """Writes followed logs as they arrive, sorted within short windows."""
     arrived: queue.Queue[Line | None] = queue.Queue(_BATCH_LINES)
     for source in sources:
         read_aside(source, timestamps, arrived.put)

@@ -34,7 +34,7 @@ class OverlapFilter:
         self._matching = False
 
     def resume(self) -> None:
-        """Call before the log is read again, to start matching the overlap."""
+        """Starts matching the overlap. Call it before the log is read again."""
         self._rest = b""
         self._held = []
         self._before = list(self._shown)
@@ -67,6 +67,7 @@ class OverlapFilter:
         return self._show(lines)
 
     def _show(self, lines: list[bytes]) -> bytes:
+        """Records the lines as shown, and returns their output text."""
         self._shown.extend(lines)
         return b"".join(self._text(line) + b"\n" for line in lines)
 
@@ -75,11 +76,13 @@ class OverlapFilter:
 
 
 def _parts(line: bytes) -> tuple[bytes, bytes]:
+    """Splits a line into its timestamp, which may be empty, and its text."""
     found = _STAMP.match(line)
     return (found.group(1), line[found.end() :]) if found else (b"", line)
 
 
 def _same(one: bytes, other: bytes) -> bool:
+    """Returns whether two lines have the same text and nearly the same timestamp."""
     if one == other:
         return True
     (one_at, one_text), (other_at, other_text) = _parts(one), _parts(other)

@@ -31,7 +31,7 @@ def has_archive(app: App) -> bool:
 
 @dataclass(eq=False)
 class Search:
-    """`prefix` None: from the moment at which there are lines of several logs."""
+    """Prints the result of one `ReadLogs` request. With `prefix` None, prefixes begin once several logs have lines."""
 
     app: App
     request: Any
@@ -46,7 +46,7 @@ class Search:
         self.unreachable = False  # whether the log of a replica could not be read from its node
 
     def run(self) -> int:
-        """Returns the exit status."""
+        """Prints the lines and the gaps, and returns the exit status."""
         status = 0
         for lines, gaps in self._responses():
             self._print(lines)
@@ -60,7 +60,7 @@ class Search:
         return status
 
     def _responses(self) -> Iterator[tuple[Sequence[Any], Sequence[Any]]]:
-        """With --follow, a broken stream resumes, through another coordinator if there is one."""
+        """Yields each response's new lines and gaps. With --follow, a broken stream resumes, at any coordinator."""
         request, began_ms, failures, heard = self.request, self.app.clock.now_ms(), 0, False
         while True:
             before, caught_up = dict(self.printed), False
@@ -68,7 +68,7 @@ class Search:
             try:
                 for message in messages:
                     failures, heard, caught_up = 0, True, caught_up or message.caught_up
-                    yield [each for each in message.lines if _is_new(each, before)], message.gaps
+                    yield [line for line in message.lines if _is_new(line, before)], message.gaps
                 return
             except CloudlessError as error:
                 failures += 1
@@ -79,11 +79,12 @@ class Search:
             time.sleep(reconnect_delay_ms(failures) / 1000)
             if caught_up:
                 newest_ms = min(max(self.printed.values(), default=(began_ms,))[0], self.app.clock.now_ms())
-                request.since_time_ms = max(request.since_time_ms, newest_ms - _OVERLAP_MS * bool(self.printed))
+                overlap_ms = _OVERLAP_MS if self.printed else 0
+                request.since_time_ms = max(request.since_time_ms, newest_ms - overlap_ms)
                 request.ClearField("tail_lines")
 
     def _print(self, lines: Sequence[pb.ReplicaLogLine]) -> None:
-        self.printed.update(((each.replica_id, each.container), (each.time_ms, each.position)) for each in lines)
+        self.printed.update(((item.replica_id, item.container), (item.time_ms, item.position)) for item in lines)
         if self.prefix is None and len(self.printed) > 1:
             self.prefix = True
         data = "".join(map(_json if self.as_json else self._text, lines)).encode()
@@ -91,7 +92,8 @@ class Search:
         sys.stdout.buffer.flush()
 
     def _text(self, line: pb.ReplicaLogLine) -> str:
-        label = f"[{line.replica_id}{f' {line.container}' * self.with_container}] " if self.prefix else ""
+        container = f" {line.container}" if self.with_container else ""
+        label = f"[{line.replica_id}{container}] " if self.prefix else ""
         return label + text_of(line, timestamps=self.timestamps)
 
 
@@ -100,6 +102,7 @@ def text_of(line: pb.ReplicaLogLine, *, timestamps: bool) -> str:
 
 
 def _is_new(line: pb.ReplicaLogLine, printed: dict[tuple[str, str], tuple[int, int]]) -> bool:
+    """Returns whether the line comes after the last one printed from its log."""
     time_ms, position = printed.get((line.replica_id, line.container), (0, -1))
     return bool(
         line.time_ms > time_ms + _SAME_WITHIN_MS

@@ -1,4 +1,4 @@
-"""The logs of the job steps of a workflow run."""
+"""Prints the logs of the job steps of a workflow run."""
 
 from __future__ import annotations
 
@@ -59,13 +59,14 @@ class _DelayedNote:
             self.close()
 
     def close(self) -> None:
+        """Prints the pending note now, if there is one."""
         note, self._note = self._note, ""
         if note:
             self._app.note(note)
 
 
 class StepLogs:
-    """`tail` -1 means all lines. `prefix` None means: if there can be several logs."""
+    """Prints a run's step logs. `tail` -1 means all lines; `prefix` None adds prefixes if there can be several logs."""
 
     def __init__(self, app: App, id: int, *, container: str, follow: bool, tail: int, prefix: bool | None) -> None:
         self._app, self._id = app, id
@@ -76,8 +77,8 @@ class StepLogs:
     def show(self, step: str, *, token: int, attempt: int) -> int:
         """Shows one step or all: the last attempt of each visit and item. Returns the exit status."""
         run = calls.get(self._app, str(self._id))
-        jobs = {each.id: each for each in run.steps if each.type == "job" and step in ("", each.id)}
-        if not token and self._is_of_map(run):
+        jobs = {job.id: job for job in run.steps if job.type == "job" and step in ("", job.id)}
+        if not token and self._belongs_to_batch(run):
             listing = calls.command(self._app, run.namespace, "logs", f"batch/{run.workflow}")
             what = f"run/{run.id} is part of a batch, which has an output for each item"
             raise FailedPrecondition(what, reason="NotAJobStep", remedy=f"`{listing}` shows those that run")
@@ -97,18 +98,19 @@ class StepLogs:
                 self._app.note(f"no job of run/{run.id} has started" + (f" attempt {attempt}" if attempt else ""))
         return self._errors[0].exit_code if self._errors else 0
 
-    def _is_of_map(self, run: run_pb2.WorkflowRun) -> bool:
+    def _belongs_to_batch(self, run: run_pb2.WorkflowRun) -> bool:
         with contextlib.suppress(NotFound):
             request = workflow_pb2.GetWorkflowRequest(namespace=run.namespace, name=run.workflow)
             return BATCH_LABEL in rpc.GetWorkflow(self._app.client, request).workflow.metadata.labels
         return False
 
     def _started(self, jobs: dict[str, Any], attempt: int) -> list[Source]:
+        """Returns a source for each token of these steps that has started: its last attempt, or the given one."""
         records = calls.history(self._app, self._id, next(iter(jobs)) if len(jobs) == 1 else "")
         found = {
-            each.token: self._source(jobs[each.step], each.token, each.attempt, each.index)
-            for each in records
-            if each.type == "attempt.started" and each.step in jobs and attempt in (0, each.attempt)
+            record.token: self._source(jobs[record.step], record.token, record.attempt, record.index)
+            for record in records
+            if record.type == "attempt.started" and record.step in jobs and attempt in (0, record.attempt)
         }
         return list(found.values())
 
@@ -117,6 +119,7 @@ class StepLogs:
         return Source(step.id, token, attempt, "" if self._prefix is False else label)
 
     def _follow_all(self, jobs: dict[str, Any], started: list[Source]) -> None:
+        """Follows the logs of the jobs concurrently, including those that start later, until the run ends."""
         threads: dict[tuple[int, int], threading.Thread] = {}
         places = threading.Semaphore(_AT_ONCE)
 
@@ -137,9 +140,9 @@ class StepLogs:
 
         start(started)
         for run in calls.changes(self._app, self._id):
-            jobs = {each.id: each for each in run.steps if each.id in jobs}
-            running = (each for each in run.tokens if each.step in jobs and each.status == "running")
-            start([self._source(jobs[each.step], each.id, each.attempt, each.index) for each in running])
+            jobs = {job.id: job for job in run.steps if job.id in jobs}
+            running = (token for token in run.tokens if token.step in jobs and token.status == "running")
+            start([self._source(jobs[token.step], token.id, token.attempt, token.index) for token in running])
         start(self._started(jobs, 0))  # those that began and ended between two messages
         for thread in threads.values():
             thread.join()
@@ -173,7 +176,7 @@ class StepLogs:
             sys.stdout.buffer.flush()
 
     def _chunks(self, source: Source) -> Iterator[bytes]:
-        """After a disconnect, rereads the same attempt and skips the bytes already received."""
+        """Yields one log's data. After a disconnect, it rereads the attempt and skips the bytes already received."""
         request = step_job_pb2.GetStepLogsRequest(
             namespace=self._app.namespace,
             run=self._id,

@@ -20,7 +20,10 @@ class Target(NamedTuple):
 
 
 def target_of(app: App, what: str, *, container: str, all_replicas: bool) -> Target | None:
-    """None for an argument that only the logs on nodes support. `container` empty: the first; of an app, all."""
+    """Returns the `ReadLogs` target for an argument, or None if only the logs on nodes support it.
+
+    An empty `container` means the first, or for an app all.
+    """
     kind, slash, name = what.rpartition("/")
     kind = resources.find(kind).kind.name if slash else ""
     if kind == "App":
@@ -45,12 +48,13 @@ def target_of(app: App, what: str, *, container: str, all_replicas: bool) -> Tar
 
 
 def _workload(app: App, name: str, container: str) -> Target:
+    """Returns the target for a workload's logs, with `missing` set if it, the container or its replicas are absent."""
     request = ReadLogsRequest(namespace=app.namespace, workload=name, container=container)
     try:
         spec = get_workload(app, app.namespace, name).spec
     except NotFound as error:
         return Target(request, missing=error, exists=False)
-    names = [each.name for each in (*spec.containers, *spec.init_containers)]
+    names = [item.name for item in (*spec.containers, *spec.init_containers)]
     request.container = container or next(iter(names), "")
     count, missing = len(list_replicas(app, namespace=app.namespace, workload=name)), None
     if container and container not in names:

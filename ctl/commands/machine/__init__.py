@@ -1,4 +1,4 @@
-"""`machine`: installs Cloudless on other machines over SSH.
+"""Implements `machine`, which installs Cloudless on other machines over SSH.
 
 command        `init`, `add`, `move` and `remove`
 relocation     the steps of `move`

@@ -14,7 +14,10 @@ from cloudless.findings import OK, PROBLEM, WARNING, Finding
 
 
 def before(app: App, remote: Remote, plan: Plan, *, hosts: Sequence[str], lenient: bool) -> None:
-    """`hosts`: those at which this computer should reach the machine. Raises FailedPrecondition."""
+    """Shows the plan's findings and tests the firewall before an installation. Raises FailedPrecondition.
+
+    `hosts` are those at which this computer should reach the machine.
+    """
     findings = [*plan.findings, *ports.filtered(hosts, plan.ports, plan.machine)]
     _act(app, findings, f"{remote.name} is not ready for Cloudless, and was not changed", lenient=lenient)
 
@@ -26,28 +29,33 @@ def write_settings(remote: Remote, plan: Plan) -> None:
 
 
 def after(app: App, node: str, *, needs_ingress: bool, lenient: bool, with_warnings: bool = True) -> None:
-    """Raises FailedPrecondition."""
+    """Runs the smoke test on a new node, unless `lenient`. Raises FailedPrecondition if it fails."""
     if lenient:
         return
     app.note(f"trying a container on {node}")
     findings = smoke_test.run(app, node, needs_ingress=needs_ingress)
-    findings = [each for each in findings if with_warnings or each.level != WARNING or each.check == "container"]
+    findings = [
+        finding for finding in findings if with_warnings or finding.level != WARNING or finding.check == "container"
+    ]
     _act(app, findings, f"node/{node} is installed, but does not work yet", lenient=False)
 
 
 def _act(app: App, findings: Iterable[Finding], verdict: str, *, lenient: bool) -> None:
+    """Prints the findings, and raises with `verdict` if any is a problem, unless `lenient`."""
     problems = []
-    for each in findings:
-        if each.level == OK:
-            app.note(f"  ok: {each.text}")
-        elif each.level == PROBLEM and not lenient:
-            problems.append(each)
+    for finding in findings:
+        if finding.level == OK:
+            app.note(f"  ok: {finding.text}")
+        elif finding.level == PROBLEM and not lenient:
+            problems.append(finding)
         else:
-            app.note(f"warning: {each.text}" + (f"\nhint: {each.remedy}" if each.remedy else ""))
+            app.note(f"warning: {finding.text}" + (f"\nhint: {finding.remedy}" if finding.remedy else ""))
     if problems:
-        remedies = "".join(f"{each}\n      " for each in dict.fromkeys(each.remedy for each in problems) if each)
+        remedies = "".join(
+            f"{remedy}\n      " for remedy in dict.fromkeys(problem.remedy for problem in problems) if remedy
+        )
         raise FailedPrecondition(
-            "\n  ".join((f"{verdict}:", *(each.text for each in problems))),
+            "\n  ".join((f"{verdict}:", *(problem.text for problem in problems))),
             reason="MachineCheckFailed",
             remedy=f"{remedies}Then run this command again; --skip-checks goes on without that",
         )

@@ -1,4 +1,4 @@
-"""`machine init`, `machine add`, `machine move` and `machine remove`."""
+"""Defines `machine init`, `machine add`, `machine move` and `machine remove`."""
 
 from __future__ import annotations
 
@@ -171,7 +171,7 @@ def init(
         plan.add_gateway(hosts=hosts)
         if ingress:
             plan.add_ingress(http_port=http_port, https_port=https_port)
-        checks.before(app, target.remote, plan, hosts=_probed(target, hosts), lenient=skip_checks)
+        checks.before(app, target.remote, plan, hosts=_hosts_to_probe(target, hosts), lenient=skip_checks)
         target.prepare(from_fabric=False)
         checks.write_settings(target.remote, plan)
         for key in shared:
@@ -192,7 +192,7 @@ def init(
         is_gateway = not keeps_closed and (recovery is None or roles.has_lost_gateway(app))
         if recovery and joins_late and is_gateway:
             app.note(f"no S3 gateway is connected, so {name} becomes one")
-        serves = (*[f"{INGRESS_LABEL}=true"] * ingress, *[f"{GATEWAY_LABEL}=true"] * is_gateway)
+        serves = [f"{label}=true" for label, is_on in ((INGRESS_LABEL, ingress), (GATEWAY_LABEL, is_gateway)) if is_on]
         roles.add_node(app, target, roles.NodeOptions(name, region, zone, (*serves, *labels), dedicated))
         status = rpc.GetStatus(app.client, control_pb2.GetStatusRequest(omit_state_hash=True))
         if recovery and (found.node or keeps_closed) and roles.has_lost_gateway(app):
@@ -289,7 +289,7 @@ def add(
             plan.findings += quorum.findings(app, status, found, host=host)
             if plan.coordinator.get("joining.replaces") and not found.coordinator_roots:  # of a move that was given up
                 plan.coordinator.set("joining.replaces", "")
-        checks.before(app, target.remote, plan, hosts=_probed(target, advertise), lenient=skip_checks)
+        checks.before(app, target.remote, plan, hosts=_hosts_to_probe(target, advertise), lenient=skip_checks)
         if role == "node" and not found.node:
             is_public = roles.is_off_lan(target)
             # The ports of a home must not follow its coordinator to the internet.
@@ -405,7 +405,7 @@ def remove(
             )
         planned = removal.Removal(app, target.remote, found, consent)
         steps, losses = planned.forecast()
-        for line in (*steps, *(f"warning: {each}" for each in losses)):
+        for line in (*steps, *(f"warning: {loss}" for loss in losses)):
             app.note(line)
         if dry_run:
             planned.note_refusal()
@@ -416,11 +416,12 @@ def remove(
             if planned.coordinator and not planned.is_last:
                 _advise_on_quorum(app, roles.members(app))
     result = {"host": host, "removed": not dry_run, "steps": steps, "losses": losses}
-    formats.print_result(app, format, result, f"machine {host} removed{' (dry run)' * dry_run}")
+    formats.print_result(app, format, result, f"machine {host} removed{' (dry run)' if dry_run else ''}")
 
 
 @contextmanager
 def _naming_the_way_without_ssh() -> Iterator[None]:
+    """Adds to an SSH failure in the block the remedy for removing a dead machine without SSH."""
     try:
         yield
     except Unavailable as error:
@@ -439,7 +440,7 @@ def _refuse_foreign(app: App, target: Installation) -> None:
         )
 
 
-def _probed(target: Installation, advertised: Sequence[str]) -> list[str]:
+def _hosts_to_probe(target: Installation, advertised: Sequence[str]) -> list[str]:
     return [host for host in dict.fromkeys((*advertised, target.remote.host_name())) if is_for_others(host)]
 
 
@@ -453,10 +454,11 @@ def _note_lent(app: App, host: str, *, is_lent: bool) -> None:
 
 @contextmanager
 def _opened(app: App, host: str, release: Path | None, *, downgrade: bool, replace_key: bool) -> Iterator[Installation]:
+    """Connects to the host over SSH, locks and surveys it, and provides its Installation."""
     ssh.destination(host)
     if release is not None:
         metadata.load(release)  # before the user types a password
-    allowances = ["--downgrade"] * downgrade + ["--replace-key"] * replace_key
+    allowances = [flag for flag, is_set in (("--downgrade", downgrade), ("--replace-key", replace_key)) if is_set]
     app.note(f"connecting to {host}")
     with (
         ssh.connected(host) as remote,

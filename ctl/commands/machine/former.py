@@ -31,7 +31,7 @@ def disable(*, is_leaving: bool) -> bool:
 
 
 def command(data_directory: str) -> str:
-    """The command that disables the coordinator with this directory, on its own machine."""
+    """Returns the command that disables the coordinator with this directory, on its own machine."""
     home, is_users, _ = data_directory.partition("/.local/state/")
     installer = Installation(home=Path(home) if is_users else None).current / INSTALLER
     return " ".join((installer.as_posix(), *_STOP))

@@ -1,4 +1,4 @@
-"""`machine add --new-identity`: decides whether the machine must forget the node that it is."""
+"""Implements `machine add --new-identity`, which decides whether the machine must forget its node identity."""
 
 from __future__ import annotations
 
@@ -11,8 +11,10 @@ from cloudless.errors import AlreadyExists, NotFound
 
 
 def renew(app: App, target: Installation, name: str) -> None:
-    """Lets the following steps take the machine for one without a node, and has the installer make it so. `name` may be
-    empty. A repeated command finds the new node, and changes nothing. Raises AlreadyExists."""
+    """Makes the following steps treat the machine as one without a node, and has the installer reset its identity.
+
+    `name` may be empty. A repeated command finds the new node, and changes nothing. Raises AlreadyExists.
+    """
     machine = target.machine
     if not machine.node:
         return

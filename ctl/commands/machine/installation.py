@@ -21,9 +21,11 @@ _INSTALLED: Final = "/opt/cloudless/current"
 
 
 class Installation:
-    """The release is `given`, else the one that the machine has, else the fabric's, else one of this program.
+    """Installs a release on one machine: the `given` one, else the machine's, else the fabric's, else a new build.
+
     `scratch` is an empty local directory. `allowances` are flags of the installer; they ask for another release than
-    the machine's."""
+    the machine's.
+    """
 
     def __init__(
         self, app: App, remote: Remote, machine: Survey, *, given: Path | None, scratch: Path, allowances: Sequence[str]
@@ -63,7 +65,7 @@ class Installation:
         self._there = self.remote.directory
 
     def install(self, role: str, *arguments: str, token: str = "", stdin: str = "") -> None:
-        """Raises FailedPrecondition with the installer's message."""
+        """Runs the installer for a role on the machine. Raises FailedPrecondition with the installer's message."""
         self._app.note(f"installing the {role} on {self.remote.name}")
         flags = ["--role", role, *self._allowances, *arguments, *(["--join-token-file", "-"] if token else [])]
         flags += self._agent_flags if role == "agent" else []
@@ -86,8 +88,9 @@ class Installation:
                 upload.upload(self._app, directory, current=True)
 
     def _of_fabric(self, current: Sequence[release_pb2.Release]) -> release_pb2.Release | None:
+        """Returns the first of these releases that has a bundle for the machine's architecture, or None."""
         ending = metadata.bundle_name("VERSION", self.machine.architecture).partition("VERSION")[2]
-        return next((each for each in current if any(file.name.endswith(ending) for file in each.files)), None)
+        return next((release for release in current if any(file.name.endswith(ending) for file in release.files)), None)
 
     def _show(self, line: str) -> None:
         if line.startswith(("Installing", "Waiting", "The copy", "warning")):  # the rest is for a user at the machine
@@ -99,12 +102,14 @@ class Installation:
             self.remote.upload(file, lambda sent: progress.show(f"{file.name}: {100 * sent // size_bytes}%"))
 
     def _is_stored(self, release: metadata.Release) -> bool:
-        return any(each.metadata.name == release.id for each in self._stored())
+        return any(stored.metadata.name == release.id for stored in self._stored())
 
     def _stored(self) -> list[release_pb2.Release]:
+        """Returns the fabric's current releases whose files it still has."""
         return upload.current_releases(self._app, only_stored=True)
 
     def _directory(self, *, from_fabric: bool = False, only_node: bool = False) -> Path:
+        """Returns the local directory of the release, which it first downloads from the fabric or builds if needed."""
         if self._local is not None:
             return self._local
         architecture = self.machine.architecture
@@ -122,7 +127,7 @@ class Installation:
         return self._local
 
     def _improves_on(self, release: release_pb2.Release) -> bool:
-        """Whether this computer can build the fabric's light release again, with the C extensions."""
+        """Returns whether this computer can build the fabric's light release again, with the C extensions."""
         if not supply.is_light(release):
             return False
         try:

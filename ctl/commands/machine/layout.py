@@ -1,4 +1,4 @@
-"""The directories that the installer uses: those of the system, or those of one user."""
+"""Defines the directories that the installer uses: those of the system, or those of one user."""
 
 from __future__ import annotations
 
@@ -17,12 +17,12 @@ class Layout:
     @classmethod
     def of_user(cls, home: Path) -> Layout:
         programs, settings, state = (
-            f"{home}/{each}/cloudless-agent" for each in (".local/lib", ".config", ".local/state")
+            f"{home}/{base}/cloudless-agent" for base in (".local/lib", ".config", ".local/state")
         )
         return cls(programs, settings, state, for_user=True)
 
     def has(self, role: str) -> bool:
-        """Whether the installer was run for the role on this computer."""
+        """Returns whether the installer was run for the role on this computer."""
         return Path(self.settings, f"{role}.yaml").exists()
 
 

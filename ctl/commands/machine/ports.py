@@ -21,7 +21,7 @@ timeout {_TIMEOUT_S} bash -c 'exec 3<>"/dev/tcp/$0/$1"' "$1" "$2"
 
 
 def check_from_here(listeners: Iterable[Sequence[str]], machine: Survey) -> None:
-    """Each listener has several addresses (host:port), of which one must accept a connection. Raises Unavailable."""
+    """Raises Unavailable unless this computer can connect to one address (host:port) of each listener."""
 
     def connects(host: str, port: str) -> bool:
         return from_outside.OPEN in from_outside.states([f"{bracketed(host)}:{port}"]).values()
@@ -30,12 +30,15 @@ def check_from_here(listeners: Iterable[Sequence[str]], machine: Survey) -> None
 
 
 def check_from(remote: Remote, listeners: Iterable[Sequence[str]]) -> None:
-    """As `check_from_here`, from that machine."""
+    """Raises Unavailable unless the remote machine can connect to one address of each listener."""
     _check(listeners, lambda host, port: remote.attempt(_CONNECT, host, port)[0] == 0, remote.name, Survey())
 
 
 def filtered(hosts: Sequence[str], wanted: Sequence[Port], machine: Survey) -> Iterator[Finding]:
-    """Tries ports on which nothing listens yet. One of `hosts` must refuse the connection, rather than drop it."""
+    """Yields a finding if a firewall blocks wanted ports, on which nothing listens yet.
+
+    A port passes if one of `hosts` refuses the connection, rather than dropping it.
+    """
     found = from_outside.states(f"{bracketed(host)}:{port.number}" for host in hosts for port in wanted)
     passed = {address.rpartition(":")[2] for address, state in found.items() if state != from_outside.FILTERED}
     if hosts and (closed := [port for port in wanted if str(port.number) not in passed]):
@@ -49,7 +52,10 @@ def filtered(hosts: Sequence[str], wanted: Sequence[Port], machine: Survey) -> I
 
 
 def how_to_open(ports: Sequence[str], machine: Survey) -> str:
-    rules = [f"{port}/tcp" for port in ports] + ["8443/udp"] * ("8443" in ports)  # the relay for nodes behind NAT
+    """Returns the advice on opening these ports, with the commands for the machine's firewall."""
+    rules = [f"{port}/tcp" for port in ports]
+    if "8443" in ports:
+        rules.append("8443/udp")  # the relay for nodes behind NAT
     text = f"open {', '.join(rules)} in the machine's firewall and in that of its provider or router"
     if machine.ufw:
         return f"{text} ({' && '.join(f'sudo ufw allow {rule}' for rule in rules)})"
@@ -62,11 +68,18 @@ def how_to_open(ports: Sequence[str], machine: Survey) -> str:
 def _check(
     listeners: Iterable[Sequence[str]], connects: Callable[[str, str], bool], source: str, machine: Survey
 ) -> None:
+    """Raises Unavailable (PortClosed) if `connects` fails for every address of a listener."""
+
     def accepts(address: str) -> bool:
         host, _, port = address.rpartition(":")
         return connects(host.strip("[]"), port)
 
-    closed = [address for each in listeners if all(each) and not any(map(accepts, each)) for address in each]
+    closed = [
+        address
+        for addresses in listeners
+        if all(addresses) and not any(map(accepts, addresses))
+        for address in addresses
+    ]
     if closed:
         ports = sorted({address.rpartition(":")[2] for address in closed})
         raise Unavailable(

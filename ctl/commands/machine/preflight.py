@@ -46,7 +46,7 @@ class Port:
 
 @dataclass
 class Plan:
-    """`findings` has only warnings and problems."""
+    """Collects a machine's settings, ports and findings for an installation. The findings are warnings and problems."""
 
     machine: Survey
     coordinator: SettingsFile
@@ -56,15 +56,15 @@ class Plan:
 
     @classmethod
     def of(cls, machine: Survey, *, now_s: float) -> Plan:
-        """Raises FailedPrecondition for a settings file that cannot be read."""
+        """Starts a plan, and checks the clock and disk. Raises FailedPrecondition for an unreadable settings file."""
         coordinator = SettingsFile("coordinator", machine.coordinator_yaml, machine.layout.settings)
         agent = SettingsFile("agent", machine.agent_yaml, machine.layout.settings)
-        return cls(machine, coordinator, agent, findings=[*_clock(machine, now_s), *_disk(machine)])
+        return cls(machine, coordinator, agent, findings=[*_clock(machine, now_s), *_check_disk(machine)])
 
     def add_coordinator(
         self, *, shared: Mapping[str, str], console: bool, is_first: bool, console_host: str = _EVERYWHERE
     ) -> None:
-        """`shared`: the settings that must be the same on all coordinators."""
+        """Plans a coordinator's settings and checks its ports. `shared` must be the same on all coordinators."""
         file = self.coordinator
         if console and self._is_free(CONSOLE_PORT, file, "listen.http", "there is no console", level=WARNING):
             file.propose({"listen.http": f"{console_host}:{CONSOLE_PORT}"})
@@ -82,6 +82,7 @@ class Plan:
         self._move_metrics(file, 9090)
 
     def add_node(self) -> None:
+        """Plans a new node: moves its metrics port if that is taken, and checks that port 53 is free."""
         if self.machine.node:
             return
         self._move_metrics(self.agent, 9092)
@@ -91,7 +92,7 @@ class Plan:
             self.findings.append(Finding(PROBLEM, "ports", text, _DNS_REMEDY))
 
     def add_ingress(self, *, http_port: int = 0, https_port: int = 0, is_first: bool = True) -> None:
-        """Port 0: as the machine's settings have it."""
+        """Plans the ingress's ports and checks that they are free. Port 0 keeps the machine's setting."""
         for key, given, default, use in (
             ("ingress.listen", http_port, 80, "HTTP"),
             ("ingress.https_listen", https_port, 443, "HTTPS"),
@@ -110,20 +111,21 @@ class Plan:
                 self.ports.append(Port(port, use, needed=is_first and port == default))
 
     def add_gateway(self, *, hosts: Sequence[str]) -> None:
-        """`hosts`: those at which the machine is reached; empty if its own addresses serve."""
+        """Plans a new node's S3 gateway, advertised at `hosts`, or at the machine's own addresses if that is empty."""
         if not self.machine.node:
             self.agent.propose({"storage.s3_advertise": list(hosts)} if hosts else {})
             if (port := self.agent.port("storage.s3_listen", 8447)) and not self.machine.listener(port):
                 self.ports.append(Port(port, "buckets", needed=False))
 
     def _is_free(self, port: int, file: SettingsFile, key: str, consequence: str, *, level: str) -> bool:
+        """Returns whether no program listens on the port, and records a finding otherwise."""
         if program := self.machine.listener(port):
             remedy = f"stop it, or set {key} to another port in {file.path}"
             self.findings.append(Finding(level, "ports", f"{program} listens on port {port}; {consequence}", remedy))
         return not program
 
     def _move_metrics(self, file: SettingsFile, default: int) -> None:
-        """Cockpit and Prometheus have 9090, and Kafka has 9092."""
+        """Moves the metrics to a free port if the default is taken, as 9090 is by Cockpit and 9092 by Kafka."""
         if file.get("metrics.listen") is None and (program := self.machine.listener(default)):
             free = next(port for port in range(default + 10_000, 2**16, 10) if not self.machine.listener(port))
             file.set("metrics.listen", f"127.0.0.1:{free}")
@@ -132,13 +134,14 @@ class Plan:
 
 
 def ranges_for(machine: Survey) -> Mapping[str, str]:
-    """The settings that keep a new fabric off the machine's networks. Raises FailedPrecondition."""
+    """Returns the settings that keep a new fabric off the machine's networks. Raises FailedPrecondition."""
     replicas = IPv4Network(ranges.DEFAULTS[ranges.REPLICAS])
     # Nodes get their subnets around a network that takes only a part of that range.
-    return ranges.free_ranges(each for each in machine.networks() if each == replicas or not each.subnet_of(replicas))
+    return ranges.free_ranges(net for net in machine.networks() if net == replicas or not net.subnet_of(replicas))
 
 
 def _clock(machine: Survey, now_s: float) -> Iterator[Finding]:
+    """Yields a finding if the machine's clock differs too much from this computer's."""
     skew_s = int(machine.clock_s) - now_s if machine.clock_s.isdecimal() else 0
     if abs(skew_s) > _SKEW_WARNED_S:
         text = f"its clock is {span(int(abs(skew_s) * 1000))} {'ahead of' if skew_s > 0 else 'behind'} this computer's"
@@ -147,10 +150,10 @@ def _clock(machine: Survey, now_s: float) -> Iterator[Finding]:
         yield Finding(PROBLEM if abs(skew_s) > _SKEW_REFUSED_S else WARNING, "clock", text, remedy)
 
 
-def _disk(machine: Survey) -> Iterator[Finding]:
+def _check_disk(machine: Survey) -> Iterator[Finding]:
     if machine.signed:  # a full disk must not keep its owner from mending the installation
         return
-    programs, state = (each.rpartition("/")[0] for each in (machine.layout.programs, machine.layout.state))
+    programs, state = (path.rpartition("/")[0] for path in (machine.layout.programs, machine.layout.state))
     for place, free, needed in (
         (programs, machine.programs_free_kib, _PROGRAMS_KIB),
         (state, machine.state_free_kib, _STATE_KIB),

@@ -25,7 +25,7 @@ _REMEDY: Final = f"to keep them closed there, add --label {WITHOUT_PORTS}"
 
 
 def warn(app: App, device: str, labels: Sequence[str]) -> bool:
-    """Returns whether a node with these labels (KEY=VALUE) opens such ports."""
+    """Warns if a node with these labels (KEY=VALUE) would open published ports, and returns whether it did."""
     if not opens_node_ports(pairs(labels, "--label")):
         return False
     try:
@@ -40,11 +40,13 @@ def warn(app: App, device: str, labels: Sequence[str]) -> bool:
 
 
 def were_closed(app: App, remote: Remote, node: str) -> bool:
-    """Whether the machine of a recovery replaces a node of that name, or an ingress, that opened no published ports.
-    The machine remembers a yes, because the user may have to remove that node before the command can finish."""
+    """Returns whether a recovery's machine replaces a node of that name, or an ingress, without published ports.
+
+    The machine remembers a yes, because the user may have to remove that node before the command can finish.
+    """
     nodes = (view.node for view in rpc.ListNodes.pages(app.client, control_pb2.ListNodesRequest())[0])
-    replaced = (each for each in nodes if each.id == node or each.labels.get(INGRESS_LABEL) == "true")
-    if not all(opens_node_ports(each.labels) for each in replaced):
+    replaced = (old for old in nodes if old.id == node or old.labels.get(INGRESS_LABEL) == "true")
+    if not all(opens_node_ports(member.labels) for member in replaced):
         remote.run('touch "$1"', _CLOSED_MARK)
     return remote.attempt('test -e "$1"', _CLOSED_MARK)[0] == 0
 

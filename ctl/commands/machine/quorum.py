@@ -15,7 +15,7 @@ _PORTABLE: Final = (types_pb2.DEVICE_CLASS_LAPTOP, types_pb2.DEVICE_CLASS_PHONE)
 
 
 def findings(app: App, status: control_pb2.GetStatusResponse, machine: Survey, *, host: str) -> Iterator[Finding]:
-    """`status` is a GetStatusResponse, and `machine` the one that is to get a coordinator."""
+    """Yields a finding if a coordinator is, or would be, on a laptop. `status` is a GetStatusResponse."""
     voters = [view.coordinator.id for view in status.coordinators if view.role in ("leader", "voter")]
     if machine.coordinator_roots or not voters:
         return

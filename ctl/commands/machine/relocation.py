@@ -1,4 +1,4 @@
-"""`machine move`: installs a successor to the only coordinator, and watches the fabric hand over to it.
+"""Implements `machine move`: installs a successor to the only coordinator, and watches the fabric hand over to it.
 
 The coordinators do the move themselves (`coordinator.cluster.move`). Every run starts from what they report.
 """
@@ -46,7 +46,7 @@ FOLLOW_MS: Final = 45_000  # for the nodes that were connected before
 
 @dataclass
 class Moved:
-    """`absent_nodes` have not connected to the new coordinator. `notes` are for the user."""
+    """Holds a move's result. `absent_nodes` have not connected to the new coordinator; `notes` are for the user."""
 
     id: str
     addresses: list[str]
@@ -55,7 +55,10 @@ class Moved:
 
 
 def run(app: App, target: Installation, *, name: str, advertise: Sequence[str], console: bool, lenient: bool) -> Moved:
-    """Raises FailedPrecondition before it changes anything, and DeadlineExceeded if the move stalls."""
+    """Moves the coordinator to the target machine, and returns the result.
+
+    Raises FailedPrecondition before it changes anything, and DeadlineExceeded if the move stalls.
+    """
     known, there = app.context.coordinators, _addresses_of(target, advertise)
     own_id = roles.coordinator_of(target.machine)
     if own_id:  # the move may have finished since the context was saved
@@ -99,8 +102,10 @@ def run(app: App, target: Installation, *, name: str, advertise: Sequence[str], 
 
 
 def source_of(status: control_pb2.GetStatusResponse, own_id: str, *, host: str) -> types_pb2.Coordinator | None:
-    """The Coordinator that must hand over to `own_id`, which is empty for a machine without one. None if that has
-    happened. Raises FailedPrecondition if the fabric cannot move there."""
+    """Returns the Coordinator that must hand over to `own_id`, or None if that has happened.
+
+    `own_id` is empty for a machine without a coordinator. Raises FailedPrecondition if the fabric cannot move there.
+    """
     members = {view.coordinator.id: view for view in status.coordinators if view.role}
     others = sorted(members.keys() - {own_id})
     if status.store_engine != "raft":
@@ -134,7 +139,7 @@ def _status(client: Client) -> control_pb2.GetStatusResponse:
 
 
 def _nodes(client: Client) -> Sequence[control_pb2.NodeView]:
-    """Empty while the fabric has no leader."""
+    """Returns the fabric's nodes, or none while it has no leader."""
     with suppress(Unavailable, DeadlineExceeded):
         return rpc.ListNodes.pages(client, control_pb2.ListNodesRequest())[0]
     return ()
@@ -224,11 +229,13 @@ def _is_global(address: str) -> bool:
 
 
 def _open_console(file: SettingsFile) -> None:
+    """Sets the console to listen on all addresses, unless other machines can already reach it."""
     if not is_elsewhere(file.get("listen.http") or ""):
         file.set("listen.http", f"{_EVERYWHERE}:{file.port('listen.http', 0) or preflight.CONSOLE_PORT}")
 
 
 def _wait(app: App, source: Client, there: Sequence[str], own_id: str) -> None:
+    """Waits until the new coordinator is the leader and the only member. Raises DeadlineExceeded on a stall."""
     seen, changed_ms, problem = None, app.clock.monotonic_ms(), "neither coordinator answers"
     has_warned = False
     with closing(app.client_at(there, timeout_ms=_CALL_MS)) as successor, Progress(app) as progress:
@@ -237,7 +244,7 @@ def _wait(app: App, source: Client, there: Sequence[str], own_id: str) -> None:
                 status = _status(successor)
                 if (
                     status.leader_id == own_id
-                    and sum(bool(v.coordinator.api_addresses) for v in status.coordinators) == 1
+                    and sum(bool(view.coordinator.api_addresses) for view in status.coordinators) == 1
                 ):
                     return
             with suppress(CloudlessError):  # it stops at the end
@@ -268,6 +275,7 @@ def _save_context(app: App, addresses: Sequence[str]) -> None:
 
 
 def _absent(app: App, client: Client, connected: set[str]) -> list[str]:
+    """Waits a while for the `connected` nodes to reach the new coordinator, and returns all nodes that have not."""
     end_ms = app.clock.monotonic_ms() + FOLLOW_MS
     with Progress(app) as progress:
         while True:
@@ -282,7 +290,7 @@ def _absent(app: App, client: Client, connected: set[str]) -> list[str]:
 def _left_behind(
     carried: control_pb2.GetMoveResponse | None, status: control_pb2.GetStatusResponse, *, is_disabled: bool
 ) -> list[str]:
-    """`carried` is None if the former coordinator had gone before this command could ask it."""
+    """Returns notes on what stays on the former coordinator's machine. `carried` is None if it could not be asked."""
     directory = f" {carried.data_directory}" if carried is not None else ""
     notes = [
         f"# the former coordinator has stopped permanently. Its data directory{directory} stays, with its scheduled "

@@ -1,4 +1,4 @@
-"""`machine remove`: takes a machine out of the fabric, and uninstalls it. Each step can be repeated."""
+"""Implements `machine remove`, which takes a machine out of the fabric and uninstalls it. Each step can be repeated."""
 
 from __future__ import annotations
 
@@ -50,7 +50,7 @@ class Consent:
 
 
 class Removal:
-    """Reads the fabric, and changes nothing before `run`. `node` is None unless the machine is that node now."""
+    """Plans and runs one removal; only `run` changes anything. `node` is None unless the machine is that node now."""
 
     def __init__(self, app: App, remote: Remote, machine: Survey, consent: Consent) -> None:
         self._app, self._remote, self._machine, self._consent = app, remote, machine, consent
@@ -63,12 +63,15 @@ class Removal:
             members, self.node = [], None
         ids = [view.coordinator.id for view in members]
         self.coordinator = machine.coordinator_id if machine.coordinator_id in ids else ""
-        self._voters = sum(v.role in ("leader", "voter") and v.coordinator.id != self.coordinator for v in members)
+        self._voters = sum(
+            view.role in ("leader", "voter") and view.coordinator.id != self.coordinator for view in members
+        )
         self.is_last = bool(self.coordinator) and not self._voters
         self._volumes = [] if self.node is None else volumes_on(app, self.node)
 
     def _own_node(self) -> Any:
-        """A clone, or a device that another has replaced, has the node's name too."""
+        """Returns the node that this machine is, or None. It compares keys, because a clone or a replaced device has
+        the name too."""
         try:
             view = exact_node(self._app, self._machine.node) if self._machine.node else None
         except NotFound:
@@ -78,12 +81,12 @@ class Removal:
         return view.node if view.machine_id in ("", self._machine.machine_id) else None
 
     def forecast(self) -> tuple[list[str], list[str]]:
-        """The steps, and what stops or is lost."""
+        """Returns the steps of the removal, and what would stop or be lost."""
         steps = []
         if self.node is not None and not self.is_last:
             staying = self._staying()
             steps.append(f"node/{self.node.id} will be drained and removed")
-            steps += [f"volume {each} will move to another node" for each in self._volumes if each not in staying]
+            steps += [f"volume {vol} will move to another node" for vol in self._volumes if vol not in staying]
         if self.coordinator and not self.is_last:
             steps.append(
                 f"coordinator/{self.coordinator} will be removed, which leaves {counted(self._voters, 'voter')}"
@@ -92,11 +95,13 @@ class Removal:
         return steps, list(self._losses())
 
     def _staying(self) -> dict[HeldVolume, str]:
+        """Returns the volumes that cannot move to another node, each with the reason."""
         moves = VolumeMoves(self._app, self.node, self._volumes)
-        whys = {each: moves.obstacle(each) for each in self._volumes}
-        return {each: why for each, why in whys.items() if why or self.is_last}
+        whys = {volume: moves.obstacle(volume) for volume in self._volumes}
+        return {volume: why for volume, why in whys.items() if why or self.is_last}
 
     def _losses(self) -> Iterator[str]:
+        """Yields a sentence for each thing that the removal would stop or destroy."""
         if self.is_last:
             yield "it is the only coordinator: the fabric is destroyed, with its apps, secrets, users and buckets"
         if self.node is None:
@@ -112,30 +117,35 @@ class Removal:
             consequence = "its own node does not serve it" if is_last_copy else "it gets another if a node has room"
             yield f"the standby of volume {name} is deleted; {consequence}"
         outlook = rpc.Simulate(self._app.client, control_pb2.SimulateRequest(drop_nodes=[self.node.id]))
-        moving = {(v.namespace, name) for v in self._volumes if v not in self._staying() for name in v.workloads}
-        for each in outlook.workloads:
-            if each.placed_after < min(each.placed_before, each.desired) and (each.namespace, each.name) not in moving:
-                left = f"{each.placed_after} of {counted(each.desired, 'replica')}"
-                yield f"workload {each.namespace}/{each.name} keeps {left}: {each.message}"
+        moving = {
+            (vol.namespace, name) for vol in self._volumes if vol not in self._staying() for name in vol.workloads
+        }
+        for workload in outlook.workloads:
+            if (
+                workload.placed_after < min(workload.placed_before, workload.desired)
+                and (workload.namespace, workload.name) not in moving
+            ):
+                left = f"{workload.placed_after} of {counted(workload.desired, 'replica')}"
+                yield f"workload {workload.namespace}/{workload.name} keeps {left}: {workload.message}"
         for data in outlook.data:
             if data.effect == "erased" and data.protected:
                 yield f"{data.name} of replica {data.replica_id} is erased, which needs --erase-data"
         others = [view.node for view in rpc.ListNodes.pages(self._app.client, control_pb2.ListNodesRequest())[0]]
         for label, consequence in _ROLES.items():
-            if [each.id for each in others if each.labels.get(label) == "true"] == [self.node.id]:
+            if [node.id for node in others if node.labels.get(label) == "true"] == [self.node.id]:
                 yield f"it is {consequence}"
 
     def _standbys(self) -> dict[str, bool]:
-        """The volumes with a standby on the node, and whether that may be their last copy."""
+        """Returns the volumes with a standby on the node, and whether that may be their last copy."""
         listed = volumes.VOLUME.items(self._app, Query(all_namespaces=True))[0] if self.node.device.spec_schema else []
-        away = unready_nodes(self._app, {each.status.node_id for each in listed})
+        away = unready_nodes(self._app, {volume.status.node_id for volume in listed})
         served = {
-            (each.metadata.namespace, each.metadata.name)
-            for each in listed
-            if volumes.phase(each) == "Ready" and each.status.node_id not in away
+            (volume.metadata.namespace, volume.metadata.name)
+            for volume in listed
+            if volumes.phase(volume) == "Ready" and volume.status.node_id not in away
         }
-        here = (each for each in listed if each.status.node_id == self.node.id and each.status.sync.standby_for)
-        keys = ((each.metadata.namespace, each.status.copy_of) for each in here if each.status.copy_of)
+        here = (volume for volume in listed if volume.status.node_id == self.node.id and volume.status.sync.standby_for)
+        keys = ((volume.metadata.namespace, volume.status.copy_of) for volume in here if volume.status.copy_of)
         return {"/".join(key): key not in served for key in keys}
 
     def note_refusal(self) -> None:
@@ -148,7 +158,7 @@ class Removal:
     def check(self) -> None:
         """Raises FailedPrecondition for a loss of data that needs its flag."""
         if self.is_last and not self._consent.destroy_fabric:
-            raise _kept(
+            raise _nothing_removed(
                 f"{self._remote.name} is the only coordinator",
                 "first move the coordinator to another machine, with `cloudlessctl machine move HOST`. To give the "
                 "fabric up, remove its other machines, then add --destroy-fabric",
@@ -168,7 +178,7 @@ class Removal:
         self._uninstall(deletes_volumes=deletes_volumes)
 
     def _remove_node(self, timeout_ms: int) -> bool:
-        """Returns whether it was connected."""
+        """Drains and removes the node, and returns whether it was connected."""
         app, consent, name = self._app, self._consent, self.node.id
         drained = nodes.update(app, name, cordoned=True, draining=True, erase_data=consent.erase_data).node
         drain = Drain(app, drained, (), quiet=True)
@@ -191,7 +201,7 @@ class Removal:
             if not self.node.cordoned:  # so that what the drain has stopped starts again
                 nodes.update(app, name, cordoned=False, draining=False)
             if error.reason == "NodeHoldsObjects":
-                raise _kept(
+                raise _nothing_removed(
                     f"node/{name}: {error.message}", "add a node with disk space, or --abandon-objects"
                 ) from None
             raise
@@ -212,7 +222,8 @@ class Removal:
             rpc.RemoveNode(self._app.client, request)
 
     def _refuse_volumes(self, held: Sequence[HeldVolume]) -> None:
-        doomed = [str(each) for each in held if not each.location]
+        """Raises if the removal would destroy the newest data of a volume without --delete-volumes."""
+        doomed = [str(volume) for volume in held if not volume.location]
         doomed += [f"the standby of {name}" for name, is_last_copy in self._standbys().items() if is_last_copy]
         if doomed and not self._consent.delete_volumes:
             remedy = "`cloudlessctl describe volume NAME` says why one cannot move"
@@ -221,13 +232,15 @@ class Removal:
                     "run `sudo systemctl start cloudless-agent` there, so that they can move. If it does not start, "
                     f"`cloudlessctl volume failover --node {self.node.id}` continues from their standbys or snapshots"
                 )
-            raise _kept(
+            raise _nothing_removed(
                 f"the newest data of these volumes is on {self._remote.name}: {'; '.join(doomed)}",
                 f"{remedy}. To destroy them, add --delete-volumes",
             )
 
     def _uninstall(self, *, deletes_volumes: bool) -> None:
-        remote, flags = self._remote, ["--uninstall", "--purge", "--yes", *["--delete-volumes"] * deletes_volumes]
+        remote, flags = self._remote, ["--uninstall", "--purge", "--yes"]
+        if deletes_volumes:
+            flags.append("--delete-volumes")
         self._app.note(f"uninstalling Cloudless from {remote.name}")
         if (own := _own_installer()) is not None:  # the machine's may be older, or gone with an interrupted run
             remote.upload(own, lambda _: None)
@@ -244,12 +257,12 @@ class Removal:
 
 
 def confirm(app: App, losses: Sequence[str], *, yes: bool) -> None:
-    """Without a terminal nobody is asked, so a loss needs --yes. Raises FailedPrecondition."""
+    """Asks for confirmation, and raises FailedPrecondition without it. Without a terminal, only a loss needs --yes."""
     if yes or not (losses or sys.stdin.isatty()):
         return
     if sys.stdin.isatty() and questions.agrees(app, "Type yes to go on."):
         return
-    raise _kept("the removal was not confirmed", "add --yes to accept the above")
+    raise _nothing_removed("the removal was not confirmed", "add --yes to accept the above")
 
 
 def _own_installer() -> Path | None:
@@ -257,5 +270,5 @@ def _own_installer() -> Path | None:
     return path if path.is_file() else None
 
 
-def _kept(cause: str, remedy: str) -> FailedPrecondition:
+def _nothing_removed(cause: str, remedy: str) -> FailedPrecondition:
     return FailedPrecondition(f"nothing was removed: {cause}", reason="MachineKept", remedy=remedy)

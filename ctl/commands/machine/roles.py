@@ -59,7 +59,7 @@ class NodeOptions:
 
 @dataclass(frozen=True)
 class Recovery:
-    """For `backup restore-fabric` on the machine. `files` are local, by their flag."""
+    """Holds the arguments for `backup restore-fabric` on the machine. `files` are local paths, by their flag."""
 
     key: RecoveryKey | None  # None: the source is an off-site target
     arguments: Sequence[str]
@@ -80,14 +80,15 @@ class Recovery:
         force: bool,
         takes_over: bool,
     ) -> Recovery | None:
-        """Checks the source, and asks for the recovery key if that needs one. None without a source."""
+        """Returns the recovery that the flags describe, or None without a source. Asks for the recovery key if
+        needed."""
         if not sources:
             if key_file or endpoint or credentials_file or region or ca_file or force or takes_over:
                 raise usage("the options for a recovery need --recover SOURCE")
             return None
         recover.check_sources(sources, endpoint=endpoint, credentials_file=credentials_file)
         given = {"--endpoint": endpoint, "--region": region}
-        flags = [f"{flag}={value}" for flag, value in given.items() if value] + ["--force"] * force
+        flags = [f"{flag}={value}" for flag, value in given.items() if value] + (["--force"] if force else [])
         files = {
             flag: file for flag, file in (("--credentials-file", credentials_file), ("--ca-file", ca_file)) if file
         }
@@ -99,6 +100,7 @@ class Recovery:
         return cls(recover.read_key(key_file), [*sources, *flags, "--key-file", "-"], files)
 
     def install(self, target: Installation, *, advertise: Sequence[str]) -> None:
+        """Sends the recovery's files to the machine, and installs a coordinator that recovers the fabric."""
         arguments = ["--recover", *self.arguments]
         for flag, file in self.files.items():
             sent = f"{target.remote.directory}/recovery{flag}"
@@ -123,15 +125,15 @@ class Recovery:
 
 
 def members(app: App) -> list[control_pb2.CoordinatorView]:
-    """The CoordinatorView of each coordinator, with the removed ones."""
+    """Returns the CoordinatorView of each coordinator, including the removed ones."""
     return list(rpc.GetStatus(app.client, control_pb2.GetStatusRequest()).coordinators)
 
 
 def listeners(views: Sequence[control_pb2.CoordinatorView]) -> list[list[str]]:
-    """The addresses of the API, and those for enrolment."""
+    """Returns two lists: the coordinators' API addresses, and their enrolment addresses."""
     known = [view.coordinator for view in views if view.role != "removed"]
-    api = [address for each in known for address in each.api_addresses]
-    return [api, [address for each in known for address in each.enroll_addresses]]
+    api = [address for member in known for address in member.api_addresses]
+    return [api, [address for member in known for address in member.enroll_addresses]]
 
 
 def start_fabric(app: App, target: Installation, *, advertise: Sequence[str], recovery: Recovery | None = None) -> str:
@@ -160,7 +162,8 @@ def import_context(app: App, target: Installation, *, issued_by: str, done: str)
     wanted = app.settings.text("context", "CLOUDLESS_CONTEXT")
 
     def added(known: contexts.Contexts) -> contexts.Contexts:
-        same = next((each for each in known.contexts if each.is_replaced_by(context)), None)
+        """Returns the known contexts with the new one added as the current one, and makes the app use it."""
+        same = next((ctx for ctx in known.contexts if ctx.is_replaced_by(context)), None)
         name = wanted or (same.name if same else known.name_for(context))
         app.context = replace(context, name=name, namespace=same.namespace if same else context.namespace)
         return known.add(app.context, make_current=True)
@@ -177,7 +180,7 @@ def import_context(app: App, target: Installation, *, issued_by: str, done: str)
 
 
 def has_lost_gateway(app: App) -> bool:
-    """Whether the fabric has buckets, and none of its S3 gateways is connected."""
+    """Returns whether the fabric has buckets, and none of its S3 gateways is connected."""
     views = rpc.ListNodes.pages(app.client, control_pb2.ListNodesRequest())[0]
     is_served = any(view.machine_id and view.node.labels.get(GATEWAY_LABEL) == "true" for view in views)
     return not is_served and bool(BUCKETS.items(app, Query(all_namespaces=True))[0])
@@ -198,7 +201,10 @@ def confirm_ingress(app: App, node: str) -> bool:
 
 
 def node_name(target: Installation, wanted: str) -> str:
-    """Raises InvalidArgument, or FailedPrecondition if the machine is enrolled under another name."""
+    """Returns the node's name: `wanted`, or else the machine's own.
+
+    Raises InvalidArgument, or FailedPrecondition if the machine is enrolled under another name.
+    """
     machine = target.machine
     if wanted and machine.node and wanted != machine.node:
         raise FailedPrecondition(
@@ -251,7 +257,7 @@ def add_node(app: App, target: Installation, options: NodeOptions) -> None:
 
 
 def coordinator_of(machine: Survey) -> str:
-    """The id under which a fabric has admitted the machine's coordinator; empty if none has."""
+    """Returns the id under which a fabric has admitted the machine's coordinator, or "" if none has."""
     return machine.coordinator_id or (machine.coordinator_roots and (machine.coordinator_setting or "c1"))
 
 
@@ -294,29 +300,32 @@ def add_coordinator(app: App, target: Installation, *, name: str, advertise: Seq
 
 
 def _reserve(app: App, wanted: str) -> tuple[str, str]:
-    """An id and its token. Of simultaneous commands, the one whose token the log has first keeps a default id."""
+    """Creates a join token for the `wanted` or the next free coordinator id, and returns the id and the token.
+
+    Of simultaneous commands, the one whose token the log has first keeps a default id.
+    """
     app.client.consistency = LINEARIZABLE
     taken = {view.coordinator.id for view in members(app)}
     for name in [wanted] if wanted else (f"c{number}" for number in itertools.count(2)):
         if not wanted and (name in taken or _claims(app, name)):
             continue
         made = rpc.AddCoordinator(app.client, control_pb2.AddCoordinatorRequest(id=name, ttl_ms=_TOKEN_TTL_MS))
-        rivals = (each for each in _claims(app, name) if each.id != made.token.id)
-        if wanted or not any(each.uses or each.revision < made.token.revision for each in rivals):
+        rivals = (claim for claim in _claims(app, name) if claim.id != made.token.id)
+        if wanted or not any(rival.uses or rival.revision < made.token.revision for rival in rivals):
             return name, made.jwt
         rpc.RevokeToken(app.client, control_pb2.RevokeTokenRequest(id=made.token.id))
     raise AssertionError
 
 
 def _claims(app: App, coordinator_id: str) -> list[types_pb2.JoinToken]:
-    """The tokens for this id that have not expired."""
+    """Returns the join tokens for this coordinator id that are neither revoked nor expired."""
     listed = rpc.ListTokens.pages(app.client, control_pb2.ListTokensRequest())[0]
-    valid = (each for each in listed if not each.revoked and each.expires_at_ms > app.clock.now_ms())
-    return [each for each in valid if each.coordinator_id == coordinator_id]
+    valid = (claim for claim in listed if not claim.revoked and claim.expires_at_ms > app.clock.now_ms())
+    return [claim for claim in valid if claim.coordinator_id == coordinator_id]
 
 
 def reached_at(target: Installation, given: Sequence[str]) -> Sequence[str]:
-    """The hosts that a new coordinator advertises; empty if its own address serves."""
+    """Returns the hosts that a new coordinator advertises, or none if its own address serves."""
     if given:
         return given
     dialled = target.remote.host_name()
@@ -324,7 +333,8 @@ def reached_at(target: Installation, given: Sequence[str]) -> Sequence[str]:
 
 
 def is_off_lan(target: Installation) -> bool:
-    """Whether the internet may reach the machine. Behind its provider's NAT, only the dialled address is public."""
+    """Returns whether the internet may reach the machine. Behind a provider's NAT, only the dialled address is
+    public."""
     if not is_on_lan(target.remote.address):
         return True
     dialled = _resolved(target.remote.host_name())
@@ -333,10 +343,11 @@ def is_off_lan(target: Installation) -> bool:
 
 def _resolved(host: str) -> set[str]:
     try:
-        return {str(found[4][0]) for found in socket.getaddrinfo(host, None)}
+        return {str(info[4][0]) for info in socket.getaddrinfo(host, None)}
     except (OSError, UnicodeError):  # only a jump host may know the name
         return set()
 
 
 def advertising(target: Installation, given: Sequence[str]) -> list[str]:
+    """Returns the installer's `--advertise` flags for the machine."""
     return [word for host in reached_at(target, given) for word in ("--advertise", bracketed(host))]

@@ -16,7 +16,10 @@ _WRITE: Final = 'umask 022; mkdir -p "${1%/*}" && text=$(cat) && printf "%s\\n" 
 
 
 class SettingsFile:
-    """Keys are `section.name` or `section.subsection.name`. Raises FailedPrecondition unless the text is a mapping."""
+    """Edits the text of a YAML settings file. Keys are `section.name` or `section.subsection.name`.
+
+    Raises FailedPrecondition unless the text is a mapping.
+    """
 
     def __init__(self, role: str, text: str, directory: str = SYSTEM.settings) -> None:
         self.path = f"{directory}/{role}.yaml"
@@ -25,25 +28,26 @@ class SettingsFile:
         self._values()
 
     def get(self, key: str) -> Any:
-        """None if the file does not set it."""
+        """Returns the value of a setting, or None if the file does not set it."""
         found: Any = self._values()
         for name in key.split("."):
             found = found.get(name) if isinstance(found, dict) else None
         return found
 
     def port(self, key: str, default: int) -> int:
-        """Of a listener; 0 if it is off, or picks a free one."""
+        """Returns a listener's port, `default` if it is not set, or 0 if it is off or picks a free one."""
         if (address := self.get(key)) is None:
             return default
         return int(port) if (port := str(address).rpartition(":")[2]).isdecimal() else 0
 
     def propose(self, settings: Mapping[str, object]) -> None:
-        """Sets those that the file does not have."""
+        """Sets those of the settings that the file does not have."""
         for key, value in settings.items():
             if self.get(key) is None:
                 self.set(key, value)
 
     def set(self, key: str, value: object) -> None:
+        """Sets a key in the text, keeping comments. Raises FailedPrecondition if other settings would change."""
         section, _, name = key.partition(".")
         name, _, inner = name.partition(".")
         shown = json.dumps(value)
@@ -74,10 +78,11 @@ class SettingsFile:
             )
 
     def write_script(self) -> str:
-        """Takes `path` as its argument and `text` as its input. Empty if nothing has changed."""
+        """Returns a shell script that writes its input to the path in `$1`, or "" if the text has not changed."""
         return _WRITE if self.text != self._saved else ""
 
     def _parsed(self) -> Any:
+        """Returns the parsed text, or the exception if it is not valid YAML."""
         try:
             return yaml.safe_load(self.text) or {}
         except (yaml.YAMLError, RecursionError) as error:

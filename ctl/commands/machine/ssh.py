@@ -56,7 +56,7 @@ _BLOCK_BYTES: Final = 2**18
 
 
 def destination(text: str) -> list[str]:
-    """The arguments of `ssh` for `[USER@]HOST[:PORT]`. Raises InvalidArgument."""
+    """Returns the arguments of `ssh` for `[USER@]HOST[:PORT]`. Raises InvalidArgument."""
     if not (match := _DESTINATION.fullmatch(text)):
         raise usage(
             f"{text[:100]!r} is not an SSH destination",
@@ -67,7 +67,7 @@ def destination(text: str) -> list[str]:
 
 
 class Remote:
-    """`directory` is the temporary one on the machine. `address` is the machine's end of the connection."""
+    """Runs scripts on a machine. `directory` is the temporary one there; `address` is its end of the connection."""
 
     def __init__(self, name: str, ssh: Sequence[str], *, directory: str, address: str) -> None:
         self.name, self.directory, self.address = name, directory, address
@@ -76,7 +76,7 @@ class Remote:
         self._password = b""
 
     def host_name(self) -> str:
-        """The name or address that `ssh` connects to, after its configuration has replaced an alias."""
+        """Returns the name or address that `ssh` connects to, after its configuration has replaced an alias."""
         shown = subprocess.run([self._ssh[0], "-G", *self._ssh[1:]], capture_output=True, text=True, check=False)
         return next((line.split()[1] for line in shown.stdout.splitlines() if line.startswith("hostname ")), "")
 
@@ -88,7 +88,7 @@ class Remote:
             raise PermissionDenied(f"{self.name} has no sudo", reason="SudoMissing", remedy="log in as root")
         # With -k, sudo always reads the password, so that it never reaches a script.
         for _ in range(_PASSWORD_TRIES if sys.stdin.isatty() else 1):
-            if status == 0 or not (password := _ask(f"Password for sudo on {self.name}: ")):
+            if status == 0 or not (password := _read_password(f"Password for sudo on {self.name}: ")):
                 break
             self._sudo, self._password = ("sudo", "-k", "-S", "-p", ""), password.encode() + b"\n"
             status, output = self.attempt("true")
@@ -127,7 +127,7 @@ class Remote:
     def run(
         self, script: str, *arguments: str, stdin: str = "", on_line: Callable[[str], None] = lambda line: None
     ) -> str:
-        """As `attempt`, but raises FailedPrecondition if the script fails."""
+        """Runs a script as root and returns its stdout. Raises FailedPrecondition if it fails."""
         status, output = self.attempt(script, *arguments, stdin=stdin, on_line=on_line)
         if status != 0:
             raise FailedPrecondition(f"{self.name}: {output or f'exit status {status}'}", reason="RemoteFailed")
@@ -178,6 +178,7 @@ class Remote:
         return f"127.0.0.1:{port}" if port.isdecimal() else ""
 
     def _started(self, command: Sequence[str], **streams: object) -> Running:
+        """Starts the command on the machine through `ssh`."""
         return Running([*self._ssh, shlex.join(command)], **streams)
 
 
@@ -228,11 +229,11 @@ def connected(name: str) -> Iterator[Remote]:
 
 
 def _skip_to_mark(output: Iterable[bytes]) -> bytes:
-    """The line with the mark; empty if the output ends before it."""
+    """Consumes the output up to the line with the mark and returns that line, or b"" if there is none."""
     return next((line for line in output if line.startswith(_MARK.encode())), b"")
 
 
-def _ask(prompt: str) -> str:
+def _read_password(prompt: str) -> str:
     try:
         return getpass.getpass(prompt) if sys.stdin.isatty() else sys.stdin.readline(1024).rstrip("\r\n")
     except EOFError:

@@ -69,7 +69,7 @@ flag own_addresses grep -E '^[^#]*advertise(_enroll|_member)?:|^listen: *[^ #]' 
 
 @dataclasses.dataclass(frozen=True)
 class Survey:
-    """A flag is "yes" or empty."""
+    """Holds the facts read from a machine. A flag is "yes" or empty."""
 
     layout: Layout = SYSTEM  # of the installation that was looked at
     system: str = ""
@@ -131,8 +131,9 @@ class Survey:
         return public_key_sha256(key)
 
     def listener(self, port: int, *, everywhere: bool = False) -> str:
-        """The other program that listens on this TCP port; empty if none does. `everywhere`: at all addresses."""
-        own = [f"pid={each}," for each in self.own_processes.split()]
+        """Returns the other program that listens on this TCP port, or "". With `everywhere`, only one on all
+        addresses."""
+        own = [f"pid={pid}," for pid in self.own_processes.split()]
         for fields in (line.split() for line in self.listening.splitlines() if not any(pid in line for pid in own)):
             host, _, own_port = "".join(fields[3:4]).rpartition(":")
             if own_port == str(port) and (not everywhere or host in ("*", "0.0.0.0")):  # noqa: S104
@@ -141,7 +142,8 @@ class Survey:
         return ""
 
     def networks(self) -> list[ipaddress.IPv4Network]:
-        """Those that it routes, and its routers and name servers. The routes of an agent are not the host's."""
+        """Returns the networks that the machine routes, with its routers and name servers, but not an agent's
+        routes."""
         own = (line for line in self.routes.splitlines() if " dev cloudless" not in line)
         texts = re.findall(r"\b\d+\.\d+\.\d+\.\d+(?:/\d+)?", " ".join((*own, self.name_servers)))
         return sorted({ipaddress.IPv4Network(text, strict=False) for text in texts})
@@ -153,28 +155,33 @@ class Survey:
         return architecture_of(self.processor)
 
     def node_name(self) -> str:
-        """The name that its agent has, or would choose."""
+        """Returns the name that the machine's agent has, or would choose."""
         from_host = re.sub(r"[^a-z0-9-]+", "-", self.host_name.split(".")[0].lower()).strip("-")
         return self.node or self.node_setting or from_host
 
     def is_foreign_to(self, context: Context) -> bool:
-        """Whether its node or coordinator belongs to another fabric."""
+        """Returns whether the machine's node or coordinator belongs to another fabric than the context's."""
         bundles = filter(None, (self.node_roots, self.coordinator_roots))
-        return not all(context.is_replaced_by(dataclasses.replace(context, bundle=each)) for each in bundles)
+        return not all(context.is_replaced_by(dataclasses.replace(context, bundle=pem)) for pem in bundles)
 
     def advertised(self, *, dialled: str, resolved: Collection[str], accepted_at: str) -> list[str]:
-        """The addresses for a new coordinator: the one that the user dialled, and the machine's end of that connection,
-        for nodes that cannot resolve the first. Empty if the default serves, which also follows an address change."""
+        """Returns the addresses for a new coordinator, or none if the default serves, which also follows an address
+        change.
+
+        They are the one that the user dialled, and the machine's end of that connection, for nodes that cannot resolve
+        the first.
+        """
         if self.own_addresses or self.coordinator_roots or not is_for_others(dialled):
             return []
         own = self.outbound_address
         if dialled == own or (own in resolved and ipaddress.ip_address(own).is_private):  # a name on its LAN
             return []
-        return [each for each in dict.fromkeys((dialled, accepted_at)) if is_for_others(each)]
+        return [host for host in dict.fromkeys((dialled, accepted_at)) if is_for_others(host)]
 
 
 def survey(remote: Remote, layout: Layout = SYSTEM) -> Survey:
-    """Raises FailedPrecondition if no release can run on the machine."""
+    """Runs the survey script on the machine and returns its facts. Raises FailedPrecondition if no release runs
+    there."""
     known = {field.name for field in dataclasses.fields(Survey)} - {"layout"}
     output = remote.run(_SCRIPT, layout.programs, layout.settings, layout.state, "--user" if layout.for_user else "")
     lines = (line.partition("=") for line in output.splitlines())

@@ -1,5 +1,5 @@
-"""`machine trust`: replaces the release key that machines have pinned. It needs root on each, because the fabric's API
-alone must not decide whose code a machine runs."""
+"""Implements `machine trust`, which replaces the release key that machines have pinned. It needs root on each, because
+the fabric's API alone must not decide whose code a machine runs."""
 
 from __future__ import annotations
 
@@ -92,6 +92,7 @@ def trust(
 
 
 def _key(app: App, path: Path, *, new: bool) -> Key:
+    """Returns this computer's release key, generating one if needed. With `new`, it first sets the old one aside."""
     from cloudless.release import signing
 
     if new and path.exists():
@@ -104,10 +105,11 @@ def _key(app: App, path: Path, *, new: bool) -> Key:
 
 
 def _list(app: App, own: str, format: str) -> None:
+    """Prints the release key that each machine trusts, and whether it is `own`."""
     answer = rpc.GetUpgrade(app.client, upgrade_pb2.GetUpgradeRequest(omit_machines=True))
-    found = [(machine, each.key_id) for each in answer.trusted_keys for machine in each.machines]
+    found = [(machine, trusted.key_id) for trusted in answer.trusted_keys for machine in trusted.machines]
     values = [{"machine": machine, "key": key_id, "yours": key_id == own} for machine, key_id in sorted(found)]
-    rows = [(each["machine"], each["key"], "yes" if each["yours"] else "no") for each in values]
+    rows = [(value["machine"], value["key"], "yes" if value["yours"] else "no") for value in values]
     formats.print_list(app, format, values, ("MACHINE", "KEY", "YOURS"), rows, empty="no machine pins a release key")
     if answer.release_key_id and answer.release_key_id != own:
         app.note(f"# new machines get the key {answer.release_key_id}, which this computer does not have")

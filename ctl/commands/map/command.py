@@ -1,4 +1,4 @@
-"""`map`: runs a command for each input, on all nodes."""
+"""Defines the `map` command, which runs a command for each input, on all nodes."""
 
 from __future__ import annotations
 
@@ -205,7 +205,7 @@ def map_(
         env=variables(env, "--env", app.note),
         secrets=secret,
         pull_secrets=pull_secret,
-        node_selector=pairs((one for each in selector for one in each.split(",")), "--selector"),
+        node_selector=pairs((label for text in selector for label in text.split(",")), "--selector"),
         cpu_millis=positive(quantity.parse_cpu, cpu, "--cpu") if cpu else 0,
         memory_bytes=positive(quantity.parse_bytes, memory, "--memory") if memory else 0,
         jobs=jobs,
@@ -260,6 +260,7 @@ def _run(
     keeps_order: bool,
     tags: bool,
 ) -> MapSummary:
+    """Runs the batch, shows its progress and outcome, and returns its summary."""
     display = Display(app, keeps=output != "table")
     with contextlib.ExitStack() as stack:
         stack.callback(display.clear)

@@ -1,4 +1,4 @@
-"""What `map` shows: a progress bar on a terminal, a line now and then elsewhere, and a summary."""
+"""Shows the state of `map`: a progress bar on a terminal, an occasional line elsewhere, and a summary."""
 
 from __future__ import annotations
 
@@ -25,13 +25,16 @@ _SLOW_S: Final = 15.0
 
 
 def _parts(summary: MapSummary) -> str:
-    parts = sorted(summary.by_node.items(), key=lambda each: (-each[1], each[0]))
+    """Returns the number of items that each node has done, busiest first, as text."""
+    parts = sorted(summary.by_node.items(), key=lambda pair: (-pair[1], pair[0]))
     shown = [f"{node} {count}" for node, count in parts[:_NODES_SHOWN]]
-    return ", ".join(shown + [f"{len(parts) - _NODES_SHOWN} more"] * (len(parts) > _NODES_SHOWN))
+    if len(parts) > _NODES_SHOWN:
+        shown.append(f"{len(parts) - _NODES_SHOWN} more")
+    return ", ".join(shown)
 
 
 def _slowest(summary: MapSummary) -> str:
-    """A long input keeps its end, where the name of a file is."""
+    """Returns the slowest running items as text. A long input keeps its end, where the name of a file is."""
     named = []
     for item in summary.slowest[: min(_SLOWEST_SHOWN, summary.pending)]:
         if item.seconds >= _NAMED_AFTER_S:
@@ -41,11 +44,13 @@ def _slowest(summary: MapSummary) -> str:
 
 
 def status_line(summary: MapSummary, per_s: float, activity: str) -> str:
-    """Once no item waits for a slot, the rate of the others says nothing about the time that is left."""
+    """Returns the progress line. It omits the rate and the time left once no item waits for a slot, as they would
+    mislead."""
     ended = summary.total - summary.pending
     filled = _BAR_CHARS * ended // max(summary.total, 1)
     words = [f"[{'#' * filled}{'.' * (_BAR_CHARS - filled)}] {ended}/{summary.total}"]
-    words += [f"{len(summary.failed)} failed"] * bool(summary.failed)
+    if summary.failed:
+        words.append(f"{len(summary.failed)} failed")
     if 0 < summary.pending <= len(summary.slowest):
         words.append(f"{summary.pending} running")
     elif per_s:
@@ -55,7 +60,8 @@ def status_line(summary: MapSummary, per_s: float, activity: str) -> str:
 
 
 class Display(Observer):
-    """`keeps`: collect the results for `data`, instead of printing outputs."""
+    """Shows a batch's progress and outputs. With `keeps`, it collects the results for `data` instead of printing
+    them."""
 
     def __init__(self, app: App, *, keeps: bool) -> None:
         self._app, self._keeps, self._progress = app, keeps, Progress(app)
@@ -76,6 +82,7 @@ class Display(Observer):
         return self._must_interrupt
 
     def activity(self, summary: MapSummary | None, text: str) -> None:
+        """Updates the progress line, and raises the KeyboardInterrupt that `defer_interrupt` has postponed."""
         if self._must_interrupt:
             self._must_interrupt = False
             raise KeyboardInterrupt
@@ -102,7 +109,7 @@ class Display(Observer):
         self.note(f"note: `{command(self._app, self._app.namespace, *words)}` follows the output of the slowest item")
 
     def _rate(self, summary: MapSummary, now_ms: int) -> float:
-        """Over the last minute, or since the last but two results if items take longer."""
+        """Returns the items per second over the last minute, or since the last but two results if items take longer."""
         samples, ended = self._samples, summary.succeeded + len(summary.failed)
         if not samples or samples[-1][1] != ended:
             samples.append((now_ms, ended))
@@ -126,20 +133,25 @@ class Display(Observer):
         self._progress.clear()
 
     def report(self, summary: MapSummary) -> None:
-        for each in summary.failed[:FAILURES_SHOWN]:
-            cause, separator, remedy = each.error.partition("; ")
-            self.note(f"failed: {each.input}: {cause}{f' on {each.node}' * bool(each.node)}{separator}{remedy}")
-            for line in each.last_lines:
+        """Prints the failed items and the final summary."""
+        for failure in summary.failed[:FAILURES_SHOWN]:
+            cause, separator, remedy = failure.error.partition("; ")
+            where = f" on {failure.node}" if failure.node else ""
+            self.note(f"failed: {failure.input}: {cause}{where}{separator}{remedy}")
+            for line in failure.last_lines:
                 self.note(f"    {line}")
-            if each.directory is not None:
-                self.note(f"    its files: {each.directory}")
+            if failure.directory is not None:
+                self.note(f"    its files: {failure.directory}")
         if (more := len(summary.failed) - FAILURES_SHOWN) > 0:
             self.note(f"{counted(more, 'more item')} failed; -o json lists all")
         took = span(max(1000, self._app.clock.monotonic_ms() - self._started_ms))
         words = [f"{summary.succeeded:,} of {counted(summary.total, 'item')} done in {took}"]
-        words[0] += f" ({_parts(summary)})" * bool(summary.by_node)
-        words += [f"{summary.earlier} had a result already"] * bool(summary.earlier)
-        words += [f"{len(summary.failed)} failed"] * bool(summary.failed)
+        if summary.by_node:
+            words[0] += f" ({_parts(summary)})"
+        if summary.earlier:
+            words.append(f"{summary.earlier} had a result already")
+        if summary.failed:
+            words.append(f"{len(summary.failed)} failed")
         self.note(", ".join(words))
         if summary.halted and summary.pending:
             self.note(f"{summary.halted}, so {counted(summary.pending, 'item')} did not run or finish")
@@ -147,6 +159,7 @@ class Display(Observer):
             self.note(f"hint: {summary.hint}")
 
     def detached(self) -> None:
+        """Tells the user, once, that the batch goes on, and how to collect or cancel it."""
         summary = self.summary
         if summary is not None and summary.is_submitted and not summary.halted and not self._has_detached:
             self._has_detached = True
@@ -158,7 +171,7 @@ class Display(Observer):
     def data(self, summary: MapSummary, *, keeps_order: bool = False) -> dict[str, Any]:
         counts = {"total": summary.total, "earlier": summary.earlier, "succeeded": summary.succeeded}
         counts |= {"failed": len(summary.failed), "pending": summary.pending}
-        kept = sorted(self._kept, key=lambda each: each.number) if keeps_order else self._kept
+        kept = sorted(self._kept, key=lambda result: result.number) if keeps_order else self._kept
         data = {"batch": summary.batch, **counts, "nodes": summary.by_node, "items": list(map(_plain, kept))}
         traffic = summary.traffic
         data["bytes"] = {

@@ -27,7 +27,7 @@ _PLAIN_WORD: Final = re.compile(r"(?:[\w@%+=:,./-]|\{[\w#%./-]*\})+")
 
 
 class Line(NamedTuple):
-    """`sources` has each separator, such as `:::`, with the words after it."""
+    """Holds a parsed command line. `sources` has each separator, such as `:::`, with the words after it."""
 
     named: Sequence[str]
     command: Sequence[str]
@@ -35,12 +35,12 @@ class Line(NamedTuple):
 
 
 def _has_sources(words: Sequence[str]) -> bool:
-    """After `--`, `:::+` alone is an ordinary argument."""
+    """Returns whether the words have `:::` or `::::`. After `--`, `:::+` alone is an ordinary argument."""
     return ":::" in words or "::::" in words
 
 
 class MapCommand(Command):
-    """The parser drops `--`, so this marks where the command begins."""
+    """Marks where the user's command begins, because the parser drops `--`."""
 
     def parse_args(self, ctx: Context, args: list[str]) -> list[str]:
         own = list(outside_values(args, self.valued_flags))
@@ -53,8 +53,8 @@ class MapCommand(Command):
             flags, rest = args[:first], ["--", _JOINED, *args[first:]]
         else:
             flags, rest = list(args), []
-        for at in (each for each in own if each < len(flags)):
-            if not re.fullmatch(r"-n\d+", "".join(flags[at : at + 1 + (flags[at] == "-n")])):
+        for at in (index for index in own if index < len(flags)):
+            if not re.fullmatch(r"-n\d+", "".join(flags[at : at + 2]) if flags[at] == "-n" else flags[at]):
                 continue
             if is_parallel:
                 flags[at] = "--max-args" + flags[at].replace("-n", "=").rstrip("=")
@@ -65,14 +65,14 @@ class MapCommand(Command):
         except typer.TyperException as error:
             if (unknown := re.match(r"No such option\W+?(-[\w-]+)", error.format_message())) is None:
                 raise
-            if not rest and first < len(args) and not any(each.startswith(unknown[1]) for each in args[:first]):
+            if not rest and first < len(args) and not any(arg.startswith(unknown[1]) for arg in args[:first]):
                 raise usage(error.format_message(), f"write the command after --, as in: {EXAMPLE}") from None
             lacking.refuse_option(unknown[1])
             raise
 
 
 def line_of(words: Sequence[str], lists: Sequence[str]) -> Line:
-    """Takes the arguments that `MapCommand` has marked, and the files of --arg-file. Raises InvalidArgument."""
+    """Parses the arguments that `MapCommand` has marked, and the files of --arg-file. Raises InvalidArgument."""
     start = next((at for at, word in enumerate(words) if word in (_ARGUMENTS, _JOINED)), len(words))
     command, sources = list(words[start + 1 :]), list[tuple[str, Sequence[str]]]()
     edges = [at for at, word in enumerate(command) if word in _SOURCES]

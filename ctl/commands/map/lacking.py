@@ -55,10 +55,11 @@ def refuse_option(flag: str) -> None:
 
 
 def warnings(command: Sequence[str], form: str, columns: Sequence[str], values_max: int) -> Iterator[str]:
-    """Yields one for each part of the command that a user may wrongly expect to be filled in or run by a shell."""
+    """Yields a warning for each part of the command that a user may wrongly expect to be filled in or run by a
+    shell."""
     text = " ".join(command)
-    for found in dict.fromkeys(_PLACEHOLDER.findall(text)):
-        yield f"map lacks the placeholder {found[:40]} of GNU parallel, so it stays text; --help lists the others"
+    for unknown in dict.fromkeys(_PLACEHOLDER.findall(text)):
+        yield f"map lacks the placeholder {unknown[:40]} of GNU parallel, so it stays text; --help lists the others"
     if not form:
         if position := re.search(rf"(?<![$\w\])])\{{-?[12]{placeholders.PARTS}\}}", text):
             yield f"{position[0]} stays text, because a position needs :::, ::::, --colsep or -N"
@@ -66,7 +67,7 @@ def warnings(command: Sequence[str], form: str, columns: Sequence[str], values_m
     for name in dict.fromkeys(re.findall(rf"(?<!\$)\{{([A-Za-z_]\w*){placeholders.PARTS}\}}", text)):
         if name not in columns and (close := difflib.get_close_matches(name, columns, 1)):
             yield f"{{{name}}} stays text, because no column has that name; did you mean {{{close[0]}}}?"
-    for beyond in sorted(each for each in value_lists.positions_in(command, columns) if abs(each) > values_max):
+    for beyond in sorted(n for n in value_lists.positions_in(command, columns) if abs(n) > values_max):
         yield f"{{{beyond}}} is left empty, because no item has that many values"
     if operator := next((word for word in command[1:] if word in _OPERATORS), ""):
         yield f"{operator} is an argument of {command[0]}; for a pipe or a redirection, quote the whole command"

@@ -20,7 +20,7 @@ from cloudless.ctl.commands.map.grammar import EXAMPLE, Line
 
 @dataclass(frozen=True, kw_only=True)
 class Flags:
-    """The flags that decide how inputs are read, and how many an item gets. They are named as in GNU parallel."""
+    """Holds the flags that decide how inputs are read, and how many an item gets. They are named as in GNU parallel."""
 
     files: bool
     null: bool
@@ -38,11 +38,12 @@ class Flags:
 
     @property
     def size(self) -> int | None:
-        """The number of inputs for one item; None if it is not fixed."""
+        """Returns the number of inputs for one item, or None if it is not fixed."""
         return self.max_args if self.max_replace_args is None else self.max_replace_args
 
     @property
     def spreads(self) -> bool:
+        """Returns whether the inputs are divided among the slots of all nodes, as with -X or -m."""
         return (self.context or self.multiple) and self.size is None and not self.pipe
 
     @property
@@ -69,21 +70,24 @@ class Table(NamedTuple):
 
 
 def _paths(word: str, results: Path | None) -> list[str]:
-    """A shell on Windows expands no pattern, and a quoted one avoids the limit on arguments. `*` matches the results
-    from the second time on."""
+    """Expands a glob pattern into paths, without the results directory, which `*` matches from the second run on.
+
+    A shell on Windows expands no pattern, and a quoted one avoids the limit on arguments.
+    """
     found = [word] if os.path.lexists(word) else sorted(glob.glob(word, recursive=True)) or [word]
-    return [each for each in found if Path(each) != results]
+    return [path for path in found if Path(path) != results]
 
 
 def _lines(name: str, flags: Flags, *, keeps_empty: bool) -> list[str]:
+    """Reads the inputs from the lines of a file, or of stdin for `-`."""
     if name == "-" and sys.stdin.isatty():
         raise usage("there are no inputs", f"name files, or pipe lines in: {EXAMPLE}")
     lines = inputs.lines_of(read_input(name, inputs.LIST_BYTES_MAX + 1), null=flags.null, keeps_empty=keeps_empty)
-    return [_listed_file(each) for each in lines if each] if flags.files else lines
+    return [_listed_file(line) for line in lines if line] if flags.files else lines
 
 
 def _listed_file(line: str) -> str:
-    """Lists that were copied from a file manager or a spreadsheet have quotes, spaces or backslashes."""
+    """Returns the existing path that a line means, which may have a file manager's quotes, spaces or backslashes."""
     plain = line.strip().strip("\"'")
     return next(filter(os.path.lexists, (line, plain, plain.replace("\\", "/"))), line)
 
@@ -99,11 +103,11 @@ def single(app: App, line: Line, flags: Flags, results: Path | None) -> list[inp
     if line.named and "-" not in line.named:
         return found
     lines = _lines("-", flags, keeps_empty=False)
-    return [*found, *((Path(each) for each in lines if Path(each) != results) if flags.files else lines)]
+    return [*found, *((Path(text) for text in lines if Path(text) != results) if flags.files else lines)]
 
 
 def table(line: Line, flags: Flags, results: Path | None) -> Table:
-    """The files before `--` are the first source. Without any source, it is stdin."""
+    """Returns the columns and rows of all sources. The files before `--` are the first; without any, it is stdin."""
     found = [sources.Source(_named(line.named, flags, results))] if line.named else []
     for separator, words in line.sources if line.sources or line.named else [("::::", ["-"])]:
         is_linked = separator.endswith("+")
@@ -111,11 +115,12 @@ def table(line: Line, flags: Flags, results: Path | None) -> Table:
             found += (sources.Source(_lines(name, flags, keeps_empty=True), is_linked) for name in words)
         else:  # each line of "$(seq 3)" is a value
             lines = ([word] if flags.null or os.path.lexists(word) else word.split("\n") for word in words)
-            found.append(sources.Source([value for each in lines for value in each], is_linked))
+            found.append(sources.Source([value for values in lines for value in values], is_linked))
     return Table(*sources.table_of(found, link=flags.link, colsep=flags.colsep, has_header=flags.header_lines > 0))
 
 
 def _named(words: Sequence[str], flags: Flags, results: Path | None) -> list[str]:
+    """Returns the values for the words before `--`: the checked paths that they match, or stdin's lines for `-`."""
     found: list[str] = []
     for word in words:
         if word.startswith(objects.SCHEME):
@@ -140,8 +145,8 @@ def piped(line: Line, flags: Flags) -> Iterator[list[inputs.Block]]:
             "--pipe splits one stream, and takes no values", "name one file, or use: cat FILES | cloudlessctl map"
         )
     record_end, record_start = (
-        os.fsencode(each.replace(r"\n", "\n").replace(r"\t", "\t").replace(r"\r", "\r"))
-        for each in ("\n" if flags.recend is None and not flags.recstart else flags.recend or "", flags.recstart)
+        os.fsencode(text.replace(r"\n", "\n").replace(r"\t", "\t").replace(r"\r", "\r"))
+        for text in ("\n" if flags.recend is None and not flags.recstart else flags.recend or "", flags.recstart)
     )
     block_bytes = positive(blocks.parse_size, flags.block or "1M", "--block")
     splitting = blocks.Splitting(block_bytes, flags.size or 0, flags.header_lines, record_end, record_start)

@@ -25,7 +25,7 @@ _SAMPLE: Final = 20  # lines of stdin that are looked up as files
 
 
 class Request(NamedTuple):
-    """`record` is a file that is needed only for as long as the batch goes on."""
+    """Holds a batch's inputs and options. `record` is a file that is needed only while the batch goes on."""
 
     given: Sequence[inputs.Given]
     options: MapOptions
@@ -33,15 +33,18 @@ class Request(NamedTuple):
 
     @property
     def named_file(self) -> str:
-        """An input that goes as text although it names a local file, or nothing."""
-        return next((each for each in self.given[:_SAMPLE] if isinstance(each, str) and os.path.isfile(each)), "")
+        """Returns an input that goes as text although it names a local file, or an empty string."""
+        return next((item for item in self.given[:_SAMPLE] if isinstance(item, str) and os.path.isfile(item)), "")
 
 
 @contextlib.contextmanager
 def opened(
     app: App, line: Line, flags: reading.Flags, options: MapOptions, results: Path | None, *, is_dry: bool
 ) -> Iterator[Request]:
-    """Warns of what the command may not mean. With `is_dry`, it neither asks the fabric nor records anything."""
+    """Reads the inputs and provides the batch's Request, warning of what the command may not mean.
+
+    With `is_dry`, it neither asks the fabric nor records anything.
+    """
     options = dataclasses.replace(options, form=flags.form(line))
     with contextlib.ExitStack() as stack:
         if flags.pipe:
@@ -50,7 +53,7 @@ def opened(
             request = _grouped(app, line, flags, options, results, is_dry=is_dry)
         else:
             request = Request(reading.single(app, line, flags, results), options)
-        counts = (sum(map(len, each.rows)) for each in request.given if isinstance(each, inputs.Values))
+        counts = (sum(map(len, item.rows)) for item in request.given if isinstance(item, inputs.Values))
         for text in lacking.warnings(line.command, options.form, request.options.columns, max(counts, default=0)):
             app.note(f"warning: {text}")
         if request.named_file:
@@ -61,6 +64,7 @@ def opened(
 def _grouped(
     app: App, line: Line, flags: reading.Flags, options: MapOptions, results: Path | None, *, is_dry: bool
 ) -> Request:
+    """Returns a Request whose items are groups of rows: of a fixed size, or spread over the slots and recorded."""
     columns, rows = reading.table(line, flags, results)
     options = dataclasses.replace(options, columns=columns)
     if not flags.spreads:
@@ -77,6 +81,7 @@ def _grouped(
         record = groups.Record(cache / "cloudless/map", [os.getcwd(), line.command, rows])
 
     def count() -> int:
+        """Returns the number of slots to spread over: the fabric's, or in a dry run this machine's."""
         if is_dry:
             return slots.local(options)
         return slots.of_pool(lambda method, request: method(app.client, request), options)

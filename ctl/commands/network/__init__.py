@@ -1,1 +1,1 @@
-"""`network`: overlay status, ping and diagnostics."""
+"""Implements `network`: overlay status, ping and diagnostics."""

@@ -1,4 +1,4 @@
-"""`network`: shows and tests connectivity between nodes."""
+"""Defines the `network` commands, which show and test connectivity between nodes."""
 
 from __future__ import annotations
 
@@ -98,7 +98,7 @@ def doctor(
     answers, _ = rpc.DiagnoseNetwork(app.client, control_pb2.DiagnoseNetworkRequest(id=node))
     every: list[tuple[str, Finding]] = []
     for answer in answers:
-        findings = [Finding(each.level, each.check, each.text, each.remedy) for each in answer.findings]
+        findings = [Finding(item.level, item.check, item.text, item.remedy) for item in answer.findings]
         every += [(answer.node_id, finding) for finding in findings]
         if format == "table":
             told = findings if node else [finding for finding in findings if finding.level != OK]

@@ -1,4 +1,4 @@
-"""`network ping`: parses the target, and formats each reply and the summary."""
+"""Parses the target of `network ping`, and formats each reply and the summary."""
 
 from __future__ import annotations
 
@@ -26,13 +26,13 @@ def target_of(request: control_pb2.PingRequest, text: str, *, namespace: str) ->
     Raises InvalidArgument for anything else."""
     from cloudless.ctl.resources.kinds import TYPES, WORKLOAD
 
-    kinds = {word: each.singular for each in TYPES for word in each.names}
+    kinds = {word: known.singular for known in TYPES for word in known.names}
     for alias in WORKLOAD.aliases:  # a workload cannot be pinged, so deploy/web is in the namespace deploy
         del kinds[alias]
     parts = text.split("/")
     kind = kinds.get(parts[0], "name") if len(parts) > 1 else "node"
     *where, name = parts if kind == "name" or len(parts) == 1 else parts[1:]
-    if kind not in _KINDS or not all(parts) or len(where) > (kind != "node"):
+    if kind not in _KINDS or not all(parts) or len(where) > (0 if kind == "node" else 1):
         raise usage(f"{text!r} is not a valid target", "name a node, NAMESPACE/NAME, service/NAME or replica/NAME")
     request.namespace = where[0] if where else "" if kind == "node" else namespace
     setattr(request, kind, name)
@@ -40,7 +40,7 @@ def target_of(request: control_pb2.PingRequest, text: str, *, namespace: str) ->
 
 @dataclass
 class PingSummary:
-    """`trips_us` has the round-trip times of the answered probes."""
+    """Collects the results of a ping. `trips_us` has the round-trip times of the answered probes."""
 
     source: str = ""
     target: str = ""
@@ -56,7 +56,7 @@ class PingSummary:
         counted = f"{self.sent} sent, {len(self.trips_us)} answered, {self.lost_percent} % lost"
         if not self.trips_us:
             return counted
-        least, mean, most = (each / 1000 for each in self._min_mean_max())
+        least, mean, most = (us / 1000 for us in self._min_mean_max())
         return f"{counted}; {least:.1f}/{mean:.1f}/{most:.1f} ms (min/avg/max)"
 
     def data(self) -> dict[str, Any]:

@@ -1,4 +1,4 @@
-"""`notify`: manages the channels that the fabric sends its problems to."""
+"""Defines `notify`, which manages the channels that the fabric sends its problems to."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`notify status`, `silence` and `unsilence`."""
+"""Implements `notify status`, `silence` and `unsilence`."""
 
 from __future__ import annotations
 
@@ -33,22 +33,22 @@ def status(app: App, *, format: options.DataOutput = "table") -> None:
         return
     alerts = [
         (
-            "resolved" if each.ended_at_ms else each.severity,
-            each.namespace or "-",
-            f"{each.kind}/{each.name}".removesuffix("/"),
-            each.reason,
-            age(each.since_ms, now_ms),
-            f"with node/{each.outage.split('/')[2]}" if each.outage else ",".join(sorted(each.sent)) or "-",
+            "resolved" if alert.ended_at_ms else alert.severity,
+            alert.namespace or "-",
+            f"{alert.kind}/{alert.name}".removesuffix("/"),
+            alert.reason,
+            age(alert.since_ms, now_ms),
+            f"with node/{alert.outage.split('/')[2]}" if alert.outage else ",".join(sorted(alert.sent)) or "-",
         )
-        for each in found.alerts
+        for alert in found.alerts
     ]
     deliveries = [
-        (each.channel, age(each.delivered_at_ms, now_ms) if each.delivered_at_ms else "-", each.failure or "-")
-        for each in found.deliveries
+        (entry.channel, age(entry.delivered_at_ms, now_ms) if entry.delivered_at_ms else "-", entry.failure or "-")
+        for entry in found.deliveries
     ]
     silences = [
-        (each.id, _matches(each), instant(each.ends_at_ms), each.created_by, each.comment or "-")
-        for each in found.silences
+        (item.id, _matches(item), instant(item.ends_at_ms), item.created_by, item.comment or "-")
+        for item in found.silences
     ]
     header = ("SEVERITY", "NAMESPACE", "RESOURCE", "REASON", "AGE", "SENT")
     formats.print_list(app, format, (), header, alerts, empty="There are no alerts.")
@@ -107,12 +107,13 @@ def unsilence(app: App, *, ids: Annotated[tuple[str, ...], typer.Argument(metava
     \b
     cloudlessctl notify unsilence s-1a2b3c4d
     """
-    for each in (each.removeprefix("silence/") for each in ids):
-        rpc.DeleteSilence(app.client, pb.DeleteSilenceRequest(id=each))
-        app.print(f"silence/{each} deleted")
+    for silence_id in (text.removeprefix("silence/") for text in ids):
+        rpc.DeleteSilence(app.client, pb.DeleteSilenceRequest(id=silence_id))
+        app.print(f"silence/{silence_id} deleted")
 
 
 def _matches(silence: pb.Silence) -> str:
+    """Returns a description of the problems that a silence covers."""
     resource = f"{silence.kind}/{silence.name or '*'}" if silence.kind else ""
     what = " of ".join(filter(None, (silence.reason, resource))) or "all problems"
     return f"{what} in namespace {silence.namespace}" if silence.namespace else what

@@ -1,4 +1,4 @@
-"""`notify add`, `set`, `test`, `list` and `remove`. A channel's URL is a secret, and is never printed."""
+"""Implements `notify add`, `set`, `test`, `list` and `remove`. A channel's URL is a secret, and is never printed."""
 
 from __future__ import annotations
 
@@ -108,7 +108,7 @@ def set_(
     if not (url or severity or only or workflows or heartbeat):
         raise usage("nothing to change", "give --url, --severity, --only, --workflows or --heartbeat")
     url = _read(url) if url else ""
-    channel = next((each for each in _channels(app) if each.metadata.name == name), None)
+    channel = next((item for item in _channels(app) if item.metadata.name == name), None)
     if channel is None:
         raise NotFound(f"channel {name} does not exist", reason="ChannelNotFound", remedy=_ADD_ONE)
     spec = _changed(channel.spec, severity, only, workflows, heartbeat)
@@ -132,7 +132,7 @@ def send_test(
     \b
     cloudlessctl notify test phone
     """
-    names = names or tuple(each.metadata.name for each in _channels(app))
+    names = names or tuple(channel.metadata.name for channel in _channels(app))
     if not names:
         raise FailedPrecondition("there is no channel", reason="NoChannels", remedy=_ADD_ONE)
     causes: dict[str, str] = {}
@@ -163,8 +163,14 @@ def list_(app: App, *, format: options.DataOutput = "table", no_headers: options
     channels = _channels(app)
     header = ("NAME", "SERVICE", "ADDRESS", "SENDS", "WORKFLOWS")
     rows = [
-        (c.metadata.name, c.service, c.address or "-", _sends(c), ",".join(c.spec.workflow_namespaces) or "-")
-        for c in channels
+        (
+            item.metadata.name,
+            item.service,
+            item.address or "-",
+            _sends(item),
+            ",".join(item.spec.workflow_namespaces) or "-",
+        )
+        for item in channels
     ]
     empty = f"There is no channel, so problems are not sent anywhere; {_ADD_ONE}."
     formats.print_list(app, format, map(formats.plain, channels), header, rows, empty=empty, no_headers=no_headers)
@@ -188,6 +194,7 @@ def _channels(app: App) -> Sequence[pb.NotificationChannel]:
 
 
 def _read(url: str) -> str:
+    """Returns the URL, which for `-` it reads from a hidden prompt or stdin. Raises if it is empty."""
     if url == "-":
         url = getpass.getpass("URL: ") if sys.stdin.isatty() else sys.stdin.readline(_URL_CHARS_READ)
     if not url.strip():
@@ -198,6 +205,7 @@ def _read(url: str) -> str:
 def _changed(
     spec: pb.NotificationChannelSpec, severity: str, only: Sequence[str], workflows: Sequence[str], heartbeat: str
 ) -> pb.NotificationChannelSpec:
+    """Applies the given flags to the spec in place, and returns it."""
     spec.severity = severity or spec.severity
     spec.heartbeat_interval_ms = positive_duration_ms(heartbeat, "--heartbeat") or spec.heartbeat_interval_ms
     if only:
@@ -209,6 +217,7 @@ def _changed(
 
 
 def _put(app: App, format: str, request: pb.PutNotificationChannelRequest) -> None:
+    """Stores the channel, and prints the result with hints."""
     answer = rpc.PutNotificationChannel(app.client, request, timeout_ms=_TIMEOUT_MS)
     channel = answer.channel
     lines = [f"channel/{request.name} {answer.changed}: {channel.service}, sends {_sends(channel)}"]
@@ -222,6 +231,7 @@ def _put(app: App, format: str, request: pb.PutNotificationChannelRequest) -> No
 
 
 def _sends(channel: pb.NotificationChannel) -> str:
+    """Returns a description of the messages that a channel gets."""
     spec = channel.spec
     if spec.heartbeat_interval_ms:
         failing = f" (failing: {channel.heartbeat_failure})" if channel.heartbeat_failure else ""

@@ -1,1 +1,1 @@
-"""`port-forward`: forwards local ports to a replica."""
+"""Implements `port-forward`, which forwards local ports to a replica."""

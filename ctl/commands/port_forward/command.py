@@ -1,4 +1,4 @@
-"""`port-forward`: the command and its port arguments."""
+"""Defines the `port-forward` command and parses its port arguments."""
 
 from __future__ import annotations
 

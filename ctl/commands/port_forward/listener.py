@@ -1,4 +1,4 @@
-"""Local listening sockets that forward each connection to a replica's port.
+"""Listens on local sockets, and forwards each connection to a replica's port.
 
 Each connection is one gRPC call. HTTP/2 multiplexes the calls over one connection to the coordinator, and its flow
 control applies backpressure end to end. Nothing is read from the local client until the replica's side is connected, so
@@ -34,8 +34,7 @@ _OF_THIS_REPLICA: Final = frozenset(
 
 
 def listen(host: str, port: int) -> socket.socket:
-    """A listening socket. Raises InvalidArgument for an address that cannot be resolved, FailedPrecondition
-    (`PortInUse`)."""
+    """Returns a listening socket. Raises InvalidArgument for an unresolvable host, FailedPrecondition (`PortInUse`)."""
     try:
         (family, kind, protocol, _, address), *_ = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)
     except OSError as error:
@@ -56,10 +55,10 @@ def listen(host: str, port: int) -> socket.socket:
 
 
 class Target:
-    """The destination of connections: one replica, or any replica of a workload or service. Thread-safe."""
+    """Holds the destination of connections: one replica, or any replica of a workload or service. Thread-safe."""
 
     def __init__(self, app: App, word: str) -> None:
-        """Raises NotFound, FailedPrecondition (`ReplicaNotRunning`)."""
+        """Finds the replica that `word` names. Raises NotFound, FailedPrecondition (`ReplicaNotRunning`)."""
         self._app = app
         self._word = word
         self._lock = threading.Lock()
@@ -68,29 +67,31 @@ class Target:
         self.name = str(self._replica.id) if self.single else f"{word} ({self._replica.id})"
 
     def port(self, text: str) -> int:
-        """The number of a port that is given by number or by its name in the manifest. A service's own port stands for
-        its target port."""
+        """Returns the number of a port given by number or by name. A service's own port stands for its target port."""
         kind, slash, name = self._word.partition("/")
         if slash and (resource := resources.find(kind)).kind.name == "Service":
             spec = resource.get(self._app, name).spec
-            ports = [each for each in spec.ports if field_word(each, "protocol").upper() != "UDP"]
-            port = next((each for each in ports if text in (each.name, str(each.port)) and not each.node_only), None)
+            ports = [entry for entry in spec.ports if field_word(entry, "protocol").upper() != "UDP"]
+            port = next(
+                (entry for entry in ports if text in (entry.name, str(entry.port)) and not entry.node_only), None
+            )
             if port is not None:
                 text = port.target_port or str(port.port)
             elif ports and not spec.all_ports:
-                has = ", ".join(f"{each.port} {each.name}".strip() for each in ports[:16])
+                has = ", ".join(f"{entry.port} {entry.name}".strip() for entry in ports[:16])
                 raise usage(f"service/{name} has no TCP port {text!r}", f"its ports: {has}")
         if text.isdigit():
             return int(text)
         spec = WORKLOAD.get(self._app, self._replica.workload).spec
         containers = (*spec.init_containers, *spec.containers)
-        named = {port.name: port.container_port for c in containers for port in c.ports if port.name}
+        named = {port.name: port.container_port for container in containers for port in container.ports if port.name}
         if text not in named:
             has = ", ".join(sorted(named)) or "none"
             raise usage(f"workload/{self._replica.workload} has no port {text!r}", f"its named ports: {has}")
         return int(named[text])
 
     def replica(self) -> Any:
+        """Returns the replica to connect to, and selects another one if the last has failed."""
         with self._lock:
             if self._replica is None:
                 self._replica = lookup.one(self._app, self._word, verb="port-forward")
@@ -98,7 +99,7 @@ class Target:
             return self._replica
 
     def mark_failed(self, replica: object) -> None:
-        """If the target is a workload, the next connection selects a replica again."""
+        """Makes the next connection select a replica again, unless the target is a single replica."""
         with self._lock:
             if not self.single and self._replica is replica:
                 self._replica = None
@@ -118,7 +119,7 @@ class Forwarder:
         self._listeners.append((listener, port))
 
     def run(self, stop: threading.Event) -> None:
-        """Runs until `stop` is set. Raises NotFound if the target is a single replica and it is gone."""
+        """Accepts connections until `stop` is set. Raises NotFound if the target is a single replica and it is gone."""
         for listener, port in self._listeners:
             threading.Thread(target=self._accept, args=(listener, port), daemon=True).start()
         while not stop.wait(0.2):
@@ -158,7 +159,7 @@ class Forwarder:
             self._slots.release()
 
     def _open(self, relay: PortRelay, port: int) -> None:
-        """Returns once the replica's side is connected. Tries other coordinators and replicas for a while."""
+        """Connects the relay to the replica's port, trying other coordinators and replicas for a while."""
         began_ms = self._app.clock.monotonic_ms()
         while True:
             replica = None

@@ -1,4 +1,5 @@
-"""`secret`: manages secrets and their master key. Values come from stdin or files, never from arguments."""
+"""Implements `secret`, which manages secrets and their master key. Values come from stdin or files, never from
+arguments."""
 
 from __future__ import annotations
 
@@ -182,6 +183,7 @@ def _put(
     immutable: bool,
     expires: str,
 ) -> None:
+    """Creates or replaces a secret, keeping the settings that no flag names, and prints the result."""
     from cloudless.core.spec import Metadata
     from cloudless.resources.secret.manifest import SecretManifest
 

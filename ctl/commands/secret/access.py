@@ -1,4 +1,4 @@
-"""`secret token`, `secret tokens`, `secret revoke` and `secret get`: access tokens, and reading values with them."""
+"""Implements `secret token`, `tokens`, `revoke` and `get`, which manage access tokens and read values with them."""
 
 from __future__ import annotations
 
@@ -63,15 +63,15 @@ def tokens(app: App, *, name: Name, format: options.DataOutput = "table") -> Non
     found, now_ms = rpc.ListAccessTokens(app.client, request).tokens, app.clock.now_ms()
     rows = [
         (
-            each.id,
-            each.audience,
-            _status(each),
-            f"{each.uses}/{each.max_uses}" if each.max_uses else "unlimited",
-            expiry(each.expires_at_ms, now_ms),
-            each.created_by,
-            age(each.created_at_ms, now_ms),
+            item.id,
+            item.audience,
+            _status(item),
+            f"{item.uses}/{item.max_uses}" if item.max_uses else "unlimited",
+            expiry(item.expires_at_ms, now_ms),
+            item.created_by,
+            age(item.created_at_ms, now_ms),
         )
-        for each in found
+        for item in found
     ]
     header = ("ID", "AUDIENCE", "STATUS", "USES", "EXPIRES", "CREATOR", "AGE")
     formats.print_list(app, format, map(formats.plain, found), header, rows)
@@ -135,7 +135,7 @@ def get(
     except PermissionDenied as error:
         raise _token_required(name) if error.reason == "NotForThisCaller" else error from None
     if format:
-        data = {each: base64.b64encode(answer.data[each]).decode() for each in sorted(answer.data)}
+        data = {field: base64.b64encode(answer.data[field]).decode() for field in sorted(answer.data)}
         formats.print_data(app, format, {"version": answer.version, "data": data})
     elif sys.stdout.isatty():
         app.print(answer.data[key].decode(errors="replace"))

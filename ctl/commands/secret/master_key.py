@@ -1,4 +1,4 @@
-"""`secret master-key`, `rotate-master-key` and `migrate-master-key`."""
+"""Implements `secret master-key`, `rotate-master-key` and `migrate-master-key`."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ def show(app: App, *, format: options.DataOutput = "table") -> None:
         ("In progress", _progress(info)),
         ("Problem", info.problem),
         ("Notice", info.notice),
-        *(("Left over", each) for each in info.remaining_copies),
+        *(("Left over", copy) for copy in info.remaining_copies),
     ):
         if text:
             app.print(f"{label + ':':<13}{text}")
@@ -101,8 +101,11 @@ def migrate(
         return
     app.print(f"external key {info.key_id} ({info.source}) protects {info.secrets} secrets, {info.versions} versions")
     app.print("The former key still opens copies from before the migration. Destroy them, or change the values:")
-    for each in (*info.remaining_copies, "backups saved elsewhere, disk images, and the disks of removed coordinators"):
-        app.print(f"- {each}")
+    for place in (
+        *info.remaining_copies,
+        "backups saved elsewhere, disk images, and the disks of removed coordinators",
+    ):
+        app.print(f"- {place}")
 
 
 def _info(app: App) -> secret_pb2.GetMasterKeyInfoResponse:
@@ -110,6 +113,7 @@ def _info(app: App) -> secret_pb2.GetMasterKeyInfoResponse:
 
 
 def _progress(info: secret_pb2.GetMasterKeyInfoResponse) -> str:
+    """Returns what a rotation or migration still waits for, or an empty string if it is complete."""
     if info.rotating:
         return f"{info.stale_versions} versions are still under an earlier master key"
     return f"waiting for {', '.join(info.unpurged_coordinators)} to purge" if info.unpurged_coordinators else ""

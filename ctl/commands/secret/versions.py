@@ -1,4 +1,4 @@
-"""`secret update`, `secret history` and `secret rollback`."""
+"""Implements `secret update`, `secret history` and `secret rollback`."""
 
 from __future__ import annotations
 
@@ -66,7 +66,7 @@ def change(
     expires: str,
     data: Mapping[str, bytes],
 ) -> None:
-    """Sets the keys of `data`, and keeps the others. `audiences` are removed."""
+    """Updates a secret's settings and the keys of `data`, and keeps its other keys. `audiences` are removed."""
     set_labels, remove_labels = label_changes(labels)
     request = secret_pb2.UpdateSecretRequest(
         namespace=app.namespace,
@@ -84,7 +84,7 @@ def change(
 
 
 def kept_expiry_ms(app: App, secret: secret_pb2.Secret) -> int:
-    """Returns the expiry of new values. One that has passed would make them unusable."""
+    """Returns the secret's expiry for its new values, or 0 with a warning if it has passed."""
     if 0 < secret.expires_at_ms <= app.clock.now_ms():
         app.note("warning: the secret had expired, and its new values never do; to change that, give --expires")
         return 0
@@ -108,15 +108,15 @@ def history(app: App, *, name: Name, format: options.DataOutput = "table") -> No
     versions, now_ms = rpc.ListSecretVersions(app.client, request).versions, app.clock.now_ms()
     rows = [
         (
-            each.version,
-            age(each.updated_at_ms, now_ms),
-            len(each.entries),
-            size(each),
-            ",".join(each.audiences) or "-",
-            expiry(each.expires_at_ms, now_ms),
-            each.restored_version or "-",
+            item.version,
+            age(item.updated_at_ms, now_ms),
+            len(item.entries),
+            size(item),
+            ",".join(item.audiences) or "-",
+            expiry(item.expires_at_ms, now_ms),
+            item.restored_version or "-",
         )
-        for each in versions
+        for item in versions
     ]
     header = ("VERSION", "CHANGED", "KEYS", "SIZE", "AUDIENCES", "EXPIRES", "RESTORES")
     formats.print_list(app, format, map(formats.plain, versions), header, rows)

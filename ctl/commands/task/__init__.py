@@ -1,4 +1,4 @@
-"""`task`: the forms and approvals of workflow runs."""
+"""Defines `task`, which answers the forms and approvals of workflow runs."""
 
 from __future__ import annotations
 
@@ -66,19 +66,20 @@ def list_(
     found, _ = rpc.ListHumanTasks.pages(app.client, request)
     first, now_ms = 0 if all_namespaces else 1, app.clock.now_ms()
     header = ["NAMESPACE", "RUN", "STEP", "TOKEN", "TYPE", "WORKFLOW", "FOR", "AGE", "DUE IN", "TITLE"][first:]
-    cells = [_cells(each, now_ms)[first:] for each in found]
+    cells = [_cells(item, now_ms)[first:] for item in found]
     empty = "no open tasks" + ("" if all_namespaces else f" in namespace {app.namespace}")
     formats.print_list(app, format, map(calls.data, found), header, cells, empty=empty, no_headers=no_headers)
 
 
-def _cells(each: task_pb2.HumanTask, now_ms: int) -> list[object]:
-    due = span(each.deadline_ms - now_ms) if each.deadline_ms else "-"
-    who, title = status.cut(_who(each), 40), status.cut(_title(each), 80) or "-"
-    named = [each.namespace, each.run_id, each.step, each.token, each.type, each.workflow]
-    return [*named, who, age(each.created_ms, now_ms), due, title]
+def _cells(task: task_pb2.HumanTask, now_ms: int) -> list[object]:
+    due = span(task.deadline_ms - now_ms) if task.deadline_ms else "-"
+    who, title = status.cut(_who(task), 40), status.cut(_title(task), 80) or "-"
+    named = [task.namespace, task.run_id, task.step, task.token, task.type, task.workflow]
+    return [*named, who, age(task.created_ms, now_ms), due, title]
 
 
 def _who(found: task_pb2.HumanTask) -> str:
+    """Returns the task's assignee, or else its candidates, or "any operator"."""
     return str(found.assignee or ",".join(found.candidates) or "any operator")
 
 
@@ -124,6 +125,7 @@ def show(
 
 
 def _input(found: task_pb2.HumanTask) -> list[str]:
+    """Returns the task's input as lines of JSON."""
     value = json.loads(found.input_json or "null")
     if found.type != "user" and isinstance(value, dict):  # its title is shown apart
         value = value.get("input")
@@ -265,6 +267,7 @@ def reject(
 
 
 def _call(app: App, method: Unary[Any, Response], run: str, step: str, token: int, **fields: Any) -> Response:
+    """Calls a task RPC for the task that the run, step and token name."""
     named = {"namespace": app.namespace, "run_id": calls.id_of(run), "step": step, "token": token}
     return method(app.client, method.request(**named, **fields))
 

@@ -29,7 +29,10 @@ class Field:
 
 
 def fields(schema: Any, path: tuple[str, ...] = (), *, required: bool = True) -> list[Field]:
-    """Includes nested fields. A stored schema sorts its names, so the order follows `required`, then the rest."""
+    """Returns the schema's fields, including nested ones.
+
+    A stored schema sorts its names, so the order follows `required`, then the rest.
+    """
     properties = schema.get("properties") if isinstance(schema, dict) else None
     if not isinstance(schema, dict) or (not isinstance(properties, dict) and "required" not in schema):
         return []
@@ -42,13 +45,13 @@ def fields(schema: Any, path: tuple[str, ...] = (), *, required: bool = True) ->
 
 
 def check_names(app: App, schema: object, sets: Sequence[str]) -> None:
-    """An answer may have other names than the form's, so only one that resembles an unanswered field is suspect.
+    """Refuses a `--set` name that looks like a misspelling of an unanswered field; an answer may have other names.
 
-    It is refused on a terminal. A script only gets a warning, because it may mean that name.
+    Without a terminal it only warns, because a script may mean that name.
     """
-    given, known = {each.partition("=")[0].strip() for each in sets}, {field.name for field in fields(schema)}
+    given, known = {text.partition("=")[0].strip() for text in sets}, {field.name for field in fields(schema)}
     for name in sorted(given - known):
-        nested = any(name.startswith(f"{each}.") or each.startswith(f"{name}.") for each in known)
+        nested = any(name.startswith(f"{other}.") or other.startswith(f"{name}.") for other in known)
         if not nested and (close := difflib.get_close_matches(name, known - given, n=1, cutoff=0.8)):
             problem, guess = safe(f"the form has no field {name!r}"), safe(f"did you mean {close[0]!r}?")
             if sys.stdin.isatty():
@@ -57,7 +60,8 @@ def check_names(app: App, schema: object, sets: Sequence[str]) -> None:
 
 
 def add_defaults(schema: object, answer: object) -> None:
-    """A checkbox is left to the coordinator, which knows whether the form hides it."""
+    """Adds the schema's defaults to the answer, except for checkboxes, which only the coordinator knows to be
+    hidden."""
     for field in fields(schema):
         if field.schema.get("type") != "boolean" and "default" in field.schema:
             target = answer
@@ -72,10 +76,12 @@ def cells(field: Field) -> list[str]:
 
 
 def _about(field: Field) -> str:
+    """Returns the field's title and description."""
     return ": ".join(str(field.schema[key]) for key in ("title", "description") if key in field.schema)
 
 
 def _expected(field: Field) -> str:
+    """Returns the field's allowed values or type, as text."""
     if "enum" in field.schema:
         return " | ".join(map(_shown, field.schema["enum"]))
     type = field.schema.get("type", "any")
@@ -87,7 +93,7 @@ def _shown(value: object) -> str:
 
 
 def ask(app: App, asked: list[Field]) -> dict[str, Any]:
-    """Asks for a field again until its value is valid. Raises EOFError when the input ends; nothing is submitted."""
+    """Prompts for each field until its value is valid, and returns the answer. Raises EOFError if the input ends."""
     answer: dict[str, Any] = {}
     for field in asked:
         if about := _about(field):
@@ -101,7 +107,7 @@ def ask(app: App, asked: list[Field]) -> dict[str, Any]:
 
 
 def _answer(app: App, field: Field) -> list[object]:
-    """A list with the field's value, or an empty list if the field is omitted."""
+    """Prompts for one field, and returns a list with its value, or an empty list if it is omitted."""
     type, default = field.schema.get("type"), [field.schema["default"]] if "default" in field.schema else []
     expected = "y/n" if type == "boolean" else f"{type}, as JSON" if type in ("array", "object") else _expected(field)
     suffix = f" [{_shown(default[0])}]" if default else "" if field.required else " [optional]"
@@ -122,6 +128,7 @@ def _answer(app: App, field: Field) -> list[object]:
 
 
 def _violation(field: Field, value: object) -> str | None:
+    """Returns why the value violates the field's schema, or None if it is valid or cannot be checked here."""
     from cloudless.workflow.engine.values import schemas
 
     if "$ref" in json_values.encode(field.schema):  # it refers to the whole form, which the coordinator checks

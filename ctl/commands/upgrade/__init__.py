@@ -1,1 +1,1 @@
-"""`upgrade`: upgrades the coordinators and nodes through the fabric."""
+"""Implements `upgrade`, which upgrades the coordinators and nodes through the fabric."""

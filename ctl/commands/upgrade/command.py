@@ -1,4 +1,4 @@
-"""`upgrade`."""
+"""Defines the `upgrade` command."""
 
 from __future__ import annotations
 
@@ -81,13 +81,17 @@ def upgrade(
 
 
 def _last(app: App) -> Any:
+    """Returns the status of the last upgrade, or raises NotFound."""
     if (found := report.read(app)) is None:
         raise NotFound("this fabric has had no upgrade", reason="NoUpgrade", remedy="see `cloudlessctl upgrade --help`")
     return found
 
 
 def _start(app: App, directory: Path | None, skip: list[str], *, yes: bool, dry_run: bool, format: str) -> Any:
-    """Without `directory`, for the release of the last upgrade. Returns the status; None after a dry run."""
+    """Plans an upgrade, asks for confirmation, uploads the release and starts it.
+
+    Without `directory`, it uses the last upgrade's release. Returns the status, or None after a dry run.
+    """
     if directory is None:
         request = pb.PlanUpgradeRequest(release=_last(app).upgrade.release, skip=skip)
     else:
@@ -116,7 +120,7 @@ def _confirm(app: App, format: str) -> None:
 
 
 def _build(app: App) -> Path:
-    """A release of this program, for every architecture in the fabric."""
+    """Builds a release of this program for every architecture in the fabric, and returns its directory."""
     require_key(app)
     used = rpc.GetUpgrade(app.client, pb.GetUpgradeRequest(omit_machines=True)).architectures
     return building.ensure_release(used or metadata.ARCHITECTURES, app.note)

@@ -19,7 +19,7 @@ _BUSY: Final = ("Transferring", "Installing")
 
 
 def read(app: App) -> Any:
-    """None if there was no upgrade."""
+    """Returns the status of the last upgrade, or None if there was none."""
     answer = rpc.GetUpgrade(app.client, pb.GetUpgradeRequest())
     return answer.status if answer.HasField("status") else None
 
@@ -28,21 +28,22 @@ def show(app: App, status: pb.UpgradeStatus, format: str, *lines: str) -> None:
     if format != "table":
         formats.print_data(app, format, formats.plain(status))
         return
-    rows = [(each.machine, each.version, each.state, _note(each)) for each in status.machines]
+    rows = [(item.machine, item.version, item.state, _note(item)) for item in status.machines]
     formats.print_list(app, format, (), ("MACHINE", "VERSION", "STATE", "NOTE"), rows)
     app.print_lines(lines)
 
 
 def _note(machine: pb.MachineUpgrade) -> str:
+    """Returns a machine's reason and the first line of its message, for the NOTE column."""
     return f"{machine.reason}: {machine.message.strip().splitlines()[0]}" if machine.message.strip() else machine.reason
 
 
 def steps(status: pb.UpgradeStatus) -> list[str]:
-    """The plan in words."""
+    """Returns the upgrade's plan as numbered lines."""
     kinds = Counter(
-        each.machine.partition("/")[0] for each in status.machines if each.state not in ("Done", "Excluded")
+        item.machine.partition("/")[0] for item in status.machines if item.state not in ("Done", "Excluded")
     )
-    members = sum(each.machine.startswith("coordinator/") for each in status.machines)
+    members = sum(item.machine.startswith("coordinator/") for item in status.machines)
     found = []
     if kinds["coordinator"]:
         pause = "; the API pauses during a restart" if members < 3 else ", the leader last"
@@ -50,11 +51,11 @@ def steps(status: pb.UpgradeStatus) -> list[str]:
     if kinds["node"]:
         found.append("Upgrade one node, then the others in batches. Waiting nodes follow later. Replicas keep running.")
     found.append("Install this release on new devices.")
-    return [f"Plan for release {status.upgrade.release}:", *(f"  {n}. {each}" for n, each in enumerate(found, 1))]
+    return [f"Plan for release {status.upgrade.release}:", *(f"  {n}. {step}" for n, step in enumerate(found, 1))]
 
 
 def summary(status: pb.UpgradeStatus) -> list[str]:
-    upgrade, states = status.upgrade, Counter(each.state.lower() for each in status.machines)
+    upgrade, states = status.upgrade, Counter(item.state.lower() for item in status.machines)
     counts = ", ".join(f"{count} {state}" for state, count in states.items())
     lines = [f"upgrade to {upgrade.release}: {formats.field_word(upgrade, 'phase')} ({counts})"]
     lines += [f"waiting for {status.waiting_for}"] if status.waiting_for else []
@@ -65,7 +66,7 @@ def follow(app: App, status: pb.UpgradeStatus, *, timeout_ms: int) -> pb.Upgrade
     """Notes each change, and returns the status when the upgrade is no longer in progress. It outlasts the restarts
     of the coordinators. Raises DeadlineExceeded, and FailedPrecondition if another upgrade replaces it."""
     end_ms, release = app.clock.monotonic_ms() + timeout_ms, status.upgrade.release
-    seen, activity = {each.machine: each.state for each in status.machines} | {"": ""}, "starting"
+    seen, activity = {item.machine: item.state for item in status.machines} | {"": ""}, "starting"
     with Progress(app) as line:
         while status.upgrade.phase in IN_PROGRESS:
             if app.clock.monotonic_ms() >= end_ms:
@@ -87,10 +88,10 @@ def follow(app: App, status: pb.UpgradeStatus, *, timeout_ms: int) -> pb.Upgrade
 
 
 def _note_changes(app: App, status: pb.UpgradeStatus, seen: dict[str, str]) -> None:
-    for each in status.machines:
-        if seen.get(each.machine) != each.state and each.state in (*_BUSY, "Done"):
-            app.note(f"{each.machine}: {each.state.lower()}")
-        seen[each.machine] = each.state
+    for item in status.machines:
+        if seen.get(item.machine) != item.state and item.state in (*_BUSY, "Done"):
+            app.note(f"{item.machine}: {item.state.lower()}")
+        seen[item.machine] = item.state
     if status.waiting_for not in ("", seen[""]):
         app.note(f"waiting for {status.waiting_for}")
     seen[""] = status.waiting_for
@@ -99,13 +100,13 @@ def _note_changes(app: App, status: pb.UpgradeStatus, seen: dict[str, str]) -> N
 def _activity(status: pb.UpgradeStatus) -> str:
     if status.upgrade.phase == pb.UPGRADE_PHASE_BACKING_UP:
         return "taking a backup"
-    busy = ", ".join(f"{each.machine} {each.state.lower()}" for each in status.machines if each.state in _BUSY)
-    done = sum(each.state == "Done" for each in status.machines)
+    busy = ", ".join(f"{item.machine} {item.state.lower()}" for item in status.machines if item.state in _BUSY)
+    done = sum(item.state == "Done" for item in status.machines)
     return f"{done} of {len(status.machines)} done; {busy or 'waiting for ' + (status.waiting_for or 'the next turn')}"
 
 
 def raise_failure(status: pb.UpgradeStatus) -> None:
-    """Raises FailedPrecondition: UpgradeStopped, UpgradeCancelled."""
+    """Raises FailedPrecondition (UpgradeStopped, UpgradeCancelled) if the upgrade has stopped or was cancelled."""
     upgrade = status.upgrade
     if upgrade.phase == pb.UPGRADE_PHASE_CANCELLED:
         raise FailedPrecondition(upgrade.stop.message, reason="UpgradeCancelled")

@@ -20,9 +20,9 @@ _ELSEWHERE: Final = "run this on the computer that created or last upgraded the 
 
 
 def architectures_of(release: release_pb2.Release) -> list[str]:
-    """The architectures for which a stored release has a bundle."""
+    """Returns the architectures for which a stored release has a bundle."""
     names = {file.name for file in release.files}
-    return [each for each in metadata.ARCHITECTURES if metadata.bundle_name(release.version, each) in names]
+    return [arch for arch in metadata.ARCHITECTURES if metadata.bundle_name(release.version, arch) in names]
 
 
 def is_light(release: release_pb2.Release) -> bool:
@@ -55,7 +55,7 @@ def check_buildable(app: App, current: Sequence[release_pb2.Release]) -> None:
     trusted = {key for release in current[:1] for key in release.keys}
     if not trusted:
         pinned = rpc.GetUpgrade(app.client, upgrade_pb2.GetUpgradeRequest(omit_machines=True)).trusted_keys
-        trusted = {each.key_id for each in pinned if any(name.startswith("coordinator/") for name in each.machines)}
+        trusted = {entry.key_id for entry in pinned if any(name.startswith("coordinator/") for name in entry.machines)}
     path = signing.key_path()
     if trusted and not (path.exists() and trusted.intersection(map(metadata.key_id, signing.load_key(path).roots))):
         raise FailedPrecondition(

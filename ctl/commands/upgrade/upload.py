@@ -21,14 +21,16 @@ def checked(directory: Path) -> metadata.Release:
     """Reads a release, and checks its signature and every file that the fabric needs. Raises ReleaseRefused."""
     release = metadata.load(directory)
     release.verify(release.root)
-    for name in (metadata.INSTALLER, *(release.bundle(each).name for each in release.architectures)):
+    for name in (metadata.INSTALLER, *(release.bundle(arch).name for arch in release.architectures)):
         release.check_file(directory / name)
     return release
 
 
 def upload(app: App, directory: Path, *, current: bool = False) -> pb.Release:
-    """Sends only what the coordinator lacks, so a second call resumes. With `current`, new devices install this release
-    from now on. It starts no upgrade."""
+    """Uploads a release, and returns its record. It sends only what the coordinator lacks, so a second call resumes.
+
+    With `current`, new devices install this release from now on. It starts no upgrade.
+    """
     release = metadata.load(directory)
     wanted: queue.SimpleQueue[Sequence[Any]] = queue.SimpleQueue()
     unreadable: list[OSError] = []  # gRPC would only log what a request iterator raises
@@ -38,12 +40,12 @@ def upload(app: App, directory: Path, *, current: bool = False) -> pb.Release:
         yield pb.UploadReleaseRequest(start=start)
         known = {metadata.ROOT, metadata.TARGETS, *release.files}
         try:
-            for each in (each for each in wanted.get() if each.name in known):
-                with (directory / each.name).open("rb") as file:
+            for missing in (item for item in wanted.get() if item.name in known):
+                with (directory / missing.name).open("rb") as file:
                     size_bytes = file.seek(0, 2)
-                    file.seek(each.offset)
+                    file.seek(missing.offset)
                     while data := file.read(_PIECE_BYTES):
-                        progress.show(f"uploading {each.name}: {file.tell() / 1e6:.0f} of {size_bytes / 1e6:.0f} MB")
+                        progress.show(f"uploading {missing.name}: {file.tell() / 1e6:.0f} of {size_bytes / 1e6:.0f} MB")
                         yield pb.UploadReleaseRequest(data=data)
         except OSError as error:
             unreadable.append(error)
@@ -89,8 +91,8 @@ def current_releases(app: App, *, only_stored: bool = False) -> list[pb.Release]
     """Returns the releases for new devices, the preferred one first. `only_stored` omits those without files."""
     listed = _listed(app)
     omitted = listed.lost if only_stored else ()
-    current = (each for each in listed.releases if each.current_index and each.metadata.name not in omitted)
-    return sorted(current, key=lambda each: -each.current_index)
+    current = (release for release in listed.releases if release.current_index and release.metadata.name not in omitted)
+    return sorted(current, key=lambda release: -release.current_index)
 
 
 def restore_lost(app: App) -> None:

@@ -1,4 +1,4 @@
-"""`volume`: creates, grows and deletes persistent volumes."""
+"""Defines `volume`, which creates, grows and deletes persistent volumes."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`volume failover`: of one volume, or of all unavailable volumes of a node or an app."""
+"""Implements `volume failover` of one volume, or of all unavailable volumes of a node or an app."""
 
 from __future__ import annotations
 
@@ -71,8 +71,8 @@ def failover(
         skip_lease=now,
     )
     requests, refusals = ([request], []) if name else _plan(app, request, _chosen(app, node, app_name))
-    for each in refusals:
-        app.note(f"warning: {each}")
+    for refusal in refusals:
+        app.note(f"warning: {refusal}")
     if requests:
         transfers.run(app, requests, confirmed=yes, wait=wait, timeout=timeout, format=format)
     if refusals:
@@ -86,14 +86,17 @@ def failover(
 
 
 def _chosen(app: App, node: str, app_name: str) -> list[volume_pb2.PersistentVolume]:
+    """Returns the volumes of the node or the app that are candidates for a failover."""
     from cloudless.core.syntax.labels import APP, COMPOSE_PROJECT
 
     everywhere = not (app_name or app.explicit_namespace)
     volumes = STUB.items(app, Query(all_namespaces=True) if everywhere else Query(app.namespace))[0]
     found = [
-        each for each in volumes if phase(each) in ("Ready", "Failed", "Lost") and node in ("", each.status.node_id)
+        volume
+        for volume in volumes
+        if phase(volume) in ("Ready", "Failed", "Lost") and node in ("", volume.status.node_id)
     ]
-    found = [each for each in found if not (each.status.copy_of or each.status.kept_from)]
+    found = [volume for volume in found if not (volume.status.copy_of or volume.status.kept_from)]
     if not app_name:
         return found
 
@@ -101,13 +104,17 @@ def _chosen(app: App, node: str, app_name: str) -> list[volume_pb2.PersistentVol
         return app_name in (item.metadata.labels.get(APP), item.metadata.labels.get(COMPOSE_PROJECT))
 
     workloads = list(filter(is_own, list_workloads(app, app.namespace)))
-    return [each for each in found if is_own(each) or any(uses(one, each.metadata.name) for one in workloads)]
+    return [
+        volume
+        for volume in found
+        if is_own(volume) or any(uses(workload, volume.metadata.name) for workload in workloads)
+    ]
 
 
 def _plan(
     app: App, template: pb.TransferVolumeRequest, volumes: Sequence[volume_pb2.PersistentVolume]
 ) -> tuple[list[pb.TransferVolumeRequest], list[str]]:
-    """One request for each group of volumes that are used together, and why the others cannot fail over."""
+    """Returns one request for each group of volumes that are used together, and why the others cannot fail over."""
     requests, covered, refused = [], set[tuple[str, str]](), dict[tuple[str, str], str]()
     for volume in volumes:
         if (key := (volume.metadata.namespace, volume.metadata.name)) in covered:
@@ -124,5 +131,5 @@ def _plan(
                 refused[key] = f"namespace {key[0]}: {error.message}"
         else:
             requests.append(request)
-            covered.update((key[0], each) for each in (*transfer.volumes, *transfer.emptied))
+            covered.update((key[0], name) for name in (*transfer.volumes, *transfer.emptied))
     return requests, [why for key, why in refused.items() if key not in covered]

@@ -1,4 +1,4 @@
-"""`volume files`."""
+"""Implements `volume files`, which lists a directory of a snapshot."""
 
 from __future__ import annotations
 
@@ -54,12 +54,12 @@ def files(
 def print_files(app: App, format: str, found: Sequence[pb.SnapshotFile]) -> None:
     rows = [
         (
-            _KINDS.get(each.type, "?") + stat.filemode(stat.S_IFREG | stat.S_IMODE(each.mode))[1:],
-            f"{each.uid}:{each.gid}",
-            rough_bytes(each.size_bytes) if each.type == "file" else "-",
-            instant(each.modified_at_ms),
-            each.name + ("/" if each.type == "directory" else f" -> {each.target}" if each.target else ""),
+            _KINDS.get(file.type, "?") + stat.filemode(stat.S_IFREG | stat.S_IMODE(file.mode))[1:],
+            f"{file.uid}:{file.gid}",
+            rough_bytes(file.size_bytes) if file.type == "file" else "-",
+            instant(file.modified_at_ms),
+            file.name + ("/" if file.type == "directory" else f" -> {file.target}" if file.target else ""),
         )
-        for each in found
+        for file in found
     ]
     formats.print_list(app, format, map(formats.plain, found), ("MODE", "OWNER", "SIZE", "MODIFIED", "NAME"), rows)

@@ -27,12 +27,13 @@ _NOTE_EVERY_MS = 10_000
 
 
 def step(target: Target, action: pb.ImportAction, **fields: Any) -> None:
-    """Any step but ADD. Call `state_of` first. Raises CloudlessError."""
+    """Sends any import step but ADD to the volume's node. Call `state_of` first. Raises CloudlessError."""
     start = target.start(upload=True, import_step=pb.ImportStep(action=action, **fields))
     target.repeated(lambda: transfer.query(target.app, start))
 
 
 def state_of(target: Target) -> Any:
+    """Returns the volume's import state. Raises FailedPrecondition if its node or the coordinator cannot import."""
     if (state := target.repeated(target.state)) is None:
         raise FailedPrecondition(
             f"the node of volume/{target.name} or the coordinator runs an earlier release, which cannot import",
@@ -44,8 +45,11 @@ def state_of(target: Target) -> Any:
 
 @dataclass(eq=False)
 class Import:
-    """`prepare` makes the volume ready. It is called once the source has proved readable, so that a mistyped command
-    leaves nothing behind."""
+    """Imports one source into a volume.
+
+    `prepare` makes the volume ready. It is called once the source has proved readable, so that a mistyped command
+    leaves nothing behind.
+    """
 
     target: Target
     source: Source
@@ -58,7 +62,7 @@ class Import:
         self._noted_ms = self.target.app.clock.monotonic_ms()
 
     def run(self) -> Segment:
-        """Returns the last segment, which has the totals. Raises CloudlessError."""
+        """Runs the import, and returns the last segment, which has the totals. Raises CloudlessError."""
         app, name = self.target.app, self.target.name
         try:
             with Progress(app) as self._line:
@@ -77,10 +81,12 @@ class Import:
             raise
 
     def _repeated(self) -> Segment | None:
+        """Makes an attempt, and retries it after a transient failure if the source is on a node."""
         return self.target.repeated(self._attempt) if self.source.node else self._attempt()
 
     def _attempt(self) -> Segment | None:
-        """None: the node has part of something else."""
+        """Sends the segments that the node lacks and returns the last, or None if the node has part of another
+        source."""
         previous, reached, last = "", None, None
         self.resumed_bytes = 0
         with contextlib.closing(self._segments()) as cut:
@@ -109,7 +115,7 @@ class Import:
         transfer.note_left_out(self.target.app, report)
 
     def _begin(self) -> str:
-        """Returns the position that the node has reached."""
+        """Prepares the volume, begins or resumes the import, and returns the position that the node has reached."""
         self.prepare()
         state = state_of(self.target)
         resumes = state.importing and state.position and (self.may_replace or not state.has_files)
@@ -123,6 +129,7 @@ class Import:
         return str(state.position) if resumes else ""
 
     def _add(self, segment: Segment, previous: str, done_bytes: int) -> bool:
+        """Sends one segment. Returns False if the node's earlier data turns out not to match the source."""
         sent = [done_bytes]
 
         def pieces() -> Iterator[bytes]:
@@ -156,5 +163,5 @@ class Import:
     def summary(self, last: Segment) -> str:
         resumed = f"; {rough_bytes(self.resumed_bytes)} had arrived before" if self.resumed_bytes else ""
         size = rough_bytes(last.size_bytes) if last.size_bytes >= 1024 else counted(last.size_bytes, "byte")
-        totals = f"{last.files:,} file{'s' * (last.files != 1)}, {size}"
+        totals = f"{last.files:,} file{'' if last.files == 1 else 's'}, {size}"
         return f"volume/{self.target.name} imported from {self.source.name} ({totals}{resumed})"

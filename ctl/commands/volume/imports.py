@@ -1,4 +1,4 @@
-"""`volume import`: the command and its arguments."""
+"""Defines the `volume import` command and its arguments."""
 
 from __future__ import annotations
 
@@ -88,6 +88,7 @@ def import_(
 
 
 def _prepare(target: Target, source: Source, node: str, size_bytes: int) -> None:
+    """Creates the volume on a node unless it has one, and waits until it is ready."""
     from cloudless.ctl.commands.volume.target import room_for
 
     volume = target.get() or volume_pb2.PersistentVolume(metadata={"namespace": target.namespace, "name": target.name})
@@ -109,7 +110,7 @@ def _prepare(target: Target, source: Source, node: str, size_bytes: int) -> None
 def _best_node(target: Target, volume: volume_pb2.PersistentVolume, room_bytes: int) -> str:
     from cloudless.ctl.commands.volume.target import planned_node
 
-    users = [each for each in list_workloads(target.app, target.namespace) if uses(each, target.name)]
+    users = [workload for workload in list_workloads(target.app, target.namespace) if uses(workload, target.name)]
     planned = volume_pb2.PersistentVolume(metadata=volume.metadata)
     planned.spec.size_bytes = volume.spec.size_bytes or room_bytes
     return planned_node(target.app, users, [planned], (target.namespace, target.name))

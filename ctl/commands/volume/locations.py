@@ -31,19 +31,19 @@ _SHARES: Final = (  # URLs, and the forms of mount(8)
 def located(
     spec: VolumeSpec, *, disk: str, directory: str, share: str, options: str, secret: str, read_only: bool
 ) -> VolumeSpec:
-    """Raises InvalidArgument."""
+    """Returns the spec with the disk, directory or share that the flags name. Raises InvalidArgument."""
     if (options or secret) and not share:
         raise usage("--options and --secret apply only to a share", "add --share URL")
     if read_only and not (share or directory):
         raise usage("--read-only applies only to a directory or a share", "add --directory PATH or --share URL")
-    listed = [each for each in options.split(",") if each]
+    listed = [option for option in options.split(",") if option]
     spec = replace(spec, disk=normalized(disk))
     if directory:
         spec = replace(spec, directory=VolumeDirectory(normalized(directory), read_only))
     if share:
-        kept = tuple(each for each in listed if each not in ("ro", "rw"))
+        kept = tuple(option for option in listed if option not in ("ro", "rw"))
         spec = replace(
-            spec, share=replace(_share(share), options=kept, secret=secret, read_only=read_only or "ro" in listed)
+            spec, share=replace(_parse_share(share), options=kept, secret=secret, read_only=read_only or "ro" in listed)
         )
     first: Violation | None = next(location_violations(spec), None)
     if first is not None:
@@ -51,7 +51,7 @@ def located(
     return spec
 
 
-def _share(text: str) -> VolumeShare:
+def _parse_share(text: str) -> VolumeShare:
     for kind, pattern in _SHARES:
         if found := pattern.fullmatch(text):
             return VolumeShare(kind, found["server"].strip("[]"), normalized(found["path"]))
@@ -60,7 +60,7 @@ def _share(text: str) -> VolumeShare:
 
 
 def report(app: App, name: str, *, has_node: bool) -> None:
-    """Waits briefly for the node, so that a mistyped path or a missing consent shows at once."""
+    """Waits briefly for the node and prints its answer, so that a mistyped path or a missing consent shows at once."""
     end_s = time.monotonic() + ANSWER_S
     while has_node and not ((status := STUB.get(app, app.namespace, name).status).message or _is_ready(status)):
         if time.monotonic() >= end_s:

@@ -34,7 +34,7 @@ class Item:
 
 @dataclass(slots=True)
 class Listing:
-    """The entries of a source by path. `unknown` are the paths that could not be read."""
+    """Holds the entries of a source by path. `unknown` are the paths that could not be read."""
 
     items: dict[str, Item] = field(default_factory=dict)
     unknown: set[str] = field(default_factory=set)
@@ -49,7 +49,9 @@ class Listing:
         A source without files deletes nothing: it is more likely a disk that is not mounted, or an incomplete checkout.
         What left the source while it was not mirrored stays too, because the user was promised that."""
         items, is_mirrored = dict(self.items), copied.get(digests.TOP) == digests.MIRRORED
-        has_files = any(e.digest != digests.DIRECTORY and Path(n).name not in PLACEHOLDERS for n, e in items.items())
+        has_files = any(
+            item.digest != digests.DIRECTORY and Path(name).name not in PLACEHOLDERS for name, item in items.items()
+        )
         top = items.pop(digests.TOP, None)
         gone = self.gone(copied) if deletes and (has_files or not is_mirrored) else set()
         leaving = Item(digests.DELETED if is_mirrored else digests.FORGOTTEN)
@@ -59,19 +61,22 @@ class Listing:
         ]
         if top is not None and not (is_mirrored and deletes):
             changes.append((digests.TOP, replace(top, digest=digests.MIRRORED) if deletes else top))
-        return changes + [(name, each) for name, each in sorted(items.items()) if copied.get(name) != each.digest]
+        return changes + [(name, item) for name, item in sorted(items.items()) if copied.get(name) != item.digest]
 
     def gone(self, copied: Mapping[str, str]) -> set[str]:
+        """Returns the copied paths that have left the source."""
         return {name for name in copied if name != digests.TOP and self.has_left(name, copied[name])}
 
     def has_left(self, name: str, digest: str) -> bool:
+        """Returns whether a copied path is known to be gone from the source, or has changed between file and
+        directory."""
         if (item := self.items.get(name)) is not None:  # a directory cannot replace a file in one step
             return (item.digest == digests.DIRECTORY) != (digest == digests.DIRECTORY)
         return not self.unknown or self.unknown.isdisjoint([name, *map(str, Path(name).parents)])
 
 
 def listing_of(path: Path, owner: tuple[int, int] | None = None, unfetched: Collection[Path] = ()) -> Listing:
-    """`owner` gets the entries that belong to this user or to root. The content of `unfetched` is unknown."""
+    """Lists a local path recursively. `owner` gets the entries of this user or root; `unfetched` paths stay unknown."""
     listing, root = Listing(), Path(os.path.realpath(path))
     waiting = [(digests.TOP if os.path.isdir(path) else path.name, root)]
     while waiting:
@@ -89,12 +94,12 @@ def listing_of(path: Path, owner: tuple[int, int] | None = None, unfetched: Coll
         if owner is not None and item.entry is not None and item.entry.uid in (0, os.getuid() if portable.POSIX else 0):
             item = replace(item, entry=replace(item.entry, uid=owner[0], gid=owner[1]))
         listing.items[name] = item
-        waiting += [(each if name == digests.TOP else f"{name}/{each}", at / each) for each in below]
+        waiting += [(child if name == digests.TOP else f"{name}/{child}", at / child) for child in below]
     return listing
 
 
 def _item(at: Path, root: Path, name: str) -> Item:
-    """As in an upload to a config map, a link to a file of the directory counts as that file."""
+    """Returns a path's digest and tar entry. As for a config map, a link to a file below `root` counts as that file."""
     if not name.isprintable():
         raise OSError(0, "its name is not printable")
     status = at.lstat()
@@ -116,7 +121,7 @@ def _item(at: Path, root: Path, name: str) -> Item:
 
 @dataclass(frozen=True, slots=True)
 class Plan:
-    """`deleted` and `replaced` are the files whose present content the changes may remove."""
+    """Holds the changes to send. `deleted` and `replaced` are the files whose present content they may remove."""
 
     changes: list[tuple[str, Item]]
     deleted: list[str]
@@ -126,7 +131,7 @@ class Plan:
 
 
 def plan(target: Target, listing: Listing, directory: Path, *, deletes: bool, asks_git: bool = True) -> Plan:
-    """Changes nothing. Raises CloudlessError."""
+    """Compares the listing with the volume, and returns the changes to make. Changes nothing. Raises CloudlessError."""
     call = transfer.CopyCall(target.app, target.start(mirror={}))
     copied = json.loads(target.repeated(lambda: b"".join(call.received())))
     if listing.gone(copied):
@@ -139,13 +144,13 @@ def plan(target: Target, listing: Listing, directory: Path, *, deletes: bool, as
             in_git.update(path for path in parents if path in copied and listing.has_left(path, copied[path]))
     changes = listing.changes(copied, deletes=deletes, deleted=in_git)
     deleted = sorted(
-        name for name, each in changes if each.digest == digests.DELETED and copied[name] != digests.DIRECTORY
+        name for name, item in changes if item.digest == digests.DELETED and copied[name] != digests.DIRECTORY
     )
     replaced, newly_kept = list[str](), list[str]()
-    for batch in batches([(name, each) for name, each in changes if each.entry and name != digests.TOP and copied]):
+    for batch in batches([(name, item) for name, item in changes if item.entry and name != digests.TOP and copied]):
         start = target.start(
             compare={
-                "digests": {name: each.digest for name, each in batch.items()},
+                "digests": {name: item.digest for name, item in batch.items()},
                 "deleted": deleted[:_BATCH_ENTRIES],
             }
         )
@@ -176,13 +181,16 @@ def step(target: Target, **fields: Any) -> Any:
 
 
 def send(target: Target, changes: list[tuple[str, Item]]) -> tuple[list[str], dict[str, bool]]:
-    """Returns the paths that changed in the volume, and for each that stays as the application left it, whether it has
-    left the source. Raises CloudlessError."""
+    """Sends the changes. Raises CloudlessError.
+
+    Returns the paths that changed in the volume, and for each that stays as the application left it, whether it has
+    left the source.
+    """
     changed, kept, done = list[str](), dict[str, bool](), 0
     with Progress(target.app) as line:
         for batch in batches(changes):
             line.show(f"volume/{target.name}: {done:,} of {len(changes):,} changes sent")
-            step = {"digests": {name: each.digest for name, each in batch.items()}}
+            step = {"digests": {name: item.digest for name, item in batch.items()}}
             report = target.send(partial(archive, batch), lambda _: None, mirror=step).compared
             changed += report.replaced
             kept |= {name: batch[name].entry is None for name in report.kept}
@@ -191,6 +199,7 @@ def send(target: Target, changes: list[tuple[str, Item]]) -> tuple[list[str], di
 
 
 def batches(changes: list[tuple[str, Item]]) -> Iterator[dict[str, Item]]:
+    """Splits the changes into batches of limited count and size, in which no path occurs twice."""
     batch, size_bytes = dict[str, Item](), 0
     for name, item in changes:
         if name in batch or len(batch) >= _BATCH_ENTRIES or size_bytes >= _BATCH_BYTES:
@@ -203,7 +212,7 @@ def batches(changes: list[tuple[str, Item]]) -> Iterator[dict[str, Item]]:
 
 
 def archive(batch: Mapping[str, Item]) -> Iterator[bytes]:
-    """Raises OSError."""
+    """Yields a tar stream of the batch's entries, each named by its index. Raises OSError."""
     for index, name in enumerate(sorted(batch)):
         if (entry := batch[name].entry) is None:
             continue

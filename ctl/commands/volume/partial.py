@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 
 
 def refuse_partial(volumes: Iterable[volume_pb2.PersistentVolume]) -> None:
-    """Call it when a restore, clone or failover of these volumes has ended. Raises Corrupt (FilesDamaged)."""
+    """Raises Corrupt (FilesDamaged) if a finished restore, clone or failover left a volume incomplete or damaged."""
     causes, volumes = [], list(volumes)
     for volume in volumes:
         status = volume.status
@@ -30,12 +30,12 @@ def refuse_partial(volumes: Iterable[volume_pb2.PersistentVolume]) -> None:
             reason="FilesDamaged",
             remedy="copy those files from another snapshot, or restore that; see `cloudlessctl volume snapshots`",
         )
-    if damaged := [each for each in volumes if each.status.damage.report.id]:
+    if damaged := [item for item in volumes if item.status.damage.report.id]:
         first = damaged[0].metadata
         raise Corrupt(
             "; ".join(
-                f"volume/{one.metadata.name} is in service, but {described(one.status.damage.report)}"
-                for one in damaged
+                f"volume/{vol.metadata.name} is in service, but {described(vol.status.damage.report)}"
+                for vol in damaged
             ),
             reason="FilesDamaged",
             remedy=f"`cloudlessctl volume repair {first.name} -n {first.namespace}` tries its other snapshots, and "
@@ -44,8 +44,10 @@ def refuse_partial(volumes: Iterable[volume_pb2.PersistentVolume]) -> None:
 
 
 def refuse_carried(volumes: Iterable[volume_pb2.PersistentVolume]) -> None:
-    """Takes the volumes as they were when their failover began. Raises Corrupt (FilesDamaged) if one was damaged before
-    its standby was made, which then has the damage without knowing."""
+    """Raises Corrupt (FilesDamaged) if a volume was damaged before its standby was made, which then has the damage too.
+
+    It takes the volumes as they were when their failover began.
+    """
     for volume in volumes:
         status = volume.status
         if status.transfer.direct and may_carry(status.damage, status.standby.copy, None):

@@ -26,13 +26,14 @@ _QUERY_S: Final = 20.0
 
 @dataclass(frozen=True)
 class Docker:
-    """The user's engine. With `read_with` SUDO, an engine that refuses the user is run through sudo."""
+    """Runs the user's Docker engine. With `read_with` SUDO, an engine that refuses the user is run through sudo."""
 
     app: App
     read_with: str = ""
 
     @cached_property
     def _failure(self) -> str:
+        """Returns the error of `docker version`, or an empty string if it works."""
         try:
             run(self.app, (DOCKER, "version"), timeout_s=_QUERY_S)
         except FailedPrecondition as error:
@@ -45,29 +46,29 @@ class Docker:
 
     @property
     def is_denied(self) -> bool:
-        """Whether an engine is there, and the user may not ask it."""
+        """Returns whether an engine is there, and the user may not ask it."""
         return self.read_with != SUDO and "permission denied" in self._failure.lower()
 
     def run(self, *arguments: str, stdin: bytes = b"") -> list[str]:
-        """The words that it prints. Raises FailedPrecondition."""
+        """Runs a docker command, and returns the words that it prints. Raises FailedPrecondition."""
         if self.is_denied:
             remedy = "add --read-with sudo, to run docker through sudo"
             raise FailedPrecondition("you may not use Docker on this machine", reason="ReaderFailed", remedy=remedy)
         return run(self.app, (*self._command, *arguments), stdin=stdin).split()
 
     def ask(self, *arguments: str) -> list[str]:
-        """As `run`. Empty if the user has no engine that answers."""
+        """Runs a docker command like `run`, but returns nothing if the user has no engine that answers."""
         return [] if self._failure and SUDO not in self._command else self.run(*arguments)
 
     def anonymous_volumes(self, project: str) -> list[tuple[str, str]]:
-        """The mount path and the source's name of each that a container of this Compose project has."""
+        """Returns the mount path and source name of each anonymous volume of this Compose project's containers."""
         containers = self.ask("ps", "--all", "--quiet", f"--filter=label={COMPOSE_PROJECT}={project}")
         template = "--format={{range .Mounts}}{{.Name}}:{{.Destination}} {{end}}"
-        mounts = (each.partition(":") for each in (self.run("inspect", template, *containers) if containers else ()))
+        mounts = (word.partition(":") for word in (self.run("inspect", template, *containers) if containers else ()))
         return sorted({(path, f"docker:{name}") for name, _, path in mounts if re.fullmatch("[0-9a-f]{64}", name)})
 
     def refuse_if_in_use(self, name: str) -> None:
-        """`name` is that of a source. The files of a database that runs do not belong to one moment."""
+        """Raises if a running container mounts the source `name`, because a copy could be inconsistent."""
         mounted = name.removeprefix("docker:") if name.startswith("docker:") else os.path.abspath(name)
         if running := self.ask("ps", "--format={{.Names}}", f"--filter=volume={mounted}"):
             raise FailedPrecondition(
@@ -77,7 +78,7 @@ class Docker:
             )
 
     def archive(self, mount: Sequence[str]) -> Generator[bytes, None, None]:
-        """Of a mount at /source, in a container of an empty image that never starts. Nothing is pulled."""
+        """Yields a tar stream of a mount at /source, from a container of an empty image that never starts or pulls."""
         csv.writer(option := io.StringIO(), lineterminator="").writerow([*mount, "readonly"])
         with contextlib.ExitStack() as made:
             image = self.run("import", "--message=cloudlessctl volume import", "-", stdin=END)[-1]
@@ -101,7 +102,10 @@ def run(app: App, command: Sequence[str], *, stdin: bytes = b"", timeout_s: floa
 
 
 def output(app: App, command: Sequence[str]) -> Generator[bytes, None, None]:
-    """sudo asks for its password on the terminal. A program that is abandoned ends when its pipe closes."""
+    """Runs a command and yields its stdout in chunks. Raises FailedPrecondition if it fails.
+
+    sudo asks for its password on the terminal. A program that is abandoned ends when its pipe closes.
+    """
     with (
         _started(command),
         tempfile.TemporaryFile() as errors,
@@ -116,6 +120,7 @@ def output(app: App, command: Sequence[str]) -> Generator[bytes, None, None]:
 
 @contextlib.contextmanager
 def _started(command: Sequence[str]) -> Iterator[None]:
+    """Turns a failure to start the command, or its timeout, into FailedPrecondition (ReaderFailed)."""
     try:
         yield
     except (OSError, subprocess.TimeoutExpired) as error:

@@ -1,4 +1,4 @@
-"""`volume scrub` and `volume repair`."""
+"""Implements `volume scrub` and `volume repair`."""
 
 from __future__ import annotations
 
@@ -45,17 +45,17 @@ def scrub(
     timeout_ms = duration_ms(timeout, "--timeout")
     started = list(rpc.ScrubVolume(app.client, pb.ScrubVolumeRequest(namespace=app.namespace, name=name)).volumes)
     scrub_id = started[0].status.scrub.id or started[0].status.check.id  # a directory has only snapshots to read
-    copies = [_ended(app, each, scrub_id, timeout_ms) if wait else each for each in started]
+    copies = [_ended(app, copy, scrub_id, timeout_ms) if wait else copy for copy in started]
     volume = copies[0]
     if format != "table":
-        formats.print_data(app, format, {"volumes": [VOLUME.data(each) for each in copies]})
+        formats.print_data(app, format, {"volumes": [VOLUME.data(copy) for copy in copies]})
     elif not wait:
         app.print(f"volume/{name} is being scrubbed; see `cloudlessctl describe volume {name}`")
     else:
         for line in _results(volume, copies[1:], scrub_id):
             app.print(line)
     if wait:
-        _require_whole(volume, [each for each in copies if each.status.scrub.id == scrub_id], scrub_id)
+        _require_whole(volume, [copy for copy in copies if copy.status.scrub.id == scrub_id], scrub_id)
 
 
 @command("repair")
@@ -105,9 +105,9 @@ def repair(
             action, source = volume_task_pb2.SCRUB_ACTION_REPAIR, source.removeprefix("volumesnapshot/")
             volume = _run(app, name, action, source, timeout_ms, confirmed=yes)
             failures.append(volume.status.scrub.failure or f"{source} does not have the good version")
-        for each in () if source else _sources(app, volume):
+        for candidate in () if source else _sources(app, volume):
             if volume.status.damage.report.count or volume.status.damage.report.missing_paths:
-                volume, failure = _try(app, volume, each, timeout_ms, confirmed=yes)
+                volume, failure = _try(app, volume, candidate, timeout_ms, confirmed=yes)
                 failures.append(failure)
         result = f"repaired: {counted(before.count + before.missing, 'file')}"
     if format != "table":
@@ -123,10 +123,10 @@ def repair(
 
 
 def _sources(app: App, volume: volume_pb2.PersistentVolume) -> list[str]:
-    """The standbys, the snapshots from before the damage, and the latest, which may have the good version too."""
+    """Returns the copies to repair from: standbys, snapshots from before the damage, and the latest snapshot."""
     damage = volume.status.damage
     taken = snapshots.snapshots_of(app, Query(app.namespace), volume.metadata.name)
-    latest = [each.metadata.name for each in taken if snapshots.phase(each) == "Ready"][-1:]
+    latest = [snapshot.metadata.name for snapshot in taken if snapshots.phase(snapshot) == "Ready"][-1:]
     found = [
         *damage.standbys,
         volume.status.standby.copy,
@@ -140,7 +140,7 @@ def _sources(app: App, volume: volume_pb2.PersistentVolume) -> list[str]:
 def _try(
     app: App, volume: volume_pb2.PersistentVolume, source: str, timeout_ms: int, *, confirmed: bool
 ) -> tuple[volume_pb2.PersistentVolume, str]:
-    """The volume afterwards, and why the source could not be used."""
+    """Tries a repair from one source. Returns the volume afterwards, and why the source could not be used."""
     try:
         volume = _run(
             app, volume.metadata.name, volume_task_pb2.SCRUB_ACTION_REPAIR, source, timeout_ms, confirmed=confirmed
@@ -153,6 +153,7 @@ def _try(
 def _run(
     app: App, name: str, action: volume_task_pb2.ScrubAction, source: str, timeout_ms: int, *, confirmed: bool = False
 ) -> Any:
+    """Starts a scrub action on the volume, waits for its end, and returns the volume."""
     request = pb.ScrubVolumeRequest(
         namespace=app.namespace, name=name, action=action, source=source, confirmed=confirmed
     )
@@ -161,9 +162,11 @@ def _run(
 
 
 def _ended(app: App, started: volume_pb2.PersistentVolume, scrub_id: int, timeout_ms: int) -> Any:
+    """Waits until the scrub has ended on one copy, and returns that copy."""
     name = started.metadata.name
 
     def doing(copy: volume_pb2.PersistentVolume) -> str:
+        """Returns the copy's present activity, or an empty string once it has finished."""
         status = copy.status
         if status.scrub.id == scrub_id and not status.scrub.finished_at_ms:
             return snapshots.progress(status.scrub.progress) or status.scrub.source or "starting"
@@ -185,9 +188,9 @@ def _results(
     result = scrub_result(status) if status.scrub.id else "not read: a directory or share has no checksums"
     yield f"volume/{volume.metadata.name} on {status.node_id}: {result}"
     yield from (f"  {line}" for line in damaged_files(status))
-    for each in (each.status for each in standbys):
-        result = scrub_result(each) if each.scrub.id == scrub_id else "not scrubbed: it is unreachable or incomplete"
-        yield f"its standby on {each.node_id}: {result}"
+    for other in (standby.status for standby in standbys):
+        result = scrub_result(other) if other.scrub.id == scrub_id else "not scrubbed: it is unreachable or incomplete"
+        yield f"its standby on {other.node_id}: {result}"
     if status.check.id == scrub_id:
         yield f"its snapshots: {check_result(status.check)}"
     elif not standbys:
@@ -197,11 +200,12 @@ def _results(
 def _require_whole(
     volume: volume_pb2.PersistentVolume, copies: list[volume_pb2.PersistentVolume], scrub_id: int
 ) -> None:
+    """Raises if the scrub found damage in the volume, a standby or a snapshot, or could not check one."""
     name, status = volume.metadata.name, volume.status
     if status.damage.report.id:
         remedy = f"run `cloudlessctl volume repair {name}`, and check the disk of {status.node_id}"
         raise Corrupt(f"in volume/{name}, {described(status.damage.report)}", reason="VolumeDamaged", remedy=remedy)
-    causes = [each.status.scrub.failure or described(each.status.damage.report) for each in copies]
+    causes = [copy.status.scrub.failure or described(copy.status.damage.report) for copy in copies]
     if status.check.id == scrub_id and (status.check.failure or status.check.damaged_snapshots):
         causes.append(check_result(status.check))
     if cause := "; ".join(filter(None, causes)):

@@ -1,4 +1,4 @@
-"""`volume settle`."""
+"""Implements `volume settle`, which resolves the differences between a volume and its source directory."""
 
 from __future__ import annotations
 

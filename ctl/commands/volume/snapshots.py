@@ -1,4 +1,4 @@
-"""`volume snapshot`, `snapshots` and `clone`."""
+"""Implements `volume snapshot`, `snapshots` and `clone`."""
 
 from __future__ import annotations
 
@@ -144,7 +144,7 @@ def clone(
 
 
 def take(app: App, volume: str, labels: dict[str, str], timeout_ms: int) -> str:
-    """For a step of another command. Returns the name of a ready snapshot, or raises CloudlessError and leaves none."""
+    """Takes a snapshot for another command, and returns its name once ready. Raises CloudlessError and leaves none."""
     record = _ask(app, volume, "", labels)
     try:
         return str(_taken(app, record, timeout_ms).metadata.name)
@@ -155,6 +155,7 @@ def take(app: App, volume: str, labels: dict[str, str], timeout_ms: int) -> str:
 
 
 def _ask(app: App, volume: str, name: str, labels: dict[str, str]) -> volumesnapshot_pb2.VolumeSnapshot:
+    """Requests a snapshot of the volume, under `name` or a free generated one, and returns its record."""
     volumes.STUB.get(app, app.namespace, volume)  # a snapshot of a misspelt volume would wait for it
     stem = f"{volume[:200].rstrip('.-')}.{datetime.fromtimestamp(app.clock.now_ms() / 1000, UTC):%Y%m%d-%H%M%S}"
     for number in count(1):
@@ -176,7 +177,8 @@ def _ask(app: App, volume: str, name: str, labels: dict[str, str]) -> volumesnap
 
 
 def _taken(app: App, record: volumesnapshot_pb2.VolumeSnapshot, timeout_ms: int) -> Any:
-    """Raises FailedPrecondition (SnapshotFailed), DeadlineExceeded."""
+    """Waits until the snapshot is taken, and returns it. Raises FailedPrecondition (SnapshotFailed),
+    DeadlineExceeded."""
     name = record.metadata.name
     if record.status.message:
         app.note(f"waiting: {record.status.message}")
@@ -184,7 +186,7 @@ def _taken(app: App, record: volumesnapshot_pb2.VolumeSnapshot, timeout_ms: int)
         app,
         f"volumesnapshot/{name}",
         read=lambda: STUB.get(app, app.namespace, name),
-        doing=lambda each: (message(each) or phase(each)) if phase(each) in ("Pending", "Capturing") else "",
+        doing=lambda item: (message(item) or phase(item)) if phase(item) in ("Pending", "Capturing") else "",
         timeout_ms=timeout_ms,
     )
     if not record.status.root:
@@ -197,10 +199,14 @@ def _taken(app: App, record: volumesnapshot_pb2.VolumeSnapshot, timeout_ms: int)
 
 
 def filled(app: App, name: str, timeout_ms: int, *, earlier_id: int = 0) -> Any:
-    """If the attempt `earlier_id` fails, it waits for the next. Raises FailedPrecondition (RestoreFailed),
-    DeadlineExceeded."""
+    """Waits until a volume is filled from its snapshot, and returns it.
+
+    If the attempt `earlier_id` fails, it waits for the next. Raises FailedPrecondition (RestoreFailed),
+    DeadlineExceeded.
+    """
 
     def doing(volume: volume_pb2.PersistentVolume) -> str:
+        """Returns the fill's present activity, or an empty string once it has ended."""
         fill, busy = volume.status.fill, volumes.phase(volume) in ("Creating", "Restoring")
         if busy and fill.failure and fill.id == earlier_id:
             return "its node tries again within a minute"

@@ -1,4 +1,4 @@
-"""The sources of an import, each as a tar stream: a directory, an archive, a Docker volume, or a path on a node."""
+"""Reads the source of an import as a tar stream: a directory, an archive, a Docker volume, or a path on a node."""
 
 from __future__ import annotations
 
@@ -32,7 +32,8 @@ Pieces = Generator[bytes, None, None]
 
 @dataclass(frozen=True)
 class Source:
-    """`pieces` raises CloudlessError. Unless it is standard input, it can be called again."""
+    """Describes a source. `pieces` yields its tar stream or raises CloudlessError; except for stdin, it is
+    repeatable."""
 
     name: str  # for messages
     pieces: Callable[[], Pieces]
@@ -43,7 +44,7 @@ class Source:
 
 
 def named(app: App, text: str, *, read_with: str, strip: int) -> Source:
-    """Raises CloudlessError."""
+    """Returns the source that a SOURCE argument names. Raises CloudlessError."""
     node, _, path = text.removeprefix("node/").partition(":")
     if text.startswith("docker:") or (text.startswith("node/") and path) or os.path.isdir(text) or read_with:
         if strip:
@@ -62,8 +63,11 @@ def named(app: App, text: str, *, read_with: str, strip: int) -> Source:
 
 
 def local(app: App, path: Path, *, read_with: str = "") -> Source:
-    """A directory's contents, or one file. If the user cannot read all of it, it is read with `read_with`, or with what
-    the user agrees to on a terminal. Raises FailedPrecondition (UNREADABLE) otherwise."""
+    """Returns the source for a directory's contents, or for one file.
+
+    If the user cannot read all of it, it is read with `read_with`, or with what the user agrees to on a terminal.
+    Raises FailedPrecondition (UNREADABLE) otherwise.
+    """
     try:
         return Source(str(path), partial(_packed, app, path), size_bytes=_size(path))
     except PermissionError as error:
@@ -88,19 +92,20 @@ def docker_volume(docker: Docker, name: str) -> Source:
 
 
 def ask(question: str, answers: Sequence[str]) -> str:
-    """One of `answers`, of which the first is the default. Empty without a terminal."""
+    """Asks on the terminal and returns one of `answers`, by default the first. Returns "" without a terminal."""
     while sys.stdin is not None and sys.stdin.isatty() and sys.stderr.isatty():
         sys.stderr.write(f"{question} [{'/'.join([answers[0].upper(), *answers[1:]])}] ")
         sys.stderr.flush()
         if not (line := sys.stdin.readline()):
             break
-        if answer := next((each for each in answers if each.startswith(line.strip().lower())), ""):
+        if answer := next((choice for choice in answers if choice.startswith(line.strip().lower())), ""):
             return answer
     return ""
 
 
 def _agreed_reader(app: App, unreadable: str) -> str:
-    found = [each for each in (DOCKER, SUDO) if shutil.which(each, path=app.environment.get("PATH"))]
+    """Asks whether to read the path with docker or sudo, and returns the choice, or an empty string for no."""
+    found = [tool for tool in (DOCKER, SUDO) if shutil.which(tool, path=app.environment.get("PATH"))]
     answer = found and ask(f"You cannot read {unreadable!r}. Read it with {' or '.join(found)}?", [*found, "no"])
     return answer if answer and answer != "no" else ""
 
@@ -114,19 +119,20 @@ def _unreadable(path: Path, error: OSError) -> FailedPrecondition:
 
 
 def _size(path: Path) -> int:
-    """Raises OSError, with an absolute path, for the first entry that cannot be read."""
+    """Returns the size of all files at a path. Raises OSError, with an absolute path, for the first unreadable one."""
     total, waiting = 0, [os.path.realpath(path)]
     while waiting:
-        status = os.lstat(each := waiting.pop())
+        status = os.lstat(entry := waiting.pop())
         if stat.S_ISDIR(status.st_mode):
-            waiting += [os.path.join(each, name) for name in os.listdir(each)]
+            waiting += [os.path.join(entry, name) for name in os.listdir(entry)]
         elif stat.S_ISREG(status.st_mode):
-            os.close(os.open(each, os.O_RDONLY))
+            os.close(os.open(entry, os.O_RDONLY))
             total += min(status.st_size, status.st_blocks * 512) if portable.POSIX else status.st_size
     return total
 
 
 def _packed(app: App, path: Path) -> Pieces:
+    """Yields a tar stream of a local path, with its owners."""
     packer = Packer(owners=True, exact=sys.platform == "linux", strict=True)
     try:
         if portable.POSIX:
@@ -140,6 +146,7 @@ def _packed(app: App, path: Path) -> Pieces:
 
 
 def _archive(text: str, name: str) -> Pieces:
+    """Yields the decompressed contents of an archive file, or of stdin."""
     try:
         with open(0 if text == transfer.STREAM else text, "rb", closefd=text != transfer.STREAM) as file:
             yield from decompressed(name, file)
@@ -147,13 +154,15 @@ def _archive(text: str, name: str) -> Pieces:
         remedy = "check the path; a Docker volume is written docker:NAME, and a path on a node node/NODE:PATH"
         raise NotFound(f"{name} does not exist on this machine", reason="PathNotFound", remedy=remedy) from None
     except OSError as error:
-        remedy = "if it is a directory, add --read-with docker or --read-with sudo" * isinstance(error, PermissionError)
+        is_denied = isinstance(error, PermissionError)
+        remedy = "if it is a directory, add --read-with docker or --read-with sudo" if is_denied else ""
         raise InvalidArgument(
             f"cannot read {name}: {error.strerror or error}", reason="BadPath", remedy=remedy
         ) from None
 
 
 def _of_node(app: App, node: str, path: str) -> Pieces:
+    """Yields a tar stream of a path on a node."""
     start = control_pb2.CopyStart(namespace=app.namespace, node_id=node, path=path)
     report = yield from transfer.CopyCall(app, start).received()
     transfer.note_left_out(app, Report(left_out=list(report.left_out), left_out_count=report.left_out_count))

@@ -1,4 +1,4 @@
-"""The volume that an import or a mirror writes to: creates it, grows it, and repeats the calls to its node."""
+"""Manages the volume that an import or a mirror writes to: creates it, grows it, and retries the calls to its node."""
 
 from __future__ import annotations
 
@@ -27,21 +27,25 @@ _PASSING: Final = ("NodeNotConnected", "CopyKilled", "VolumeCreating", "VolumeUn
 
 
 def room_for(size_bytes: int) -> int:
-    """The first size of a volume for this much content, which saves it many steps of growth; 0: the default."""
+    """Returns a volume's first size for this much content, which saves many steps of growth; 0 means the default."""
     return 0 if size_bytes < INITIAL_BYTES // 2 else (size_bytes * 9 // 8 // INITIAL_BYTES + 1) * INITIAL_BYTES
 
 
 def planned_node(app: App, workloads: Sequence[Any], volumes: Sequence[Any], key: tuple[str, str]) -> str:
-    """The node on which the scheduler would create the volume `key`, for these workloads or else for any. `workloads`
-    and `volumes` have the `metadata` and `spec` of the API. Raises FailedPrecondition (NoNode)."""
+    """Returns the node on which the scheduler would create the volume `key`, for these workloads or else for any.
+
+    `workloads` and `volumes` have the `metadata` and `spec` of the API. Raises FailedPrecondition (NoNode).
+    """
     request = control_pb2.PlanWorkloadsRequest()
-    for each in workloads:
-        request.workloads.add(metadata=each.metadata, spec=each.spec).spec.ClearField("depends_on")
-    for each in volumes:
-        request.volumes.add(metadata=each.metadata, size_bytes=each.spec.size_bytes, node=each.spec.node)
-    if not any(uses(each, key[1]) and each.spec.replicas for each in workloads):
+    for workload in workloads:
+        request.workloads.add(metadata=workload.metadata, spec=workload.spec).spec.ClearField("depends_on")
+    for volume in volumes:
+        request.volumes.add(metadata=volume.metadata, size_bytes=volume.spec.size_bytes, node=volume.spec.node)
+    if not any(uses(workload, key[1]) and workload.spec.replicas for workload in workloads):
         stand_in = request.workloads.add(metadata={"namespace": key[0], "name": "volume-import"}, spec={"replicas": 1})
-        for user in [each for each in workloads if uses(each, key[1])][:1]:  # a job, or a service that is scaled to 0
+        for user in [workload for workload in workloads if uses(workload, key[1])][
+            :1
+        ]:  # a job, or a service that is scaled to 0
             stand_in.spec.placement.CopyFrom(user.spec.placement)
             for field in ("affinity", "anti_affinity", "spread"):  # these are about replicas, and not about data
                 stand_in.spec.placement.ClearField(field)
@@ -51,7 +55,9 @@ def planned_node(app: App, workloads: Sequence[Any], volumes: Sequence[Any], key
     for data in answer.data:
         if (data.namespace, data.name) == key and data.node_id:
             return str(data.node_id)
-    causes = [f"{each.name}: {each.message}" for each in answer.workloads if each.message] or ["no replica uses it"]
+    causes = [f"{outlook.name}: {outlook.message}" for outlook in answer.workloads if outlook.message] or [
+        "no replica uses it"
+    ]
     raise FailedPrecondition(
         f"no node can take volume/{key[1]} ({'; '.join(causes)})",
         reason="NoNode",
@@ -61,7 +67,7 @@ def planned_node(app: App, workloads: Sequence[Any], volumes: Sequence[Any], key
 
 @dataclass(frozen=True)
 class Target:
-    """`timeout_ms` bounds each wait for the node. Every method raises CloudlessError."""
+    """Represents one volume. `timeout_ms` bounds each wait for the node. Every method raises CloudlessError."""
 
     app: App
     namespace: str
@@ -88,13 +94,15 @@ class Target:
             self.put(first, size_bytes=0)
 
     def _would_be_thin(self, sized: volume_pb2.PutVolumeRequest) -> bool:
-        """Raises unless the node has the room."""
+        """Returns whether the volume would be thin without a size. Raises unless the node has room for the sized
+        one."""
         trial = volume_pb2.PutVolumeRequest(metadata=sized.metadata, spec=sized.spec, dry_run=True)
         rpc.PutVolume(self.app.client, trial)
         trial.spec.size_bytes = 0
         return bool(rpc.PutVolume(self.app.client, trial).volume.status.thin)
 
     def ready(self) -> Any:
+        """Waits until the volume exists on its node, removes its `AWAITS_IMPORT` annotation, and returns it."""
         volume = wait.created(self.app, self.namespace, self.name, timeout_ms=self.timeout_ms, bound=True)
         if AWAITS_IMPORT in volume.metadata.annotations:  # from now on the node knows
             del volume.metadata.annotations[AWAITS_IMPORT]
@@ -107,10 +115,11 @@ class Target:
         rpc.PutVolume(self.app.client, request)
 
     def start(self, **fields: Any) -> Any:
+        """Returns a CopyStart message for the volume's root, with these further fields."""
         return control_pb2.CopyStart(namespace=self.namespace, volume=self.name, path="/", contents=True, **fields)
 
     def state(self) -> Any | None:
-        """The `ImportState`. None if the node or the coordinator runs a release without imports."""
+        """Returns the volume's `ImportState`, or None if the node or the coordinator runs a release without imports."""
         report = transfer.query(self.app, self.start(import_step={}))
         return report.import_state if report is not None and report.HasField("import_state") else None
 
@@ -124,7 +133,8 @@ class Target:
         return report
 
     def repeated(self, call: Callable[[], T]) -> T:
-        """Waits for a node or coordinator that is away, and grows a volume that is full."""
+        """Calls `call` until it succeeds: waits for an unreachable node or coordinator, and grows a volume that is
+        full."""
         end_ms = 0
         while True:
             try:

@@ -1,4 +1,4 @@
-"""`volume move`, `restore` and `cancel`, and the steps that they share with `failover`."""
+"""Implements `volume move`, `restore` and `cancel`, and the steps that they share with `failover`."""
 
 from __future__ import annotations
 
@@ -105,16 +105,19 @@ def cancel(app: App, *, name: Volume) -> None:
 def run(
     app: App, requests: Sequence[pb.TransferVolumeRequest], *, confirmed: bool, wait: bool, timeout: str, format: str
 ) -> None:
-    """Begins all transfers, which are of one kind, before it waits for any."""
+    """Starts transfers of one kind, all before it waits for any, and prints the results.
+
+    Unless `confirmed`, it only raises an error that lists what would be lost.
+    """
     timeout_ms, now_ms = duration_ms(timeout, "--timeout"), app.clock.now_ms()
     members, unconfirmed = [], []
     for request in requests:
         request.namespace, request.dry_run = request.namespace or app.namespace, not confirmed
         answer = rpc.TransferVolume(app.client, request)
         group = list(answer.volumes)
-        losses = [_loss(app, each, now_ms) for each in group if each.status.transfer.snapshot_at_ms]
+        losses = [_loss(app, volume, now_ms) for volume in group if volume.status.transfer.snapshot_at_ms]
         losses += (f"volume/{name} starts empty" for name in group[0].status.transfer.emptied)
-        if losses and any(each.metadata.name == layout.VOLUME for each in group):
+        if losses and any(volume.metadata.name == layout.VOLUME for volume in group):
             losses.append("the DAGs' tasks that have ended since then keep their state without their files: clear them")
         if request.kind == volume_pb2.TRANSFER_KIND_FAILOVER:
             losses += _stranded(app, group)
@@ -125,16 +128,16 @@ def run(
         if not confirmed:
             unconfirmed += losses
             continue
-        for each in losses:
-            app.note(f"warning: {each}")
+        for warning in losses:
+            app.note(f"warning: {warning}")
         _announce(app, request.name, group)
     if not confirmed:
         raise usage(f"nothing was changed: {'; '.join(unconfirmed)}", "add --yes to confirm")
     started = members
     if wait:
-        members = [ended(app, each, timeout_ms) for each in members]
+        members = [ended(app, volume, timeout_ms) for volume in members]
     if format != "table":
-        formats.print_data(app, format, {"volumes": [VOLUME.data(each) for each in members]})
+        formats.print_data(app, format, {"volumes": [VOLUME.data(volume) for volume in members]})
     if wait and requests[0].kind != volume_pb2.TRANSFER_KIND_MOVE:
         refuse_partial(members)
         refuse_carried(started)
@@ -149,31 +152,34 @@ def run(
 
 
 def _loss(app: App, volume: volume_pb2.PersistentVolume, now_ms: int) -> str:
+    """Returns a sentence on the data that the volume loses by its transfer."""
     name, transfer = volume.metadata.name, volume.status.transfer
     origin = name if transfer.direct else SNAPSHOTS.get(app, volume.metadata.namespace, transfer.snapshot).spec.volume
     if origin != name:
         return f"volume/{name} loses all its contents: snapshot {transfer.snapshot} is of volume/{origin}"
-    idle = " (its node had reported no change since)" * (transfer.direct and volume.status.standby.current)
+    idle = " (its node had reported no change since)" if transfer.direct and volume.status.standby.current else ""
     return f"volume/{name} loses {loss(transfer, now_ms)}{idle}"
 
 
 def _stranded(app: App, group: list[volume_pb2.PersistentVolume]) -> list[str]:
-    """A directory stays on its node, and so do the workloads that need it."""
+    """Returns a warning for each workload that cannot follow the volumes, because it needs a directory of another
+    node."""
     namespace, transfer = group[0].metadata.namespace, group[0].status.transfer
-    fixed = [each for each in STUB.items(app, Query(namespace))[0] if location(each) and each.spec.node]
-    fixed = [each for each in fixed if each.spec.node != transfer.to_node]
+    fixed = [volume for volume in STUB.items(app, Query(namespace))[0] if location(volume) and volume.spec.node]
+    fixed = [volume for volume in fixed if volume.spec.node != transfer.to_node]
     return [
-        f"workload/{workload.metadata.name} cannot run on another node, because it needs {location(each)} of "
-        f"{each.spec.node}; it waits until its volumes are moved back there"
+        f"workload/{workload.metadata.name} cannot run on another node, because it needs {location(volume)} of "
+        f"{volume.spec.node}; it waits until its volumes are moved back there"
         for workload in (list_workloads(app, namespace) if fixed else ())
-        for each in fixed
-        if uses(workload, each.metadata.name) and any(uses(workload, one.metadata.name) for one in group)
+        for volume in fixed
+        if uses(workload, volume.metadata.name) and any(uses(workload, member.metadata.name) for member in group)
     ]
 
 
 def _announce(app: App, name: str, members: list[volume_pb2.PersistentVolume]) -> None:
+    """Prints which other volumes the transfer includes, and what it waits for or risks."""
     transfer = members[0].status.transfer
-    if others := [each.metadata.name for each in members if each.metadata.name != name]:
+    if others := [member.metadata.name for member in members if member.metadata.name != name]:
         app.note(f"note: the same replicas use {', '.join(others)}, so the {kind_of(transfer)} includes them")
     if transfer.wait_ms and transfer.unfenced:
         app.note(f"waiting: {span(transfer.wait_ms)}, for the lease of the replicas on {transfer.from_node}")
@@ -184,10 +190,12 @@ def _announce(app: App, name: str, members: list[volume_pb2.PersistentVolume]) -
 
 
 def ended(app: App, started: Any, timeout_ms: int) -> Any:
-    """Raises FailedPrecondition (TransferFailed), DeadlineExceeded."""
+    """Waits for a volume's transfer and returns the volume. Raises FailedPrecondition (TransferFailed),
+    DeadlineExceeded."""
     name, transfer_id = started.metadata.name, started.status.transfer.id
 
     def doing(volume: volume_pb2.PersistentVolume) -> str:
+        """Returns the transfer's present activity, or an empty string once it has ended."""
         transfer = volume.status.transfer
         return activity(transfer, app.clock.now_ms()) if transfer.id == transfer_id and is_running(transfer) else ""
 

@@ -1,4 +1,4 @@
-"""The snapshots from which a user can undo what an upload deletes or replaces in a volume."""
+"""Takes the snapshots from which a user can undo what an upload deletes or replaces in a volume."""
 
 from __future__ import annotations
 
@@ -13,13 +13,16 @@ from cloudless.errors import CloudlessError
 
 
 def take(target: Target, *, deletes: bool) -> str:
-    """Returns the name of a ready snapshot. Raises CloudlessError, and then leaves none."""
+    """Takes a snapshot, deletes the oldest ones of its kind, and returns its name once it is ready.
+
+    Raises CloudlessError, and then leaves none.
+    """
     app, value = target.app, "deletion" if deletes else "replacement"
     earlier = snapshots_of(app, Query(target.namespace, selector=f"{BEFORE_UPLOAD}={value}"), target.name)
     name = snapshots.take(app, target.name, {BEFORE_UPLOAD: value}, target.timeout_ms)
-    for each in earlier[: 1 - UPLOAD_SNAPSHOTS_KEPT]:
+    for old in earlier[: 1 - UPLOAD_SNAPSHOTS_KEPT]:
         with suppress(CloudlessError):  # such as one that a restore is reading; the next upload tries again
-            STUB.delete(app, target.namespace, each.metadata.name)
+            STUB.delete(app, target.namespace, old.metadata.name)
     return name
 
 

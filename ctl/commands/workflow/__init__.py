@@ -1,4 +1,4 @@
-"""`workflow`: validates, tests and builds workflows, and operates on their runs."""
+"""Defines `workflow`, which validates, tests and builds workflows, and operates on their runs."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`workflow backfill`: starts, lists and cancels backfills."""
+"""Implements `workflow backfill`, which starts, lists and cancels backfills."""
 
 from __future__ import annotations
 
@@ -102,20 +102,21 @@ def _listed(app: App, name: str) -> Sequence[pb.Backfill]:
 
 
 def _show(app: App, backfills: Sequence[pb.Backfill], format: str) -> None:
-    values, rows = map(formats.plain, backfills), [_row(each) for each in backfills]
+    values, rows = map(formats.plain, backfills), [_row(item) for item in backfills]
     formats.print_list(app, format, values, _HEADER, rows, empty="the workflow has no backfills")
-    for each in (each for each in backfills if each.message and format == "table"):
-        app.note(f"warning: backfill {each.id} of workflow/{each.workflow}: {each.message}")
+    for warned in (item for item in backfills if item.message and format == "table"):
+        app.note(f"warning: backfill {warned.id} of workflow/{warned.workflow}: {warned.message}")
 
 
-def _row(each: pb.Backfill) -> tuple[object, ...]:
-    counts = (each.total, each.started, each.active, each.failed, each.skipped)
-    return (each.id, each.state, instant(each.from_ms), instant(each.to_ms), *counts, each.actor)
+def _row(backfill: pb.Backfill) -> tuple[object, ...]:
+    counts = (backfill.total, backfill.started, backfill.active, backfill.failed, backfill.skipped)
+    return (backfill.id, backfill.state, instant(backfill.from_ms), instant(backfill.to_ms), *counts, backfill.actor)
 
 
-def _summary(each: pb.Backfill) -> str:
-    counts = f"{each.total} due times, {each.started} runs started, {each.failed} failed, {each.skipped} skipped"
-    return f"backfill {each.id} of workflow/{each.workflow} {each.state.lower()}: {counts}"
+def _summary(backfill: pb.Backfill) -> str:
+    counts = f"{backfill.total} due times, {backfill.started} runs started, "
+    counts += f"{backfill.failed} failed, {backfill.skipped} skipped"
+    return f"backfill {backfill.id} of workflow/{backfill.workflow} {backfill.state.lower()}: {counts}"
 
 
 def _report(app: App, found: Any, format: str) -> None:
@@ -131,13 +132,14 @@ def _wait(app: App, found: Any, timeout_ms: int | None) -> Any:
                 hint = calls.command(app, app.namespace, "workflow", "backfill", found.workflow, "--list")
                 raise DeadlineExceeded(_summary(found), reason="Timeout", remedy=f"it continues; see: {hint}")
             time.sleep(_POLL_S)
-            found = next((each for each in _listed(app, found.workflow) if each.id == number), None)
+            found = next((item for item in _listed(app, found.workflow) if item.id == number), None)
             if found is None:
                 raise NotFound(f"backfill {number} is no longer kept", reason="BackfillNotFound")
     return found
 
 
 def _finish(app: App, found: pb.Backfill, format: str) -> None:
+    """Prints the backfill's result, and raises if it was cancelled or a run failed."""
     _report(app, found, format)
     if found.state != "Completed" or found.failed:
         cause = found.message or (f"{found.failed} runs did not succeed" if found.failed else "it was cancelled")

@@ -1,4 +1,4 @@
-"""`workflow runs`, `history`, `context`, `incidents` and `versions`."""
+"""Implements `workflow runs`, `history`, `context`, `incidents` and `versions`."""
 
 from __future__ import annotations
 
@@ -49,8 +49,8 @@ def runs(
     cloudlessctl workflow runs orders --status Failed --since 24h
     cloudlessctl workflow runs -A --limit 1000 -o json
     """
-    wanted = [word.capitalize() for each in phases for word in each.split(",")]
-    if unknown := [each for each in wanted if each not in _PHASES]:
+    wanted = [word.capitalize() for text in phases for word in text.split(",")]
+    if unknown := [phase for phase in wanted if phase not in _PHASES]:
         raise usage(f"--status: unknown status {unknown[0]!r}", f"use {', '.join(_PHASES)}, or `workflow incidents`")
     query = Query("" if all_namespaces else app.namespace, all_namespaces)
     request = run_pb2.ListWorkflowRunsRequest(
@@ -86,10 +86,10 @@ def history(
     """
     records = calls.history(app, calls.id_of(run), step)
     header = ("TIME", "EVENT", "STEP", "TOKEN", "ATTEMPT", "BY", "DETAIL")
-    _list(app, records, header, _record, format=format, no_headers=no_headers, none="no history")
+    _list(app, records, header, _history_cells, format=format, no_headers=no_headers, none="no history")
 
 
-def _record(record: run_pb2.WorkflowRunRecord) -> Sequence[object]:
+def _history_cells(record: run_pb2.WorkflowRunRecord) -> Sequence[object]:
     detail = json.loads(record.detail_json or "{}")
     step = f"{record.step}[{record.index}]" if detail.pop("role", "") == "item" else status.step_name(record.step)
     if record.type == "step.started":
@@ -140,9 +140,9 @@ def incidents(
     found, _ = rpc.ListIncidents.pages(app.client, request)
     first = 0 if all_namespaces else 1
 
-    def cells(each: run_pb2.Incident) -> Sequence[object]:
-        error = status.cut(status.error(each.error), _DETAIL_CHARS)
-        return (each.namespace, each.run_id, each.workflow, each.step, each.token, error)[first:]
+    def cells(row: run_pb2.Incident) -> Sequence[object]:
+        error = status.cut(status.error(row.error), _DETAIL_CHARS)
+        return (row.namespace, row.run_id, row.workflow, row.step, row.token, error)[first:]
 
     header = ("NAMESPACE", "RUN", "WORKFLOW", "STEP", "TOKEN", "ERROR")[first:]
     _list(app, found, header, cells, format=format, no_headers=no_headers, none="no incidents")
@@ -175,15 +175,15 @@ def versions(
     found, _ = rpc.ListWorkflowVersions.pages(app.client, request)
     now_ms = app.clock.now_ms()
 
-    def cells(each: workflow_pb2.WorkflowVersionView) -> Sequence[object]:
-        return each.generation, age(each.created_at_ms, now_ms), str(each.live_runs), "yes" if each.current else ""
+    def cells(row: workflow_pb2.WorkflowVersionView) -> Sequence[object]:
+        return row.generation, age(row.created_at_ms, now_ms), str(row.live_runs), "yes" if row.current else ""
 
     header = ("GENERATION", "AGE", "LIVE RUNS", "CURRENT")
     _list(app, found, header, cells, format=format, no_headers=no_headers, none="no versions")
 
 
 def _manifest(app: App, name: str, generation: int) -> dict[str, Any]:
-    """Includes the workflow's current labels, which are not versioned."""
+    """Returns the manifest of one generation, with the workflow's current labels, which are not versioned."""
     from cloudless.api.v1 import workflow_pb2
     from cloudless.ctl import resources
 
@@ -206,6 +206,6 @@ def _list(
     no_headers: bool,
     none: str,
 ) -> None:
-    values = ({key: value for key, value in calls.data(each).items() if key != "graph"} for each in items)
-    rows = [[cell or "-" for cell in cells(each)] for each in items]
+    values = ({key: value for key, value in calls.data(item).items() if key != "graph"} for item in items)
+    rows = [[cell or "-" for cell in cells(item)] for item in items]
     formats.print_list(app, format, values, header, rows, empty=none, no_headers=no_headers)

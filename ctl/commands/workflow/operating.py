@@ -1,4 +1,4 @@
-"""`workflow cancel`, `rerun`, `migrate`, `resolve`, `set` and `move`: operator actions on runs."""
+"""Implements `workflow cancel`, `rerun`, `migrate`, `resolve`, `set` and `move`, the operator's actions on runs."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from cloudless.api.v1 import run_pb2
 
 
-def _steps(flag: str, help: str) -> object:
+def _steps_option(flag: str, help: str) -> object:
     return typer.Option(flag, metavar="STEP", autocompletion=run_options.complete_steps, help=f"{help}; repeatable.")
 
 
@@ -63,7 +63,7 @@ def rerun(
     app: App,
     *,
     runs: selecting.Runs = (),
-    steps: Annotated[tuple[str, ...], _steps("--from", "Top-level step to start from")] = (),
+    steps: Annotated[tuple[str, ...], _steps_option("--from", "Top-level step to start from")] = (),
     only: Annotated[bool, typer.Option("--only", help="Leave out the steps that depend on them.")] = False,
     latest: Annotated[bool, typer.Option("--latest", help="Use the current version of the workflow.")] = False,
     workflow: selecting.Workflow = "",
@@ -183,14 +183,14 @@ def resolve(
 
     def act(run_id: int) -> tuple[run_pb2.WorkflowRun, str]:
         response = calls.call(app, rpc.ResolveIncident, run_id, step=step, token=token, action=action)
-        said = f"had {response.resolved} incident{'s' * (response.resolved != 1)} resolved"
+        said = f"had {response.resolved} incident{'' if response.resolved == 1 else 's'} resolved"
         if left := response.run.incidents:
             said += f", and has {left} open"
         return response.run, said
 
     runs = (run,) if run else ()
     selection = Selection(runs, workflow, (), since=since, older_than=older_than, dry_run=dry_run, yes=yes)
-    operation = Operation(verb="resolve", act=act, applies=lambda each, _: each.incidents > 0)
+    operation = Operation(verb="resolve", act=act, applies=lambda item, _: item.incidents > 0)
     selecting.perform(app, selection, operation, format, wait=wait, timeout_ms=timeout_ms)
 
 
@@ -229,8 +229,8 @@ def move(
     app: App,
     *,
     run: run_options.Run,
-    sources: Annotated[tuple[str, ...], _steps("--from", "Step to cancel")] = (),
-    targets: Annotated[tuple[str, ...], _steps("--to", "Step to start")] = (),
+    sources: Annotated[tuple[str, ...], _steps_option("--from", "Step to cancel")] = (),
+    targets: Annotated[tuple[str, ...], _steps_option("--to", "Step to start")] = (),
     tokens: Annotated[
         tuple[int, ...], typer.Option("--token", metavar="N", min=1, max=2**62, help="Token to cancel; repeatable.")
     ] = (),
@@ -263,7 +263,8 @@ def move(
 
 
 def _variables(sets: tuple[str, ...], file: str) -> str:
-    for name in (each.partition("=")[0] for each in sets):
+    """Returns the variables of the flags and the file as JSON. Refuses a dotted name, as each is replaced whole."""
+    for name in (text.partition("=")[0] for text in sets):
         if "." in name:  # it would drop the variable's other fields
             whole = name.partition(".")[0]
             raise usage(f"cannot set {name}: a variable is replaced as a whole", f"write '{whole}={{...}}'")

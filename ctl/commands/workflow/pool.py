@@ -1,4 +1,4 @@
-"""`workflow pool`: lists pools and sets their sizes."""
+"""Implements `workflow pool`, which lists pools and sets their sizes."""
 
 from __future__ import annotations
 
@@ -59,15 +59,20 @@ def pool(
 
 def _list(app: App, name: str, format: str) -> None:
     response = rpc.ListPools(app.client, pb.ListPoolsRequest(namespace=app.namespace))
-    pools = [each for each in response.pools if name in ("", each.name)]
+    pools = [item for item in response.pools if name in ("", item.name)]
     if name and not pools:
         raise NotFound(f"pool {name!r} has no size and no task", reason="PoolNotFound", remedy="create it with --slots")
     if format != "table":
-        formats.print_data(app, format, {"items": [formats.plain(each) for each in pools]})
+        formats.print_data(app, format, {"items": [formats.plain(entry) for entry in pools]})
     elif pools:
         rows = [
-            (each.name, each.slots if each.HasField("slots") else "no limit", each.used_slots, each.waiting_tasks)
-            for each in pools
+            (
+                listed.name,
+                listed.slots if listed.HasField("slots") else "no limit",
+                listed.used_slots,
+                listed.waiting_tasks,
+            )
+            for listed in pools
         ]
         table.show(app, ("NAME", "SLOTS", "USED", "WAITING"), rows)
     else:

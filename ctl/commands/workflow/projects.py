@@ -1,4 +1,4 @@
-"""Commands for an Airflow project as a whole."""
+"""Implements the commands for an Airflow project as a whole."""
 
 from __future__ import annotations
 
@@ -48,17 +48,20 @@ def import_settings(
         app.note(safe(f"warning: {warning}"))
     for name, stated in confidential.items():
         kept = set() if overwrite else stored.keys()[name]
-        if values := {key: each.value.encode(errors="replace") for key, each in stated.items() if key not in kept}:
+        if values := {
+            key: setting.value.encode(errors="replace") for key, setting in stated.items() if key not in kept
+        }:
             stored_settings.put(app, stored, name, values)
         items += [
-            {"secret": name, "key": key, "file": str(x.file), "stored": key in values} for key, x in stated.items()
+            {"secret": name, "key": key, "file": str(setting.file), "stored": key in values}
+            for key, setting in stated.items()
         ]
     if format != "table":
         formats.print_data(app, format, {"items": items})
         return
-    for each in items:
-        outcome = "stored" if each["stored"] else "exists, and is kept without --overwrite"
-        app.print(safe(f"secret/{each['secret']}: {each['key']} {outcome}"))
+    for item in items:
+        outcome = "stored" if item["stored"] else "exists, and is kept without --overwrite"
+        app.print(safe(f"secret/{item['secret']}: {item['key']} {outcome}"))
     if not items:
         app.note("the project states no confidential settings")
 
@@ -84,11 +87,11 @@ def reimport(
     """
     from cloudless.ctl.commands.workflow.building import reimporting
 
-    outcomes = reimporting.reimport(app, [each.removeprefix("workflow/") for each in names])
+    outcomes = reimporting.reimport(app, [name.removeprefix("workflow/") for name in names])
     if format != "table":
-        formats.print_data(app, format, {"items": [{"name": x.name, "changed": x.changed} for x in outcomes]})
-    for each in outcomes if format == "table" else ():
-        app.print(f"workflow/{each.name} {each.changed.replace('updated', 'configured')}")
+        formats.print_data(app, format, {"items": [{"name": item.name, "changed": item.changed} for item in outcomes]})
+    for outcome in outcomes if format == "table" else ():
+        app.print(f"workflow/{outcome.name} {outcome.changed.replace('updated', 'configured')}")
     if not outcomes and not names:
         app.note("no workflow is stale")
 

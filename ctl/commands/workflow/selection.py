@@ -41,7 +41,7 @@ Yes = Annotated[bool, typer.Option("-y", "--yes", help="Confirm the selection.")
 
 @dataclass(frozen=True, slots=True)
 class Selection:
-    """The runs that a command line names, or its filter."""
+    """Holds the runs that a command line names, or its filter."""
 
     runs: Sequence[str]
     workflow: str
@@ -55,7 +55,7 @@ class Selection:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Operation:
-    """What a command does to each run. `act` returns the changed run, and the words that report the change."""
+    """Describes what a command does to each run. `act` returns the changed run, and the words that report it."""
 
     verb: str
     act: Callable[[int], tuple[run_pb2.WorkflowRun, str]]
@@ -92,12 +92,12 @@ def perform(
     if wait:
         raise usage("--wait needs one run", "follow the others with `cloudlessctl workflow runs`")
     if selection.dry_run or not ids:
-        runs = [calls.get(app, str(each)) for each in ids] or _matching(app, selection, operation)
+        runs = [calls.get(app, str(run_id)) for run_id in ids] or _matching(app, selection, operation)
         ids = [run.id for run in runs]
         if selection.dry_run or not runs:
             _print_runs(app, runs, app.print if format in _TABLES else app.note)
             app.note(f"{operation.verb}: {len(runs)} selected in namespace {app.namespace}; nothing was changed")
-            _show(app, [_Outcome(str(each), "selected") for each in ids], format)
+            _show(app, [_Outcome(str(run_id), "selected") for run_id in ids], format)
             return
         if not selection.yes:
             _confirm(app, runs, operation.verb)
@@ -105,9 +105,10 @@ def perform(
 
 
 def _matching(app: App, selection: Selection, operation: Operation) -> list[run_pb2.WorkflowRun]:
+    """Returns the workflow's runs that match the filter and that the operation applies to, oldest first."""
     if not (name := run_options.workflow_name(selection.workflow)):
         raise usage("no run is named, and no workflow", "name a run, as in run/12, or select with --workflow NAME")
-    phases = [word.strip().capitalize() for each in selection.statuses for word in each.split(",")]
+    phases = [word.strip().capitalize() for text in selection.statuses for word in text.split(",")]
     for phase in phases:
         if phase not in operation.phases:
             raise usage(f"--status: cannot {operation.verb} {phase[:40]!r} runs", f"use {', '.join(operation.phases)}")
@@ -163,7 +164,7 @@ def _act_on_each(app: App, ids: Sequence[int], operation: Operation, format: str
     for run_id in ids[len(outcomes) :]:
         app.note(f"run/{run_id} was skipped")
         outcomes.append(_Outcome(str(run_id), "skipped"))
-    done = [each for each in outcomes if each.outcome == "done"]
+    done = [item for item in outcomes if item.outcome == "done"]
     _show(app, done if format == "name" else outcomes, format)
     if len(done) < len(ids):
         raise FailedPrecondition(
@@ -172,5 +173,6 @@ def _act_on_each(app: App, ids: Sequence[int], operation: Operation, format: str
 
 
 def _show(app: App, outcomes: Sequence[_Outcome], format: str) -> None:
+    """Prints the outcomes in a data format; it prints nothing for a table."""
     if format not in _TABLES:
-        formats.show_data(app, format, outcomes, single=False, data=asdict, name=lambda each: f"run/{each.id}")
+        formats.show_data(app, format, outcomes, single=False, data=asdict, name=lambda item: f"run/{item.id}")

@@ -1,4 +1,4 @@
-"""`workflow test`: runs a workflow with stubs, in virtual time."""
+"""Implements `workflow test`, which runs a workflow with stubs, in virtual time."""
 
 from __future__ import annotations
 
@@ -64,9 +64,9 @@ def run_tests(
         raise usage("--ignore needs --against")
     suite = _suite(app, paths)
     scenarios = scenario.read(_read(stubs), stubs) if stubs else [scenario.Scenario()]
-    for each in scenarios:
-        suite.check_stubs(each, each.stubs)
-    results = [suite.run(each, {}) for each in scenarios]
+    for case in scenarios:
+        suite.check_stubs(case, case.stubs)
+    results = [suite.run(case, {}) for case in scenarios]
     if against:
         for result, other in zip(results, _others(app, against, scenarios), strict=True):
             try:
@@ -77,8 +77,8 @@ def run_tests(
         for position, result in enumerate(results, 1):
             _show(app, result, position, steps=len(results) == 1 or not result.passed)
     else:
-        formats.print_data(app, format, {"items": [each.to_dict() for each in results]})
-    if not all(each.passed for each in results):
+        formats.print_data(app, format, {"items": [result.to_dict() for result in results]})
+    if not all(result.passed for result in results):
         raise typer.Exit(1)
 
 
@@ -98,13 +98,14 @@ def _read(file: str) -> bytes:
 
 
 def _others(app: App, path: str, scenarios: Sequence[Scenario]) -> list[Any]:
+    """Returns the results to compare with: those saved at `path`, or those of running the workflow there."""
     try:
         saved = None if Path(path).is_dir() else json.loads(_read(path))
     except (ValueError, RecursionError):
         saved = None
     if not isinstance(saved, dict) or not isinstance(saved.get("items"), list):
         suite = _suite(app, [path])
-        return [suite.run(each, {}) for each in scenarios]
+        return [suite.run(case, {}) for case in scenarios]
     if len(saved["items"]) != len(scenarios):
         message = f"the number of results in {path} is {len(saved['items'])}, and that of the tests is {len(scenarios)}"
         raise usage(message, "save the results again with -o json")
@@ -120,11 +121,12 @@ def _show(app: App, result: WorkflowTestResult, position: int, *, steps: bool) -
         table.show(app, ("STEP", "STATE", "ATTEMPTS", "RESULT"), rows)
     if steps and result.error:
         app.print(table.safe(f"error: {result.error['code']}: {result.error['message']}"))
-    for line in (*(f"warning: check {each}" for each in result.warnings), *result.problems):
+    for line in (*(f"warning: check {warning}" for warning in result.warnings), *result.problems):
         app.print(table.safe(line))
 
 
 def _outcome(step: dict[str, Any]) -> str:
+    """Returns a step's error code or output, cut to 60 characters."""
     output = "" if step["output"] is None else json.dumps(step["output"], ensure_ascii=False)
     text = str(step["error"]["code"]) if step["error"] else output
     return text if len(text) <= 60 else text[:57] + "..."

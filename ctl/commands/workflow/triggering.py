@@ -1,4 +1,4 @@
-"""`workflow pause`, `resume` and `send`."""
+"""Implements `workflow pause`, `resume` and `send`."""
 
 from __future__ import annotations
 
@@ -55,6 +55,8 @@ def resume(app: App, *, workflow: Workflow, format: options.DataOutput = "table"
 
 
 def _call(app: App, method: Unary[Any, Response], workflow: str, format: str) -> tuple[str, Response]:
+    """Calls an RPC on the workflow, prints the response unless the format is a table, and returns the name and
+    response."""
     name = run_options.workflow_name(workflow)
     request = method.request(namespace=app.namespace, workflow=name)
     response = method(app.client, request)
@@ -104,8 +106,10 @@ def send(
     elif ttl_ms and published.duplicate and not published.retried:
         app.print(f"message {name} with this id was sent before; nothing changed")
     else:
-        for each in response.receivers:
-            app.print(f"run/{each.run} of workflow/{each.workflow} {'started' if each.started else 'received it'}")
+        for receiver in response.receivers:
+            app.print(
+                f"run/{receiver.run} of workflow/{receiver.workflow} {'started' if receiver.started else 'received it'}"
+            )
         if ttl_ms:
             app.print(f"message {name} is kept for {ttl}")
         elif signal and published.buffered:

@@ -1,4 +1,4 @@
-"""`workflow validate`: checks workflow files without a fabric."""
+"""Implements `workflow validate`, which checks workflow files without a fabric."""
 
 from __future__ import annotations
 
@@ -53,15 +53,15 @@ def validate(
         remedy = "`cloudlessctl apply --dry-run` checks other kinds"
         raise InvalidArgument(f"there is no workflow in {', '.join((*files, *paths))}", remedy=remedy)
     items: list[dict[str, Any]] = []
-    for each in found:
-        compiled, name = compile_workflow(each.metadata, each.spec), each.metadata.name
+    for doc in found:
+        compiled, name = compile_workflow(doc.metadata, doc.spec), doc.metadata.name
         if compiled.definition is None:  # `read_all` has refused all but those that this installation cannot check
             raise FailedPrecondition(f"cannot check workflow/{name}: {compiled.violations[0]}", reason="FeatureMissing")
         steps = sum(not node.hidden for node in compiled.definition.nodes[1:])
-        items.append({"name": name, "file": each.file, "steps": steps, "warnings": list(map(str, compiled.warnings))})
-        items[-1]["requirements"] = list(requirements(compiled.definition)) if each.spec.bpmn else []
+        items.append({"name": name, "file": doc.file, "steps": steps, "warnings": list(map(str, compiled.warnings))})
+        items[-1]["requirements"] = list(requirements(compiled.definition)) if doc.spec.bpmn else []
         if format == "table":
-            app.print(f"workflow/{name} is valid: {steps} step{'s' * (steps != 1)}")
+            app.print(f"workflow/{name} is valid: {steps} step{'' if steps == 1 else 's'}")
             for line in drawing.of_workflow(Graph(compiled.definition)) if graph else ():
                 app.print(f"  {line}")
             for requirement in items[-1]["requirements"]:

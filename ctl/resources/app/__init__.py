@@ -1,1 +1,1 @@
-"""The App kind in `cloudlessctl`."""
+"""Implements the App kind in `cloudlessctl`."""

@@ -1,4 +1,4 @@
-"""Says who can reach an app."""
+"""Describes who can reach an app."""
 
 from __future__ import annotations
 
@@ -12,6 +12,7 @@ _SHOWN_MAX = 50
 
 
 def ways_in(app: App, namespace: str, name: str) -> list[pb.Exposure]:
+    """Returns the app's exposures, such as routes and ports; none if the coordinator is too old to list them."""
     try:
         return list(rpc.ListExposures(app.client, pb.ListExposuresRequest(namespace=namespace, app=name)).exposures)
     except FailedPrecondition:  # a coordinator of an earlier release
@@ -27,4 +28,4 @@ def _line(way: pb.Exposure, *, with_outage: bool) -> str:
 def audience_lines(app: App, namespace: str, name: str, *, with_outages: bool = False) -> list[str]:
     lines = list(dict.fromkeys(_line(way, with_outage=with_outages) for way in ways_in(app, namespace, name)))
     more = [f"... and {len(lines) - _SHOWN_MAX} more; `cloudlessctl exposure` lists them"]
-    return lines[:_SHOWN_MAX] + more * (len(lines) > _SHOWN_MAX)
+    return lines[:_SHOWN_MAX] + more if len(lines) > _SHOWN_MAX else lines

@@ -18,9 +18,9 @@ _WORDS: Final = {"updated": "configured", "kept": "kept: it is no longer in the 
 
 
 def report(app: App, answer: app_pb2.RollbackAppResponse, format: str, *, dry_run: bool) -> None:
-    """For the response of a RollbackApp."""
-    for each in map(Finding.of, answer.plan.findings):
-        app.note_finding(each)
+    """Prints the findings, warnings and changes in the response of a RollbackApp."""
+    for finding in map(Finding.of, answer.plan.findings):
+        app.note_finding(finding)
     for warning in other_warnings(answer):
         app.note(f"warning: {warning}")
     print_changes(app, answer, format, dry_run=dry_run)
@@ -32,27 +32,33 @@ def print_changes(
     app.flush_lines()  # a wait may follow
     suffix, number = " (dry run)" if dry_run else "", current(answer.app).number
     lines = [
-        f"{each.kind.lower()}/{each.name} {_WORDS.get(each.changed, each.changed)}{suffix}"
-        for each in answer.changes
-        if each.changed != "unchanged"
+        f"{change.kind.lower()}/{change.name} {_WORDS.get(change.changed, change.changed)}{suffix}"
+        for change in answer.changes
+        if change.changed != "unchanged"
     ]
     name = answer.app.metadata.name
     lines.append(f"app/{name} {_WORDS.get(answer.changed, answer.changed)}, revision {number}{suffix}")
     result = {"name": name, "changed": answer.changed, "revision": number}
     result |= formats.plain(answer.plan) if answer.plan.findings else {}
-    formats.print_result(app, format, result | {"changes": [formats.plain(each) for each in answer.changes]}, *lines)
+    formats.print_result(
+        app, format, result | {"changes": [formats.plain(change) for change in answer.changes]}, *lines
+    )
 
 
 def note_protection(app: App, item: app_pb2.App) -> None:
+    """Prints a note on how the volumes of the app's workloads are protected."""
     from cloudless.ctl.resources.volume import summary
 
     members = current(item).members
-    summary.note_protection(app, {(item.metadata.namespace, each.name) for each in members if each.kind == "Workload"})
+    summary.note_protection(
+        app, {(item.metadata.namespace, member.name) for member in members if member.kind == "Workload"}
+    )
 
 
 def await_workloads(app: App, item: app_pb2.App, *, timeout_ms: int) -> None:
-    """Raises CloudlessError if a workload of the current revision fails, or is not available in time."""
-    keys = [(item.metadata.namespace, each.name) for each in current(item).members if each.kind == "Workload"]
+    """Waits for the app's workloads and ingresses, and reports the result. Raises CloudlessError if a workload of the
+    current revision fails, or is not available in time."""
+    keys = [(item.metadata.namespace, member.name) for member in current(item).members if member.kind == "Workload"]
     reported: set[tuple[str, str]] = set()
 
     def report_obstacle(workload: types_pb2.Workload) -> None:

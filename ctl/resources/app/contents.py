@@ -1,4 +1,4 @@
-"""The resources of an app's revision as manifests."""
+"""Converts the resources of an app's revision to manifests."""
 
 from __future__ import annotations
 
@@ -19,13 +19,14 @@ if TYPE_CHECKING:
 
 
 def fetch(app: App, name: str, number: int) -> app_pb2.GetAppContentResponse:
-    """The GetAppContentResponse of a revision; 0 is the current one."""
+    """Fetches the resources of revision `number`; 0 is the current one."""
     request = app_pb2.GetAppContentRequest(namespace=app.namespace, name=name, number=number)
     return rpc.GetAppContent(app.client, request)
 
 
 def manifests(app: App, content: app_pb2.AppContent) -> dict[str, dict[str, Any]]:
-    """By `kind/name`. Secrets have their values. The manifests name no namespace, so that they apply to any."""
+    """Returns a revision's manifests by `kind/name`. Secrets have their values. The manifests name no namespace, so
+    that they apply to any."""
     kinds = {kind.singular: kind for kind in (*KINDS, WORKLOAD)}
     found = {}
     for resource in content.resources:
@@ -44,6 +45,7 @@ def manifests(app: App, content: app_pb2.AppContent) -> dict[str, dict[str, Any]
 
 
 def _secret(request: secret_pb2.PutSecretRequest) -> dict[str, Any]:
+    """Returns the manifest of a secret, with its values in base64."""
     from cloudless.api.v1.convert import from_proto
     from cloudless.core.spec import Metadata
     from cloudless.manifest import encode

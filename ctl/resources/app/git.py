@@ -1,4 +1,4 @@
-"""The lines of `describe app` about its repository."""
+"""Builds the lines of `describe app` about its git repository."""
 
 from __future__ import annotations
 
@@ -25,8 +25,12 @@ def git_lines(item: app_pb2.App, now_ms: int) -> Iterator[str]:
     yield pair("Commit", f"{commit}: {git.phase.lower()}, {age(git.changed_at_ms, now_ms)} ago")
     found = list(troubles(git, f"{metadata.name} -n {metadata.namespace}"))
     lines = [line for _, cause, step in found for line in (*cause.splitlines(), step)] or git.message.splitlines()
-    later = (each for each in item.history if git.phase == APPLIED and each.created_at_ms > git.changed_at_ms)
-    if by_hand := [each for each in later if not each.cause.startswith(("commit ", "update ", "rollback of update "))]:
+    later = (
+        revision for revision in item.history if git.phase == APPLIED and revision.created_at_ms > git.changed_at_ms
+    )
+    if by_hand := [
+        revision for revision in later if not revision.cause.startswith(("commit ", "update ", "rollback of update "))
+    ]:
         lines.append(f"revision {by_hand[-1].number} ({by_hand[-1].cause}) has replaced this commit")
         lines.append("the next commit, or `cloudlessctl app sync`, applies the repository again")
     if lines:

@@ -1,4 +1,4 @@
-"""The table columns and the description of apps."""
+"""Defines the table columns and the description of apps."""
 
 from __future__ import annotations
 
@@ -26,21 +26,21 @@ HISTORY_HEADINGS: Final = ("REVISION", "AGE", "BY", "CAUSE", "COMMIT", "OUTCOME"
 
 
 def current(item: app_pb2.App) -> app_pb2.AppRevision:
-    """The current revision; its number is 0 if nothing was applied yet."""
+    """Returns the app's current revision; its number is 0 if nothing was applied yet."""
     return item.history[-1] if item.history else app_pb2.AppRevision()
 
 
 def history_rows(item: app_pb2.App, now_ms: int) -> list[tuple[str, ...]]:
     return [
         (
-            str(each.number),
-            age(each.created_at_ms, now_ms),
-            each.actor,
-            each.cause or "-",
-            _commit(each.commit),
-            _outcome(each),
+            str(revision.number),
+            age(revision.created_at_ms, now_ms),
+            revision.actor,
+            revision.cause or "-",
+            _commit(revision.commit),
+            _outcome(revision),
         )
-        for each in item.history
+        for revision in item.history
     ]
 
 
@@ -58,14 +58,15 @@ def _status(item: Any) -> dict[str, Any]:
 
 
 def _ready(status: app_pb2.AppStatus, form: str) -> str:
-    """The API counts a sleeping workload as ready, because it needs no attention."""
+    """Formats the counts of ready and of all workloads. A sleeping app shows 0 ready, although the API counts a
+    sleeping workload as ready because it needs no attention."""
     return form.format(0 if status.phase == "Sleeping" else status.ready_workloads, status.workloads)
 
 
 def _traffic(app: App, item: app_pb2.App) -> Iterator[str]:
     from cloudless.ctl.resources.workload import traffic
 
-    names = [each.name for each in current(item).members if each.kind == "Workload"]
+    names = [member.name for member in current(item).members if member.kind == "Workload"]
     if item.status.phase == "Running":
         yield from traffic.described(app, item.metadata.namespace, names)
 
@@ -79,7 +80,8 @@ def _file_names(app: App, item: app_pb2.App) -> FileNames:
 
 
 def _several_writers(app: App, item: app_pb2.App) -> list[str]:
-    """Returns the app's problems of this reason, which its status does not show because all replicas run."""
+    """Describes the app's volumes that have several writers, which its status does not show because all replicas
+    run."""
     from cloudless.problems.model import Facts
     from cloudless.problems.rules import writers
 
@@ -91,7 +93,8 @@ def _several_writers(app: App, item: app_pb2.App) -> list[str]:
 
 
 def _member(member: app_pb2.AppMember, present: Container[tuple[str, str]]) -> str:
-    """The revision still lists what `compose down` has removed."""
+    """Formats a member as `kind/name`, marked if it is not deployed: the revision still lists what `compose down`
+    removed."""
     is_gone = member.kind in ("Workload", "Service") and (member.kind, member.name) not in present
     return f"{member.kind.lower()}/{member.name}{' (not deployed)' if is_gone else ''}"
 
@@ -111,7 +114,9 @@ def _describe(app: App, item: app_pb2.App) -> Iterator[str]:
     if problems := _several_writers(app, item):
         yield from block("Problems", map(names.reworded, problems))
     if status.orphans:
-        yield pair("Orphans", ", ".join(names.reworded(f"{each.kind.lower()}/{each.name}") for each in status.orphans))
+        yield pair(
+            "Orphans", ", ".join(names.reworded(f"{orphan.kind.lower()}/{orphan.name}") for orphan in status.orphans)
+        )
     ways = audience_lines(app, item.metadata.namespace, item.metadata.name, with_outages=True)
     yield from block("Ways in", [names.reworded(line) for line in ways])
     yield from _traffic(app, item)

@@ -15,13 +15,15 @@ if TYPE_CHECKING:
 
 
 def change(image: pb.AppImageChange) -> str:
+    """Formats an image's change as its reference with the old and new short digests."""
     return f"{image.reference}: {image.before[7:19]} -> {image.after[7:19]}"
 
 
 def column(state: pb.AppUpdateState) -> str:
+    """Returns the UPDATE cell: `available`, `failed`, `none`, or `-` if that is not known."""
     if not state.available:
         return "none" if state.checked_at_ms and not state.unchecked else "-"
-    return "failed" if any(each.after in state.failed_digests for each in state.available) else "available"
+    return "failed" if any(image.after in state.failed_digests for image in state.available) else "available"
 
 
 def policy_text(policy: pb.AppUpdatePolicy) -> str:
@@ -39,7 +41,7 @@ def policy_text(policy: pb.AppUpdatePolicy) -> str:
 
 
 def next_steps(update: pb.AppUpdate, name: str, namespace: str) -> Iterator[str]:
-    """The commands that lead from an ended update to the states that it has left."""
+    """Yields the commands that lead from an ended update to the states that it has left."""
     from cloudless.resources.app.updates import is_running
 
     scope = "" if namespace == "default" else f" -n {namespace}"
@@ -49,18 +51,18 @@ def next_steps(update: pb.AppUpdate, name: str, namespace: str) -> Iterator[str]
         return
     if update.replica:
         yield f"to see why it failed: cloudlessctl logs {update.replica}{scope}"
-    if update.restores and not all(each.restored for each in update.volumes):
+    if update.restores and not all(volume.restored for volume in update.volumes):
         yield f"if the cause has passed: cloudlessctl app restore {name} {update.restores}{scope}"
         yield f"to choose another point: cloudlessctl app restore-points {name}{scope}"
         yield "if it is stopped, a deployment starts it on the data that it has now"
-    elif not all(each.restored for each in update.volumes):
+    elif not all(volume.restored for volume in update.volumes):
         yield f"to return to the old images and data: cloudlessctl app rollback {name} --restore-data{scope}"
     if update.phase == pb.APP_UPDATE_PHASE_SUCCEEDED:
         return
-    for each in update.volumes:
-        if each.restored and each.kept:
-            yield f"to read the replaced data: cloudlessctl volume clone {each.kept} {each.name}-kept{scope}"
-            yield f"to return to it: cloudlessctl volume restore {each.name} {each.kept}{scope}"
+    for volume in update.volumes:
+        if volume.restored and volume.kept:
+            yield f"to read the replaced data: cloudlessctl volume clone {volume.kept} {volume.name}-kept{scope}"
+            yield f"to return to it: cloudlessctl volume restore {volume.name} {volume.kept}{scope}"
     if update.revision and update.cause:  # without a cause, it was not rolled back
         yield f"to run the new images anyway: cloudlessctl app rollback {name} {update.revision}{scope}"
     if update.phase == pb.APP_UPDATE_PHASE_FAILED:
@@ -77,6 +79,8 @@ def update_lines(item: app_pb2.App, now_ms: int) -> Iterator[str]:
     if found := [*map(change, state.available), *(f"{tag}: {why}" for tag, why in sorted(state.unchecked.items()))]:
         yield from block("New images", found)
     if state.updates:
-        lines = [f"{age(each.started_at_ms, now_ms)} ago: {activity(each) or each.message}" for each in state.updates]
+        lines = [
+            f"{age(update.started_at_ms, now_ms)} ago: {activity(update) or update.message}" for update in state.updates
+        ]
         steps = next_steps(state.updates[-1], item.metadata.name, item.metadata.namespace)
         yield from block("Latest updates", [*lines, *steps])

@@ -1,1 +1,1 @@
-"""The Autoscaler kind in `cloudlessctl`."""
+"""Implements the Autoscaler kind in `cloudlessctl`."""

@@ -1,4 +1,4 @@
-"""The table columns and the description of autoscalers."""
+"""Defines the table columns and the description of autoscalers."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ def _targets(autoscaler: Any) -> str:
     return ", ".join(map(describe_use, metrics_of(autoscaler.spec), chain(autoscaler.status.current, repeat(UNKNOWN))))
 
 
-def _least(spec: autoscaler_pb2.AutoscalerSpec) -> int:
+def _min_replicas(spec: autoscaler_pb2.AutoscalerSpec) -> int:
     return 0 if spec.sleep_after_ms else spec.min_replicas or 1
 
 
@@ -35,7 +35,7 @@ def _replicas(autoscaler: autoscaler_pb2.Autoscaler) -> str:
 
 
 def _rules(rules: autoscaler_pb2.ScalingRules) -> str:
-    parts = [f"{each.replicas or f'{each.percent}%'} per {span(each.period_ms)}" for each in rules.policies]
+    parts = [f"{policy.replicas or f'{policy.percent}%'} per {span(policy.period_ms)}" for policy in rules.policies]
     if rules.select:
         parts.append(f"select {rules.select}")
     if rules.HasField("stabilization_seconds"):
@@ -47,7 +47,7 @@ def _describe(app: App, autoscaler: autoscaler_pb2.Autoscaler) -> Iterator[str]:
     metadata, spec, status, now_ms = autoscaler.metadata, autoscaler.spec, autoscaler.status, app.clock.now_ms()
     yield from metadata_lines(autoscaler)
     yield pair("Workload", spec.workload)
-    yield pair("Replicas", f"{_replicas(autoscaler) or '?'}, from {_least(spec)} to {spec.max_replicas}")
+    yield pair("Replicas", f"{_replicas(autoscaler) or '?'}, from {_min_replicas(spec)} to {spec.max_replicas}")
     yield pair("Targets", _targets(autoscaler))
     yield pair("Scale up", _rules(spec.scale_up))
     yield pair("Scale down", _rules(spec.scale_down))
@@ -64,7 +64,7 @@ AUTOSCALER: Final = standard(
         NAME_COLUMN,
         Column("WORKLOAD", lambda autoscaler, _: autoscaler.spec.workload),
         Column("TARGETS", lambda autoscaler, _: _targets(autoscaler)),
-        Column("MIN", lambda autoscaler, _: str(_least(autoscaler.spec))),
+        Column("MIN", lambda autoscaler, _: str(_min_replicas(autoscaler.spec))),
         Column("MAX", lambda autoscaler, _: str(autoscaler.spec.max_replicas)),
         Column("REPLICAS", lambda autoscaler, _: _replicas(autoscaler)),
         AGE_COLUMN,

@@ -1,1 +1,1 @@
-"""The Bucket kind in `cloudlessctl`."""
+"""Implements the Bucket kind in `cloudlessctl`."""

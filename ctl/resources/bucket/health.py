@@ -14,7 +14,7 @@ from cloudless.wording import counted
 
 
 def condition(health: repair_pb2.BucketHealth) -> str:
-    """One word for a `BucketHealth`."""
+    """Returns one word for a bucket's health: DataLost, Unavailable, Degraded or Healthy."""
     if health.lost:
         return "DataLost"
     return "Unavailable" if health.unavailable else "Degraded" if health.degraded else "Healthy"

@@ -1,4 +1,4 @@
-"""The Bucket kind: its columns and description."""
+"""Defines the table columns and the description of buckets."""
 
 from __future__ import annotations
 
@@ -65,7 +65,7 @@ def _describe(app: App, bucket: bucket_pb2.Bucket) -> Iterator[str]:
     yield pair("Size", _size(bucket))
     yield pair("Objects", f"{status.objects}; {status.versions} earlier versions, {status.uploads} incomplete uploads")
     yield from snapshots.describe_snapshots(bucket, app.clock.now_ms())
-    users = [each.metadata.name for each in list_workloads(app, namespace) if each.spec.bucket.name == name]
+    users = [workload.metadata.name for workload in list_workloads(app, namespace) if workload.spec.bucket.name == name]
     yield pair("Workloads", ", ".join(users) or "none")
     yield pair("Tags", labels({tag.key: tag.value for tag in spec.tags}))
     yield pair("Created", f"{age(bucket.created_at_ms, app.clock.now_ms())} ago")

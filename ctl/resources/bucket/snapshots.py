@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
 
 def activity(bucket: bucket_pb2.Bucket) -> str:
-    """Empty if no snapshot is running or requested."""
+    """Describes the running or requested snapshot; empty if there is none."""
     last = bucket.snapshots
     if last.node_id:
         return (
@@ -26,6 +26,7 @@ def activity(bucket: bucket_pb2.Bucket) -> str:
 
 
 def data(bucket: bucket_pb2.Bucket) -> dict[str, Any]:
+    """Returns the bucket's snapshot status for JSON and YAML output."""
     last = bucket.snapshots
     return {
         "location": last.location,

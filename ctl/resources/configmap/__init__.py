@@ -1,1 +1,1 @@
-"""The ConfigMap kind in `cloudlessctl`."""
+"""Implements the ConfigMap kind in `cloudlessctl`."""

@@ -1,4 +1,4 @@
-"""The table columns and the description of config maps."""
+"""Defines the table columns and the description of config maps."""
 
 from __future__ import annotations
 
@@ -22,9 +22,11 @@ _PREVIEW_LENGTH_MAX: Final = 60
 
 
 def _preview(text: str) -> str:
-    """One line without control characters."""
+    """Returns the start of the text as one line, with control characters escaped."""
     shown = text[:_PREVIEW_LENGTH_MAX]
-    return "".join(c if c.isprintable() else repr(c)[1:-1] for c in shown) + ("..." if shown != text else "")
+    return "".join(char if char.isprintable() else repr(char)[1:-1] for char in shown) + (
+        "..." if shown != text else ""
+    )
 
 
 def _describe(app: App, config_map: configmap_pb2.ConfigMap) -> Iterator[str]:
@@ -46,11 +48,11 @@ CONFIGMAP: Final = standard(
     STUB,
     (
         NAME_COLUMN,
-        Column("KEYS", lambda each, _: str(len(each.spec.data) + len(each.spec.binary_data))),
-        Column("SIZE", lambda each, _: _size(each.size_bytes)),
+        Column("KEYS", lambda item, _: str(len(item.spec.data) + len(item.spec.binary_data))),
+        Column("SIZE", lambda item, _: _size(item.size_bytes)),
         AGE_COLUMN,
-        Column("IMMUTABLE", lambda each, _: "yes" if each.spec.immutable else "no", wide=True),
-        Column("LABELS", lambda each, _: cells.labels(each.metadata.labels), wide=True),
+        Column("IMMUTABLE", lambda item, _: "yes" if item.spec.immutable else "no", wide=True),
+        Column("LABELS", lambda item, _: cells.labels(item.metadata.labels), wide=True),
     ),
     describe=_describe,
 )

@@ -26,10 +26,12 @@ class Profiles:
 
 
 def profiles_in(files: Mapping[str, Path]) -> Profiles:
+    """Returns the adapter packages and passwords of the project's `profiles.yml` files, and their texts without
+    passwords."""
     found = Profiles()
     for name, path in ((name, path) for name, path in files.items() if path.name == "profiles.yml"):
         text = text_of(path)
-        found.packages |= {f"dbt-{each}" for each in _ADAPTERS if re.search(rf"\btype: *['\"]?{each}\b", text)}
+        found.packages |= {f"dbt-{adapter}" for adapter in _ADAPTERS if re.search(rf"\btype: *['\"]?{adapter}\b", text)}
         try:
             profiles = yaml.safe_load(text)
             places = list(_passwords(profiles, name.removesuffix(path.name)))
@@ -46,6 +48,7 @@ def profiles_in(files: Mapping[str, Path]) -> Profiles:
 
 
 def _passwords(settings: Any, place: str) -> Iterator[tuple[dict[Any, Any], Any, str]]:
+    """Yields the mapping, key and place of each literal password in nested settings."""
     for key, value in settings.items() if isinstance(settings, dict) else ():
         if isinstance(value, str | int) and PASSWORD.search(f"{key}: {json.dumps(value)}"):
             yield settings, key, f"{place}_{key}"

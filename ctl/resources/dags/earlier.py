@@ -23,31 +23,34 @@ ALL_FILES: Final = "CLOUDLESS_AIRFLOW_ALL_FILES"
 
 
 def terms_of(app: App, bundle: Bundle) -> Terms | None:
-    """Returns None for a project that the namespace does not have. Raises CloudlessError."""
+    """Returns the terms under which the project was applied before; None if the namespace lacks it. Raises
+    CloudlessError."""
     workflows = _workflows(app, bundle)
     if not workflows:
         return None
-    recorded = [each for workflow in workflows if (each := _recorded(workflow))]
-    assumed = next((each.assumed for each in recorded), "")
-    kept = {name for each in recorded for name in each.kept} if recorded else _in_images(app, workflows)
+    recorded = [found for workflow in workflows if (found := _recorded(workflow))]
+    assumed = next((terms.assumed for terms in recorded), "")
+    kept = {name for terms in recorded for name in terms.kept} if recorded else _in_images(app, workflows)
     is_asked = app.environment.get(ALL_FILES, "") not in ("", "0", "false")
-    is_limited = not is_asked and all(each.is_limited for each in recorded)
+    is_limited = not is_asked and all(terms.is_limited for terms in recorded)
     return Terms(kept=tuple(sorted(kept)), is_limited=is_limited, assumed=assumed)
 
 
 def _workflows(app: App, bundle: Bundle) -> list[workflow_pb2.Workflow]:
-    """The files have not been imported yet, so a DAG is recognised by its id in their text, or else by its file."""
+    """Fetches the stored workflows of the bundle's DAGs. The files have not been imported yet, so a DAG is recognised
+    by its id in their text, or else by its file."""
     texts = {bundle.name_of(path): text_of(path) for path in bundle.every_dag_file()}
     quoted = {word for text in texts.values() for word in re.findall(r"""(?:['"]|def )([\w.-]+)(?=['"(])""", text)}
     listed = rpc.ListDags(app.client, airflow_pb2.ListDagsRequest(namespace=app.namespace)).dags
-    named = [each for each in listed if each.file and each.dag_id in quoted]
-    in_files = [each for each in listed if each.file in texts]
-    found = [each for each in named if each in in_files] or in_files or named
-    requests = (workflow_pb2.GetWorkflowRequest(namespace=app.namespace, name=each.name) for each in found)
+    named = [dag for dag in listed if dag.file and dag.dag_id in quoted]
+    in_files = [dag for dag in listed if dag.file in texts]
+    found = [dag for dag in named if dag in in_files] or in_files or named
+    requests = (workflow_pb2.GetWorkflowRequest(namespace=app.namespace, name=dag.name) for dag in found)
     return [rpc.GetWorkflow(app.client, request).workflow for request in requests]
 
 
 def _recorded(workflow: workflow_pb2.Workflow) -> Terms | None:
+    """Returns the terms in a workflow's annotation; None if they are missing, invalid or of another version."""
     try:
         found = msgspec.json.decode(workflow.metadata.annotations.get(ANNOTATION, ""), type=Terms)
     except msgspec.DecodeError:
@@ -56,9 +59,10 @@ def _recorded(workflow: workflow_pb2.Workflow) -> Terms | None:
 
 
 def _in_images(app: App, workflows: Sequence[workflow_pb2.Workflow]) -> set[str]:
-    """Earlier releases took a project's top-level entries whole, so their names describe what an image has."""
+    """Returns the names of the top-level entries in the workflows' project images. Earlier releases took those entries
+    whole, so their names describe what an image has."""
     found: set[str] = set()
-    images = {image.reference: (image, each) for each in workflows if (image := stored_project.image_in(each))}
+    images = {image.reference: (image, owner) for owner in workflows if (image := stored_project.image_in(owner))}
     for image, workflow in images.values():
         try:
             stored_project.refuse_lost(workflow, image)
@@ -67,5 +71,5 @@ def _in_images(app: App, workflows: Sequence[workflow_pb2.Workflow]) -> set[str]
             continue
         with tempfile.TemporaryDirectory(prefix="cloudless-dags-") as work:
             stored_project.fetch(app, image, Path(work))
-            found.update(each.name for each in Path(work).iterdir())
+            found.update(entry.name for entry in Path(work).iterdir())
     return found

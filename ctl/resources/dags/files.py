@@ -26,7 +26,7 @@ _MANIFESTS: Final = (".yaml", ".yml", ".json")
 
 
 class Terms(msgspec.Struct, frozen=True):
-    """What the first `apply` of a project has settled, and later ones keep. It is stored with each workflow."""
+    """Holds what the first `apply` of a project has settled, and later ones keep. It is stored with each workflow."""
 
     version: int = 1
     kept: tuple[str, ...] = ()  # the top-level entries that an earlier release took, which stay as they are
@@ -45,6 +45,7 @@ class Bundle:
     earlier: Terms | None = None  # None: the project is new
 
     def name_of(self, path: Path) -> str:
+        """Returns a DAG file's name in the project, below `dags/`."""
         return f"{DAGS}/{path.relative_to(self.root).as_posix()}"
 
     @cached_property
@@ -53,40 +54,43 @@ class Bundle:
 
     @cached_property
     def contents(self) -> Contents:
-        """Raises InvalidArgument."""
+        """Returns the files and links that go into the image. Raises InvalidArgument."""
         if self.whole and not is_shared(self.root):
             terms = self.earlier or Terms()
             return project.of_project(self.root, self.dag_files, self.setup, terms.kept, is_limited=terms.is_limited)
         return project.of_files(self.root, self.dag_files)
 
     def code(self) -> dict[str, Path]:
-        """By name in the project."""
+        """Returns the image's files, by name in the project."""
         return self.contents.files
 
     @cached_property
     def terms(self) -> Terms:
         if self.earlier:
             return self.earlier
-        return Terms(assumed="2" * changes.is_for_airflow_2(map(text_of, self.every_dag_file())))
+        return Terms(assumed="2" if changes.is_for_airflow_2(map(text_of, self.every_dag_file())) else "")
 
     @cached_property
     def profiles(self) -> dbt.Profiles:
-        """Profiles that an earlier release took keep their passwords, because their tasks may have no secret."""
+        """Returns the project's dbt profiles. Those that an earlier release took keep their passwords, because their
+        tasks may have no secret."""
         terms = self.earlier or Terms()
         new = {
-            name: x for name, x in self.code().items() if not terms.is_limited and name.split("/")[0] not in terms.kept
+            name: path
+            for name, path in self.code().items()
+            if not terms.is_limited and name.split("/")[0] not in terms.kept
         }
         return replace(dbt.profiles_in(new), packages=dbt.profiles_in(self.code()).packages)
 
     def confidential(self) -> dict[str, dict[str, Stated]]:
-        """The settings for the fabric's secrets, by secret and key."""
+        """Returns the settings for the fabric's secrets, by secret and key."""
         found = stated_settings.for_secrets(self.setup)
         return found | {SETTINGS: found[SETTINGS] | self.profiles.passwords}
 
     @cached_property
     def packages(self) -> Requirements:
         places = (self.root, *((self.root.parent,) if self.root.name == DAGS else ()), self.setup.base)
-        listed = [path for each in places if (path := each / "requirements.txt").is_file()]
+        listed = [path for place in places if (path := place / "requirements.txt").is_file()]
         listed = listed or [path for name, path in self.code().items() if name == "requirements.txt"]
         given = [name for name in self.code() if name.startswith((f"{DAGS}/", "plugins/", "include/"))]
         used = [self.code()[name] for name in mentioned(texts_of(self.code()), given)]
@@ -97,11 +101,13 @@ class Bundle:
         return list(self.packages.lines)
 
     def environment(self) -> dict[str, str]:
-        """The defaults in its image. Before Airflow 3, every schedule had data intervals."""
+        """Returns the default variables of the image. Before Airflow 3, every schedule had data intervals."""
         old = {f"AIRFLOW__SCHEDULER__CREATE_{kind}_DATA_INTERVALS": "True" for kind in ("CRON", "DELTA")}
         old[WRITTEN_FOR] = self.packages.version
         found = old if self.packages.version[:1] in ("1", "2") else {}
-        for name in (each for link, each in self.contents.links.items() if "/.dbt" in link):  # tasks have another home
+        for name in (
+            target for link, target in self.contents.links.items() if "/.dbt" in link
+        ):  # tasks have another home
             found["DBT_PROFILES_DIR"] = f"{PROJECT}/{name}".removesuffix("/profiles.yml")
         return found | stated_settings.for_image(self.setup)
 
@@ -114,19 +120,20 @@ class Bundle:
         return [name for name in map(self.name_of, sorted(self.every_dag_file())) if name in self.code()]
 
     def ignore_syntax(self) -> str:
-        """Airflow 3 changed the default."""
+        """Returns the syntax of .airflowignore, `regexp` or `glob`. Airflow 3 changed the default."""
         before = self.setup.version or requirements_of(self._listed(), self.setup, ()).version
         stated = self.setup.value("AIRFLOW__CORE__DAG_IGNORE_FILE_SYNTAX")
         return stated or ("regexp" if before[:1] in ("1", "2") else "glob")
 
     def _listed(self) -> list[Path]:
-        return [path for each in (self.root, self.setup.base) if (path := each / "requirements.txt").is_file()][:1]
+        """Returns a list with the project's first requirements.txt; empty if there is none."""
+        return [path for place in (self.root, self.setup.base) if (path := place / "requirements.txt").is_file()][:1]
 
 
 def divide(
     arguments: Sequence[str], *, recursive: bool, is_deployed: Callable[[str], bool] = lambda _: False
 ) -> tuple[list[Bundle], list[str]]:
-    """The bundles among the arguments of -f, and the remaining arguments. Reading a DAG file runs it, so a directory
+    """Splits the arguments of -f into bundles and the remaining arguments. Reading a DAG file runs it, so a directory
     with manifests is searched only if its name is `dags`. `is_deployed`: whether the fabric runs a Compose service."""
     bundles: dict[Path, Bundle] = {}
     others: list[str] = []
@@ -136,22 +143,22 @@ def divide(
             path = _dags_of_project(path, is_deployed, recursive=recursive) or path
             manifests = _manifests(path, recursive=recursive)
         directory = path if os.path.isdir(path) else path.parent
-        root = next((each for each in (directory, *directory.parents) if each.name == DAGS), directory)
+        root = next((ancestor for ancestor in (directory, *directory.parents) if ancestor.name == DAGS), directory)
         bundle = bundles.get(root) or Bundle(root)
         if not (found := [] if argument == "-" else _dag_files(path, bundle, has_manifests=bool(manifests))):
             others.append(argument)
             continue
-        others += [str(each) for each in manifests if b"apiVersion" in each.read_bytes()]
+        others += [str(manifest) for manifest in manifests if b"apiVersion" in manifest.read_bytes()]
         bundles[root] = bundle
         bundle.whole |= path.is_dir() or root.name == DAGS
         bundle.is_complete |= path == root
-        bundle.dag_files += [each for each in found if each not in bundle.dag_files]
+        bundle.dag_files += [file for file in found if file not in bundle.dag_files]
     return list(bundles.values()), others
 
 
 def _manifests(directory: Path, *, recursive: bool) -> list[Path]:
     found = directory.glob("**/*" if recursive else "*")
-    return sorted(each for each in found if each.suffix in _MANIFESTS and each.is_file())
+    return sorted(path for path in found if path.suffix in _MANIFESTS and path.is_file())
 
 
 def _dag_files(path: Path, bundle: Bundle, *, has_manifests: bool) -> list[Path]:
@@ -162,30 +169,34 @@ def _dag_files(path: Path, bundle: Bundle, *, has_manifests: bool) -> list[Path]
         return []
     syntax = bundle.ignore_syntax()
     files = path.glob("*.py") if is_shared(path) else walk(path)
-    return sorted(x for x in files if _may_define_dags(x) and not is_hidden_from_airflow(x, bundle.root, syntax))
+    return sorted(
+        file for file in files if _may_define_dags(file) and not is_hidden_from_airflow(file, bundle.root, syntax)
+    )
 
 
 def _dags_of_project(directory: Path, is_deployed: Callable[[str], bool], *, recursive: bool) -> Path | None:
-    """None if it is no Airflow project, or has manifests, or a Compose file of something else."""
+    """Returns an Airflow project's directory of DAGs; None if it is no such project, or has manifests, or a Compose
+    file of something else."""
     if directory.name == DAGS or is_shared(directory):
         return None
     stated = setup.read(directory)
     usual = (directory / DAGS, directory / "airflow" / DAGS)
-    dags = stated.dags() or next((each for each in usual if each.is_dir()), None)
-    if dags is None and len(deeper := [each for each in directory.glob(f"[!.]*/{DAGS}") if each.is_dir()]) == 1:
+    dags = stated.dags() or next((path for path in usual if path.is_dir()), None)
+    if dags is None and len(deeper := [path for path in directory.glob(f"[!.]*/{DAGS}") if path.is_dir()]) == 1:
         dags = deeper[0]
     if dags is None or (not stated.files and any((directory / name).exists() for name in DEFAULT_NAMES)):
         return None
     if not stated.files and any(map(_may_define_dags, directory.glob("*.py"))) and not any(directory.glob("*.y*ml")):
         return None  # all of it is a directory of DAG files
-    beside = (each for each in _manifests(directory, recursive=recursive) if not each.is_relative_to(dags))
-    if any("apiVersion" in text_of(each) for each in beside):
+    beside = (path for path in _manifests(directory, recursive=recursive) if not path.is_relative_to(dags))
+    if any("apiVersion" in text_of(path) for path in beside):
         return None
     # Whoever runs Airflow itself from this Compose file would get each run twice.
     return None if stated.service and is_deployed(stated.service) else dags
 
 
 def _may_define_dags(path: Path) -> bool:
-    """Airflow's own test. A file in UTF-16 counts too, so that its import fails and it is not silently left out."""
+    """Applies Airflow's own test for a DAG file. One in UTF-16 counts too, so that its import fails and it is not
+    silently left out."""
     text = text_of(path).lower() if path.suffix == ".py" else ""
     return "airflow" in text and ("dag" in text or "asset" in text)

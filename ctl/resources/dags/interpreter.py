@@ -1,4 +1,4 @@
-"""Has Airflow import DAG files: in a virtual environment on this machine, or in a job."""
+"""Runs Airflow to import DAG files: in a virtual environment on this machine, or in a job."""
 
 from __future__ import annotations
 
@@ -100,12 +100,13 @@ def stage(image: DagImage, target: Path) -> None:
 
 
 def _descriptors() -> bytes:
+    """Returns the serialized protobuf descriptors of the APIs that the runtime calls, with their dependencies."""
     found: dict[str, Any] = {}
 
     def add(file: Any) -> None:
         if file.name not in found:
-            for each in file.dependencies:
-                add(each)
+            for dependency in file.dependencies:
+                add(dependency)
             found[file.name] = descriptor_pb2.FileDescriptorProto.FromString(file.serialized_pb)
 
     add(airflow_pb2.DESCRIPTOR)
@@ -117,7 +118,8 @@ def _descriptors() -> bytes:
 def describe(
     python: str, staged: Path, files: Sequence[str], environment: Mapping[str, str], given: Mapping[str, object]
 ) -> Imported:
-    """Changes the files in `staged`. Raises FailedPrecondition (AirflowFailed)."""
+    """Imports the DAG files with a local Python, and returns their description. Changes the files in `staged`. Raises
+    FailedPrecondition (AirflowFailed)."""
     _relocate(staged)
     output = staged / "description.json"
     command = [python, "-m", airflow_runtime.PACKAGE, "importing", str(output), *files]
@@ -126,7 +128,7 @@ def describe(
     kept = {**environment, "AIRFLOW_HOME": PROJECT}
     kept["PATH"] = os.pathsep.join((os.path.dirname(python), kept.get("PATH", os.defpath)))  # an import may run dbt
     kept = {
-        name: re.sub(rf"^(?={PROJECT}\b|{ASTRONOMER}\b)", lambda _: str(staged), each) for name, each in kept.items()
+        name: re.sub(rf"^(?={PROJECT}\b|{ASTRONOMER}\b)", lambda _: str(staged), value) for name, value in kept.items()
     }
     _run(command, "import the DAG files", remedy, msgspec.json.encode(given), cwd=(staged / RUNTIME).parent, env=kept)
     data = (output.read_bytes() if output.exists() else b"").replace(bytes(staged), b"")
@@ -135,12 +137,14 @@ def describe(
 
 
 def is_relocated(path: str) -> bool:
-    """A path of one part, such as /data, is too often the end of another."""
+    """Returns whether a path is rewritten for a local import. One of one part, such as /data, is too often the end of
+    another."""
     return path.count("/") > 1
 
 
 def _relocate(staged: Path) -> None:
-    """This machine has nothing at the project's paths, or something else. So the copy names its own place."""
+    """Rewrites the project's absolute paths in the staged files to point into `staged`, because this machine has
+    nothing at those paths, or something else."""
     manifest = staged / RUNTIME / MANIFEST
     links = msgspec.json.decode(manifest.read_bytes())["links"]
     links = {link: name for link, name in links.items() if is_relocated(link)}
@@ -148,7 +152,7 @@ def _relocate(staged: Path) -> None:
         (path := staged / link[1:]).parent.mkdir(parents=True, exist_ok=True)
         path.symlink_to(staged / PROJECT[1:] / name)
     paths = re.compile(
-        rb"(?<![\w.}/-])(?=(?:%b)(?![\w.-]))" % b"|".join(re.escape(x.encode()) for x in (PROJECT, *links))
+        rb"(?<![\w.}/-])(?=(?:%b)(?![\w.-]))" % b"|".join(re.escape(name.encode()) for name in (PROJECT, *links))
     )
     for path in (manifest, *(staged / PROJECT[1:]).rglob("*")):
         if path.suffix in _RELOCATED and path.is_file():
@@ -158,7 +162,7 @@ def _relocate(staged: Path) -> None:
 def describe_in_job(
     app: App, image: PinnedImage, files: Sequence[str], added: Mapping[str, str], given: Mapping[str, object]
 ) -> Imported:
-    """Raises CloudlessError."""
+    """Imports the DAG files in a job that runs the image, and returns their description. Raises CloudlessError."""
     container = {"name": "import", "image": image.reference, "resources": RESOURCES, "envFrom": ENV_FROM}
     container |= jobs.IN_PYTHON
     path, output = f"{jobs.WORK}/description.json", io.BytesIO()
@@ -191,7 +195,8 @@ def find_python(version: str) -> str | None:
 
 
 def python_with(app: App, requirements: Sequence[str], base: str = sys.executable) -> str:
-    """An environment of the interpreter `base` that has the requirements. Raises FailedPrecondition."""
+    """Returns the Python of a cached environment of `base` with the requirements, installing it if needed. Raises
+    FailedPrecondition."""
     if chosen := app.environment.get(PYTHON_VARIABLE):
         return os.path.abspath(shutil.which(chosen) or chosen)
     cache = Path(app.environment.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "cloudless/airflow"

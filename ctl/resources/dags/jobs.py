@@ -1,4 +1,4 @@
-"""A job that runs programs for one command, where this machine cannot."""
+"""Runs programs for one command in a job, where this machine cannot run them."""
 
 from __future__ import annotations
 
@@ -29,7 +29,8 @@ _FRAME_BYTES: Final = 64 * 2**10
 
 
 def is_wanted(app: App) -> bool:
-    """Airflow does not run on Windows, and pip would choose the dependencies of Windows there."""
+    """Returns whether DAG work must run in a job: if the user asks, or on Windows, where Airflow does not run and pip
+    would choose the dependencies of Windows."""
     return os.name != "posix" or app.environment.get(VARIABLE, "") not in ("", "0", "false")
 
 
@@ -40,7 +41,8 @@ class Job:
     purpose: str
 
     def run(self, command: Sequence[str], given: Iterable[bytes] = (), output: IO[bytes] | None = None) -> None:
-        """What does not go to `output` goes to standard error. Raises CloudlessError."""
+        """Runs a command in the job, with `given` as its input. Its stdout goes to `output`, or else to standard error
+        like its stderr. Raises CloudlessError."""
         start = control_pb2.ExecStart(
             namespace=self.app.namespace, replica_id=self.replica_id, command=command, stdin=True
         )
@@ -68,15 +70,17 @@ class Job:
             cancel()
         if status != 0:
             cause = "it has stopped" if status is None else f"exit status {status}"
-            raise _failed(self.purpose, cause, "see its output above; nothing was applied")
+            raise _job_failed_error(self.purpose, cause, "see its output above; nothing was applied")
 
     def put(self, name: str, chunks: Iterable[bytes]) -> None:
+        """Writes a file into the job's work directory."""
         self.run(["sh", "-c", 'cat >"$0"', f"{WORK}/{name}"], chunks)
 
 
 @contextmanager
 def running(app: App, purpose: str, container: Mapping[str, Any], architecture: str, **spec: Any) -> Iterator[Job]:
-    """`container` and `spec` are fields of a manifest. The job has no credential. Raises CloudlessError."""
+    """Starts a job, yields it once it runs, and deletes it afterwards. `container` and `spec` are fields of a manifest.
+    The job has no credential. Raises CloudlessError."""
     name = f"dags-{container['name']}-{secrets.token_hex(4)}"
     usual = {"command": ["sleep", str(_LIFE_S)], "volumeMounts": [{"name": "work", "mountPath": WORK}]}
     spec |= {
@@ -90,13 +94,13 @@ def running(app: App, purpose: str, container: Mapping[str, Any], architecture: 
     manifest = {"apiVersion": "cloudless.dev/v1", "kind": "Workload", "metadata": {"name": name}, "spec": spec}
     parsed = parse([Source(name, json.dumps(manifest))], namespace=app.namespace)
     for problem in parsed.problems:
-        raise _failed(purpose, f"{problem.path}: {problem.message}", problem.remedy)
+        raise _job_failed_error(purpose, f"{problem.path}: {problem.message}", problem.remedy)
     app.note(f"starting workload/{name} to {purpose}")
     try:
         request = next(workload_batches(parsed.manifests, dry_run=False))
         (outcome,) = rpc.ApplyWorkloads(app.client, request).outcomes
         if outcome.error_code:
-            raise _failed(purpose, outcome.error_message, outcome.error_remedy)
+            raise _job_failed_error(purpose, outcome.error_message, outcome.error_remedy)
         yield Job(app, _started(app, name, purpose), purpose)
     finally:
         with suppress(CloudlessError):
@@ -105,21 +109,24 @@ def running(app: App, purpose: str, container: Mapping[str, Any], architecture: 
 
 
 def _started(app: App, name: str, purpose: str) -> str:
-    """A slow pull may take as long as the job lives."""
+    """Waits until the job's container runs, and returns its replica's id. A slow pull may take as long as the job
+    lives."""
     workload = control_pb2.GetWorkloadRequest(namespace=app.namespace, name=name)
     request = control_pb2.ListReplicasRequest(options={"namespace": app.namespace}, workload=name)
     patient_ms = app.clock.monotonic_ms() + _STUCK_MS
     while True:
         status = rpc.GetWorkload(app.client, workload).workload.status
         for replica in rpc.ListReplicas(app.client, request).replicas:
-            if any(each.state == "running" for each in replica.status.containers):
+            if any(container.state == "running" for container in replica.status.containers):
                 return str(replica.id)
             cause = status.reason and (replica.status.message or status.message or status.reason)
             cause = cause if replica.node_id else replica.placement.summary
             if status.failed or (cause and app.clock.monotonic_ms() > patient_ms):
-                raise _failed(purpose, cause or status.message, "a node must have its image and capacity for it")
+                raise _job_failed_error(
+                    purpose, cause or status.message, "a node must have its image and capacity for it"
+                )
         time.sleep(0.5)
 
 
-def _failed(purpose: str, cause: str, remedy: str) -> FailedPrecondition:
+def _job_failed_error(purpose: str, cause: str, remedy: str) -> FailedPrecondition:
     return FailedPrecondition(f"a job cannot {purpose}: {cause}", reason="JobFailed", remedy=remedy)

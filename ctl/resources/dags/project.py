@@ -38,7 +38,8 @@ _OF_SYSTEM: Final = re.compile(
 
 @dataclass(slots=True)
 class Contents:
-    """Names are relative to the project's directory in the image."""
+    """Holds what goes into a project's image, and what stays out. Names are relative to the project's directory in the
+    image."""
 
     files: dict[str, Path] = field(default_factory=dict)
     directories: set[str] = field(default_factory=set)
@@ -52,7 +53,8 @@ class Contents:
 
 
 def of_files(root: Path, dag_files: Sequence[Path]) -> Contents:
-    """The files, with those of `root` that they import or name. The directory may be a user's home."""
+    """Returns the contents for single DAG files, with the files of `root` that they import or name. The directory may
+    be a user's home."""
     found, exclusions = Contents(is_whole=False), Exclusions(root, root)
     for path in sorted(_used(root, dag_files)):
         if path not in dag_files and (reason := exclusions.reason(path)):
@@ -65,8 +67,8 @@ def of_files(root: Path, dag_files: Sequence[Path]) -> Contents:
 def of_project(
     dags: Path, dag_files: Sequence[Path], setup: Setup, kept: Collection[str], *, is_limited: bool
 ) -> Contents:
-    """`kept` are the entries that an earlier release took. With `is_limited`, only the usual directories and those that
-    the project states are added to them. Raises InvalidArgument."""
+    """Returns the contents for a whole project. `kept` are the entries that an earlier release took. With `is_limited`,
+    only the usual directories and those that the project states are added to them. Raises InvalidArgument."""
     project = _Project(dags, setup, is_limited=is_limited)
     project.add(DAGS, dags, anywhere=True)
     for name in _ALWAYS if dags.name == DAGS else ():
@@ -82,7 +84,7 @@ def of_project(
     taken = set(found.files.values())
     found.left_out = {path: reason for path, reason in found.left_out.items() if path not in taken}
     tops = {name.partition("/")[0] for name in (*found.files, *found.directories)}
-    is_in_app = any(f"{each}/".startswith(f"{APP}/") for each in (setup.home, *setup.mounts, *setup.copies))
+    is_in_app = any(f"{target}/".startswith(f"{APP}/") for target in (setup.home, *setup.mounts, *setup.copies))
     found.links |= {
         link: name for name in sorted(tops) if is_in_app and not _OF_SYSTEM.fullmatch(link := f"{APP}/{name}")
     }
@@ -104,9 +106,9 @@ class _Project:
             return
         real = path.resolve()
         is_outside = not real.is_relative_to(self._limit.resolve())
-        if is_outside and (not anywhere or (path.is_symlink() and any(x.startswith(".") for x in real.parts))):
+        if is_outside and (not anywhere or (path.is_symlink() and any(part.startswith(".") for part in real.parts))):
             reason = "outside the project"
-        elif not os.access(path, os.R_OK | os.X_OK * path.is_dir()) and not anywhere:
+        elif not os.access(path, os.R_OK | os.X_OK if path.is_dir() else os.R_OK) and not anywhere:
             reason = "not readable"
         else:
             reason = "" if path == self._dags else self._exclusions.reason(path)
@@ -116,20 +118,21 @@ class _Project:
         if path.is_dir() and not path.name.startswith("."):
             self.found.directories.add(name)  # tasks write into directories whose files are ignored
         if reason == ".gitignore" and path.is_dir():
-            inner = (each for depth in ("[!.]*/", "[!.]*/[!.]*/") for each in islice(path.glob(depth), _EMPTY_MAX))
-            self.found.directories.update(f"{name}/{each.relative_to(path).as_posix()}" for each in inner)
+            inner = (child for depth in ("[!.]*/", "[!.]*/[!.]*/") for child in islice(path.glob(depth), _EMPTY_MAX))
+            self.found.directories.update(f"{name}/{child.relative_to(path).as_posix()}" for child in inner)
         if reason:
             self.found.left_out |= {} if _UNREMARKABLE.fullmatch(path.name) else {path: reason}
         elif path.is_file():
             self.found.files[name] = path
             self.found.from_outside += [name] if is_outside else []
         else:
-            for each in entries(path):
-                self.add(f"{name}/{each.name}".lstrip("/"), each, anywhere=anywhere, wary=wary)
+            for entry in entries(path):
+                self.add(f"{name}/{entry.name}".lstrip("/"), entry, anywhere=anywhere, wary=wary)
         if len(self.found.files) + len(self.found.directories) + len(self.found.left_out) > 4 * FILES_MAX:
             raise _too_large(self._dags, f"more than {FILES_MAX} files", name.partition("/")[0])
 
     def _unasked(self, path: Path) -> str:
+        """Returns why a path that the project does not give to Airflow stays out; empty if it may be added."""
         if path in self._setup.files or has_password(path):  # a Dockerfile may set passwords
             return CREDENTIALS
         if path in self._setup.foreign and path.is_dir():
@@ -139,6 +142,7 @@ class _Project:
         return "not added to git" if path.is_file() and self._exclusions.is_untracked(path) else ""
 
     def add_stated(self) -> None:
+        """Adds what the project's Compose file or Dockerfile mounts, copies or creates."""
         setup = self._setup
         if setup.inside(setup.home) == "" and setup.home not in (PROJECT, ASTRONOMER) and self._is_free(setup.home):
             self.found.links[setup.home] = ""
@@ -161,9 +165,12 @@ class _Project:
                 self.found.texts[f"{name}/bin/{program}"] = f'#!/usr/bin/env bash\nexec {real} "$@"\n'
 
     def _is_free(self, target: str) -> bool:
+        """Returns whether the image may have a link at this path, because it belongs to no system directory."""
         return not _OF_SYSTEM.fullmatch(target)
 
     def _name(self, target: str) -> str | None:
+        """Returns the name in the project of a path in the container, adding a link for it if needed; None if it can
+        have none."""
         if (name := self._setup.inside(target)) is not None:
             return name
         for link, name in self.found.links.items():
@@ -181,15 +188,15 @@ class _Project:
         # A repository with several directories of DAG files has several projects.
         is_whole = is_repository and list(self._limit.glob(f"[!.]*/{DAGS}")) == [self._dags]
         outer += [self._limit] if is_whole else []
-        every = [each for directory in dict.fromkeys((home, *outer)) for each in entries(directory)]
-        every += [each for each in entries(self._limit) if each.name in kept]
+        every = [entry for directory in dict.fromkeys((home, *outer)) for entry in entries(directory)]
+        every += [entry for entry in entries(self._limit) if entry.name in kept]
         taken = {name.partition("/")[0] for name in (*found.files, *found.directories)}
         placed = {*setup.mounts.values(), *setup.copies.values()}
         is_marked = setup.files or home.name == "airflow" or "airflow" in text_of(home / "requirements.txt")
         for path in every:
             if path.name in taken or (path in placed and path.name not in kept) or self._dags.is_relative_to(path):
                 continue
-            is_asked = any(each.is_relative_to(path) for each in self._exclusions.asked)
+            is_asked = any(wanted.is_relative_to(path) for wanted in self._exclusions.asked)
             is_usual = is_marked and path.parent == home and path.name in _USUAL and path not in setup.foreign
             is_given = is_asked or path.name in kept or self._exclusions.is_tracked(path)
             if not is_limited and not is_given and not self._exclusions.reason(path) and not _is_small(path):
@@ -199,10 +206,10 @@ class _Project:
             ):
                 self.add(path.name, path, wary=not is_limited and path.name not in kept)
             elif is_asked:
-                for each in sorted(each for each in self._exclusions.asked if each.is_relative_to(path)):
-                    self.add(each.relative_to(path.parent).as_posix(), each)
+                for asked in sorted(wanted for wanted in self._exclusions.asked if wanted.is_relative_to(path)):
+                    self.add(asked.relative_to(path.parent).as_posix(), asked)
             elif not self._exclusions.reason(path):
-                found.further.append(path.name + "/" * path.is_dir())
+                found.further.append(f"{path.name}/" if path.is_dir() else path.name)
             taken.add(path.name)
             # Code finds such an entry two levels above its own file.
             is_added = path.name in found.directories or path.name in found.files
@@ -212,12 +219,13 @@ class _Project:
 
 def _is_small(path: Path) -> bool:
     try:
-        return sum(each.stat().st_size for each in ([path] if path.is_file() else walk(path))) < CODE_BYTES_MAX // 8
+        return sum(file.stat().st_size for file in ([path] if path.is_file() else walk(path))) < CODE_BYTES_MAX // 8
     except OSError:
         return False
 
 
 def _checked(found: Contents, root: Path) -> Contents:
+    """Checks the limits on size and files, then sorts the contents and adds the standard directories and links."""
     sizes = Counter[str]()
     for name, path in found.files.items():
         sizes[name.partition("/")[0]] += path.stat().st_size
@@ -237,6 +245,7 @@ def _too_large(root: Path, what: str, largest: str) -> InvalidArgument:
 
 
 def _used(root: Path, files: Sequence[Path]) -> set[Path]:
+    """Returns the files, with all files of `root` that they import or name, directly or not."""
     found, todo = set(files), list(files)
     while todo:
         try:
@@ -250,9 +259,10 @@ def _used(root: Path, files: Sequence[Path]) -> set[Path]:
 
 
 def _named(root: Path, node: ast.AST) -> Iterator[Path]:
-    modules = [each.name for each in node.names] if isinstance(node, ast.Import) else []
+    """Yields the files of `root` that an import statement or a string constant refers to."""
+    modules = [alias.name for alias in node.names] if isinstance(node, ast.Import) else []
     modules += [node.module] if isinstance(node, ast.ImportFrom) and node.module else []
-    for name in {each.partition(".")[0] for each in modules} - {"airflow"}:
+    for name in {module.partition(".")[0] for module in modules} - {"airflow"}:
         yield from filter(Path.is_file, (root / f"{name}.py", *walk(root / name)))
     text = node.value if isinstance(node, ast.Constant) else None
     if isinstance(text, str) and re.fullmatch(r"\w[\w.-]*(/\w[\w.-]*)*", text) and os.path.isfile(root / text):

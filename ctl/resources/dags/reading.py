@@ -43,7 +43,7 @@ Build = Callable[[App, DagImage], PinnedImage]  # puts the image on the nodes
 def with_dags(
     app: App, parsed: Parsed, bundle: Bundle, namespace: str, *, offline: bool, build: Build | None
 ) -> Parsed:
-    """`parsed` with the bundle's workflows, problems and warnings. Runs the files. Raises CloudlessError."""
+    """Returns `parsed` with the bundle's workflows, problems and warnings. Runs the files. Raises CloudlessError."""
     try:
         image, description = _describe(app, bundle, offline=offline, build=build)
         return compiled(parsed, image, description, list(map(bundle.name_of, bundle.dag_files)), namespace)
@@ -52,10 +52,12 @@ def with_dags(
 
 
 def compiled(parsed: Parsed, image: DagImage, description: Description, files: Sequence[str], namespace: str) -> Parsed:
+    """Compiles the described DAGs to workflows, and returns `parsed` with them, their problems and their image."""
     findings, texts = Findings(), texts_of(image.code)
-    findings.warnings += [Problem(*each.at, 0, "", each.message, each.remedy) for each in description.notices]
+    findings.warnings += [Problem(*notice.at, 0, "", notice.message, notice.remedy) for notice in description.notices]
 
     def code_of(file: str) -> str:
+        """Returns the text of a file and of the files that it mentions."""
         return "\n".join(texts[name] for name in mentioned(texts, [file]))
 
     found = compile_dags(description, findings, image=image.reference, code_of=code_of)
@@ -65,12 +67,15 @@ def compiled(parsed: Parsed, image: DagImage, description: Description, files: S
     image = replace(image, workflows=tuple(manifest["metadata"]["name"] for _, manifest in found))
 
     def located(items: Iterable[Any]) -> list[Any]:
+        """Returns the items with their file names as paths on this machine, unless the image is pinned."""
         return [
-            replace(each, file=each.file if image.pinned else os.path.relpath(image.code.get(each.file, each.file)))
-            for each in items
+            replace(item, file=item.file if image.pinned else os.path.relpath(image.code.get(item.file, item.file)))
+            for item in items
         ]
 
-    documents = [each for dag, manifest in found for each in _checked(dag, manifest, namespace, parsed, findings)]
+    documents = [
+        document for dag, manifest in found for document in _checked(dag, manifest, namespace, parsed, findings)
+    ]
     return replace(
         parsed,
         rest=(*parsed.rest, *located(documents)),
@@ -81,6 +86,7 @@ def compiled(parsed: Parsed, image: DagImage, description: Description, files: S
 
 
 def _describe(app: App, bundle: Bundle, *, offline: bool, build: Build | None) -> tuple[DagImage, Description]:
+    """Plans the bundle's image and imports its DAG files. Returns the image and the description of the DAGs."""
     bundle = replace(bundle, earlier=None if offline else earlier.terms_of(app, bundle))
     pattern = app.environment.get(BASE_VARIABLE) or _BASE
     base = pattern.replace("{python}", bundle.packages.python)
@@ -119,7 +125,9 @@ def _describe(app: App, bundle: Bundle, *, offline: bool, build: Build | None) -
     if description.errors and description.dags and app.environment.get(SKIP_VARIABLE) == "1":
         # As if only the other files had been named, so that a stored DAG of a broken file keeps running.
         names, image = sorted({dag.file for dag in description.dags}), replace(image, is_complete=False)
-        skipped = (Notice(x.at, f"skipped: {' '.join(x.message.split())[:1000]}", "") for x in description.errors)
+        skipped = (
+            Notice(error.at, f"skipped: {' '.join(error.message.split())[:1000]}", "") for error in description.errors
+        )
         description = msgspec.structs.replace(description, errors=(), notices=(*description.notices, *skipped))
     elif description.errors and description.dags:
         app.note(f"note: with {SKIP_VARIABLE}=1, the files that can be imported are applied without the others")
@@ -130,13 +138,14 @@ def _describe(app: App, bundle: Bundle, *, offline: bool, build: Build | None) -
 
 
 def _local_python(app: App, image: DagImage, version: str, *, offline: bool) -> str | None:
-    """None: a job must import the files."""
+    """Returns a local Python with the image's requirements, installing them if needed; None if a job must import the
+    files."""
     if jobs.is_wanted(app):
         if offline:
             what = f"on Windows and with {jobs.VARIABLE}, a job reads DAG files, and this command starts none"
             raise FailedPrecondition(what, reason="AirflowFailed", remedy="use `cloudlessctl apply --dry-run=server`")
         return None
-    if paths := ", ".join(each for each in image.links if not interpreter.is_relocated(each)):
+    if paths := ", ".join(link for link in image.links if not interpreter.is_relocated(link)):
         if not offline:
             return None
         app.note(table.safe(f"warning: this command starts no job, so the DAG files are read without {paths}"))
@@ -149,7 +158,7 @@ def _local_python(app: App, image: DagImage, version: str, *, offline: bool) -> 
         image = replace(image, may_unpin=True)
     try:
         return installed(
-            app, image, lambda each: interpreter.python_with(app, each.requirements, base or sys.executable)
+            app, image, lambda candidate: interpreter.python_with(app, candidate.requirements, base or sys.executable)
         )
     except FailedPrecondition as error:
         if offline:
@@ -159,7 +168,7 @@ def _local_python(app: App, image: DagImage, version: str, *, offline: bool) -> 
 
 
 def _digest(staged: Path, requirements: Iterable[str], base: str) -> str:
-    files = {each.relative_to(staged).as_posix(): each for each in sorted(staged.rglob("*")) if each.is_file()}
+    files = {entry.relative_to(staged).as_posix(): entry for entry in sorted(staged.rglob("*")) if entry.is_file()}
     parts = [*requirements, *(() if os.path.isfile(base) else (base,))]
     for name, path in (files | ({"": Path(base)} if os.path.isfile(base) else {})).items():
         with path.open("rb") as file:
@@ -168,7 +177,7 @@ def _digest(staged: Path, requirements: Iterable[str], base: str) -> str:
 
 
 def _checked(dag: Dag, manifest: object, namespace: str, others: Parsed, findings: Findings) -> list[Document]:
-    """Reports a problem of the manifest at the line of its task or DAG."""
+    """Parses a DAG's manifest into documents, and reports each problem at the line of its task or DAG."""
     read = parse([Source(dag.file, json.dumps(manifest, ensure_ascii=False))], namespace=namespace)
     for problem in read.problems:
         step = re.match(r"spec\.steps\[(\d+)\]\.?", problem.path)
@@ -177,4 +186,4 @@ def _checked(dag: Dag, manifest: object, namespace: str, others: Parsed, finding
     for first in (old for old in others.rest for new in read.rest if (old.kind, old.key) == (new.kind, new.key)):
         what = f"workflow/{first.metadata.name} is already defined in {first.file}:{first.line}"
         findings.refuse(dag, what, "rename one of the two")
-    return [replace(each, file=dag.at[0], line=dag.at[1]) for each in read.rest]
+    return [replace(document, file=dag.at[0], line=dag.at[1]) for document in read.rest]

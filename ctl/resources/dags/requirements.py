@@ -1,4 +1,4 @@
-"""The packages of a project's image."""
+"""Determines the Python version and the packages of a project's image."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ _PROVIDERS: Final = (
     *("redis", "sftp", "slack", "snowflake", "sqlite", "ssh"),
 )
 _MODULES: Final = {"psycopg2": "psycopg2-binary", "bs4": "beautifulsoup4", "sklearn": "scikit-learn"} | {
-    each: each for each in ("pandas", "numpy", "boto3", "pyarrow", "pytz", "sqlalchemy")
+    module: module for module in ("pandas", "numpy", "boto3", "pyarrow", "pytz", "sqlalchemy")
 }
 _AIRFLOW: Final = re.compile(r"apache[-_]airflow(?:[-_]core|[-_]task[-_]sdk)?(\[[^]]*\])?\s*([=<>~!;].*)?", re.I)
 _PINNED: Final = re.compile(r"([\w.-]+(?:\[[^]]*\])?)\s*[=<>~!][^;]*(;.*)?")
@@ -83,37 +83,38 @@ class Requirements:
 def requirements_of(
     listed: Iterable[Path], setup: Setup, code: Iterable[Path], assumed: str = "", adapters: Collection[str] = ()
 ) -> Requirements:
-    """`assumed` is the version of Airflow if the project states none, and `adapters` are those of its dbt profiles."""
+    """Computes the image's requirements from the project's files and imports. `assumed` is the version of Airflow if
+    the project states none, and `adapters` are those of its dbt profiles."""
     seen: set[Path] = set()
     lines = [line for path in (*listed, *setup.requirement_files) for line in _lines(path, seen)] + setup.requirements
     airflows = [found for line in lines if (found := _AIRFLOW.fullmatch(line))]
-    versions = [found[1] for each in airflows if (found := re.match(r"(?:==|~=) *(\d[\d.]*\d)", each[2] or ""))]
+    versions = [found[1] for airflow in airflows if (found := re.match(r"(?:==|~=) *(\d[\d.]*\d)", airflow[2] or ""))]
     versions += [found[1] for line in lines if (found := _CONSTRAINTS.fullmatch(line))]
     # pip would choose the last release of Airflow 2.
-    versions += [_LAST_OF_2 for each in airflows if re.search(r"< *3(\.0)*(?![\d.])", each[2] or "")]
+    versions += [_LAST_OF_2 for airflow in airflows if re.search(r"< *3(\.0)*(?![\d.])", airflow[2] or "")]
     version = next(filter(None, (*versions, setup.version, assumed)), AIRFLOW_VERSION)
     version = "" if version == AIRFLOW_VERSION else version
-    lines = [x for x in lines if not _AIRFLOW.fullmatch(x) and not (version and _CONSTRAINTS.fullmatch(x))]
+    lines = [line for line in lines if not _AIRFLOW.fullmatch(line) and not (version and _CONSTRAINTS.fullmatch(line))]
     lines = [re.sub(r"(?i)^psycopg2(?![\w-])", "psycopg2-binary", line) for line in lines]  # it needs no compiler
-    bound = [x for x in lines if version and _PINNED.fullmatch(x) and _OF_AIRFLOW.fullmatch(_name(x))]
+    bound = [line for line in lines if version and _PINNED.fullmatch(line) and _OF_AIRFLOW.fullmatch(_name(line))]
     lines = [unpinned([line])[0] if line in bound else line for line in lines]
     text = "\n".join(text_of(path) for path in code if path.suffix in (".py", ".sh"))
     has_dbt = any(_name(line).startswith("dbt-") and _name(line) != "dbt-core" for line in lines)
     added = _bundled(text) | set(adapters if not has_dbt and re.search(r"(?i)dbt", text) else ())
     lines += sorted(added - set(map(_name, lines)))
     lines, python, differences = _as_released(lines, version, setup.python)
-    extras = next((each[1] for each in airflows if each[1]), "")
+    extras = next((airflow[1] for airflow in airflows if airflow[1]), "")
     every = tuple(dict.fromkeys((f"apache-airflow{extras}=={AIRFLOW_VERSION}", *lines)))
     is_assumed = bool(assumed) and not any((*versions, setup.version))
     return Requirements(every, version, tuple(map(_name, bound)), f"3.{python}", differences, is_assumed)
 
 
-def _numbers(version: str) -> tuple[int, ...]:
+def _version_tuple(version: str) -> tuple[int, ...]:
     return tuple(map(int, re.findall(r"\d{1,9}", version)))
 
 
 def _allows(line: str, release: _Release) -> bool:
-    """Whether the line asks for pandas or NumPy in a range that contains the release's version."""
+    """Returns whether the line asks for pandas or NumPy in a range that contains the release's version."""
     from packaging.requirements import InvalidRequirement, Requirement  # slow to import
 
     try:
@@ -126,24 +127,24 @@ def _allows(line: str, release: _Release) -> bool:
 
 def _as_released(lines: list[str], version: str, named_python: int) -> tuple[list[str], int, tuple[str, ...]]:
     """Returns the lines with the versions of the release, a Python that has wheels of them, and what differs."""
-    minor = (*_numbers(version), 99)[:2]
-    release = next((each for first, each in reversed(_RELEASES.items()) if version and first <= minor < _UNTIL), None)
+    minor = (*_version_tuple(version), 99)[:2]
+    release = next((known for first, known in reversed(_RELEASES.items()) if version and first <= minor < _UNTIL), None)
     if release:  # its image has both, and pip keeps a package that satisfies a requirement
         lines = [_name(line) if _allows(line, release) else line for line in lines]
-    pins = {_name(x): found[1] for x in lines if (found := re.fullmatch(r"[\w.-]+ *== *([\d.]+)", x))}
+    pins = {_name(line): found[1] for line in lines if (found := re.fullmatch(r"[\w.-]+ *== *([\d.]+)", line))}
     names = set(map(_name, lines))
     # A project that chooses one of the two has chosen a pair that the release does not have.
-    if release and not any(_name(x) in _OLDEST and _PINNED.fullmatch(x) for x in lines):
+    if release and not any(_name(line) in _OLDEST and _PINNED.fullmatch(line) for line in lines):
         pins |= {"pandas": release.pandas} if "pandas" in names else {}
         pins |= {"numpy": release.numpy} if names & set(_OLDEST) else {}
-    elif "numpy" not in pins and _numbers(pins.get("pandas", "9")) < (2, 2, 2):
-        lines = [*(x for x in lines if x != "numpy"), "numpy<2"]  # those releases do not state this limit
+    elif "numpy" not in pins and _version_tuple(pins.get("pandas", "9")) < (2, 2, 2):
+        lines = [*(line for line in lines if line != "numpy"), "numpy<2"]  # those releases do not state this limit
     differences = []
-    for name in (each for each in _OLDEST if _numbers(pins.get(each, "9")) < _FIRST_WHEELS[11][each]):
+    for name in (package for package in _OLDEST if _version_tuple(pins.get(package, "9")) < _FIRST_WHEELS[11][package]):
         differences.append(f"{name} {_OLDEST[name]} instead of {pins[name]}")
         pins[name] = _OLDEST[name]
-    lines = [x for x in lines if _name(x) not in pins.keys() & _OLDEST] + [
-        f"{x}=={pins[x]}" for x in _OLDEST if x in pins
+    lines = [line for line in lines if _name(line) not in pins.keys() & _OLDEST] + [
+        f"{package}=={pins[package]}" for package in _OLDEST if package in pins
     ]
     limits = {"pandas": "<3"} if version[:1] in ("1", "2") else {}  # pandas 3 silently ignores chained assignments
     limits |= {"sqlalchemy": "<2.1"} if release else {}  # which has another default driver for PostgreSQL
@@ -151,9 +152,9 @@ def _as_released(lines: list[str], version: str, named_python: int) -> tuple[lis
         limits["pyarrow"] = "<18"  # its later releases fail on import then
     lines = [line + limits.get(line, "") for line in lines if line != "sqlalchemy" or release]
     python = max(11, min(named_python or (release.python if release else sys.version_info[1]), PYTHON_MAX[1]))
-    for each, firsts in _FIRST_WHEELS.items():
-        if any(_numbers(pins.get(name, "99")) < first for name, first in firsts.items()):
-            python = max(11, min(python, each - 1))
+    for candidate, firsts in _FIRST_WHEELS.items():
+        if any(_version_tuple(pins.get(name, "99")) < first for name, first in firsts.items()):
+            python = max(11, min(python, candidate - 1))
     if named_python not in (0, python):
         differences.append(f"Python 3.{python} instead of 3.{named_python}")
     if "sqlalchemy" in names and version[:1] in ("1", "2"):
@@ -162,7 +163,8 @@ def _as_released(lines: list[str], version: str, named_python: int) -> tuple[lis
 
 
 def installed(app: App, image: DagImage, install: Callable[[DagImage], _T]) -> _T:
-    """Pins from the time of another Airflow often have no wheel for today's Python, or conflict with this Airflow."""
+    """Calls `install`, and retries with fewer pins if it fails. Pins from the time of another Airflow often have no
+    wheel for today's Python, or conflict with this Airflow."""
     while True:
         try:
             return install(image)
@@ -178,26 +180,28 @@ def installed(app: App, image: DagImage, install: Callable[[DagImage], _T]) -> _
 def _loosened(lines: Sequence[str], failure: str) -> tuple[str, ...]:
     """Drops the pins that the failure names, or else all. pandas stays below 3, and is the last to go."""
     loose = [
-        "pandas<3" if re.match(r"pandas *(<|[=~]= *[12]\.)", line) else each
-        for line, each in zip(lines, unpinned(lines), strict=True)
+        "pandas<3" if re.match(r"pandas *(<|[=~]= *[12]\.)", line) else bare
+        for line, bare in zip(lines, unpinned(lines), strict=True)
     ]
-    pinned = {_name(line) for line, each in zip(lines, loose, strict=True) if line != each}
+    pinned = {_name(line) for line, relaxed in zip(lines, loose, strict=True) if line != relaxed}
     named = pinned & set(re.findall(r"[\w-]+", failure.lower().replace("_", "-")))
     dropped = named - {"pandas"} or named or pinned
-    return tuple(each if _name(line) in dropped else line for line, each in zip(lines, loose, strict=True))
+    return tuple(relaxed if _name(line) in dropped else line for line, relaxed in zip(lines, loose, strict=True))
 
 
 def unpinned(lines: Sequence[str]) -> tuple[str, ...]:
-    """Without any version but Airflow's."""
+    """Returns the requirements without any version but Airflow's."""
     found = ((line, None if _AIRFLOW.fullmatch(line) else _PINNED.fullmatch(line)) for line in lines)
     return tuple(pin[1] + (pin[2] or "") if pin else line for line, pin in found)
 
 
 def _name(line: str) -> str:
+    """Returns the normalized package name of a requirement."""
     return re.split(r"[^\w-]", line)[0].lower().replace("_", "-")
 
 
 def _bundled(text: str) -> set[str]:
+    """Returns the packages that the code uses and that usual installations of Airflow include."""
     modules = "\n".join(re.findall(r"^[ \t]*(?:from|import) +([\w.]+)", text, re.M))
     used = [name for name in _PROVIDERS if re.search(rf"^airflow\.(providers\.{name}\b|\w+\.{name}_)", modules, re.M)]
     if "airflow.providers.common.sql" in modules:  # the connection's type chooses the provider
@@ -211,6 +215,7 @@ def _bundled(text: str) -> set[str]:
 
 
 def _lines(path: Path, seen: set[Path]) -> Iterator[str]:
+    """Yields the lines of a requirements file without comments, following `-r` includes once each."""
     if path.resolve() in seen:
         return
     seen.add(path.resolve())

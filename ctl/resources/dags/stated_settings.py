@@ -32,30 +32,32 @@ def _is_confidential(name: str, stated: Stated) -> bool:
 
 
 def _of_tasks(setup: Setup) -> dict[str, Stated]:
-    named = ((name, each) for name, each in setup.environment.items() if re.fullmatch(r"[A-Za-z_]\w*", name, re.A))
-    return {name: each for name, each in named if not _OF_SERVERS.fullmatch(name) and "\0" not in each.value}
+    """Returns the project's variables that apply to tasks, without those that configure Airflow's servers."""
+    named = ((name, stated) for name, stated in setup.environment.items() if re.fullmatch(r"[A-Za-z_]\w*", name, re.A))
+    return {name: stated for name, stated in named if not _OF_SERVERS.fullmatch(name) and "\0" not in stated.value}
 
 
 def of_servers(setup: Setup) -> list[str]:
+    """Returns the names of the project's Airflow settings that configure only its own servers."""
     return [name for name in setup.environment if name.startswith("AIRFLOW__") and _OF_SERVERS.fullmatch(name)]
 
 
 def for_image(setup: Setup) -> dict[str, str]:
-    """Defaults of the environment. All namespaces can read an image."""
-    found = {name: each.value for name, each in _of_tasks(setup).items() if not _is_confidential(name, each)}
+    """Returns the variables that the image may hold as defaults. All namespaces can read an image."""
+    found = {name: stated.value for name, stated in _of_tasks(setup).items() if not _is_confidential(name, stated)}
     paths = ":".join(filter(None, setup.value("PYTHONPATH").split(":")))
     return found | {"AIRFLOW_HOME": setup.home} | ({"PYTHONPATH": paths} if paths else {})
 
 
 def for_secrets(setup: Setup) -> dict[str, dict[str, Stated]]:
-    """By secret and key."""
+    """Returns the variables, connections and confidential settings that go into secrets, by secret and key."""
     found: dict[str, dict[str, Stated]] = {
-        VARIABLES: {variable_key(name): each for name, each in setup.variables.items()},
+        VARIABLES: {variable_key(name): stated for name, stated in setup.variables.items()},
         CONNECTIONS: dict(setup.connections),
         SETTINGS: {},
     }
-    for name, each in _of_tasks(setup).items():
-        if _is_confidential(name, each):
+    for name, stated in _of_tasks(setup).items():
+        if _is_confidential(name, stated):
             secret = next(secret for secret, prefix in PREFIXES.items() if name.startswith(prefix))
-            found[secret][name.removeprefix(PREFIXES[secret])] = each
+            found[secret][name.removeprefix(PREFIXES[secret])] = stated
     return found

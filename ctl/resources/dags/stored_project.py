@@ -51,7 +51,7 @@ class Project:
 
 
 def image_of(spec: workflow_pb2.WorkflowSpec) -> PinnedImage | None:
-    """None if no task of a DAG file is among the steps."""
+    """Returns the image of a workflow spec's DAG tasks; None if no such task is among the steps."""
     for job in (step.job for step in (*spec.steps, *spec.on_exit)):
         if job.containers and PACKAGE in job.containers[0].command:
             return PinnedImage(job.containers[0].image, job.placement.node_selector.get(ARCH, ""))
@@ -59,7 +59,7 @@ def image_of(spec: workflow_pb2.WorkflowSpec) -> PinnedImage | None:
 
 
 def image_in(workflow: workflow_pb2.Workflow) -> PinnedImage | None:
-    """Also of a DAG that has only empty tasks."""
+    """Returns a workflow's project image, also for a DAG that has only empty tasks; None if it has none."""
     reference, _, architecture = workflow.metadata.annotations.get(PINNED, "").partition(" ")
     return PinnedImage(reference, architecture) if reference else image_of(workflow.spec)
 
@@ -76,16 +76,16 @@ def workflows(app: App) -> list[workflow_pb2.Workflow]:
 
 
 def refuse_lost(workflow: workflow_pb2.Workflow, image: PinnedImage) -> None:
-    """A job would wait for the image until its deadline. Raises FailedPrecondition."""
-    for each in workflow.source.images:
-        if each.reference == image.reference and not each.nodes:
-            start = f"start {', '.join(each.lost_nodes)}, or " if each.lost_nodes else ""
+    """Raises FailedPrecondition if no node has the image, for which a job would wait until its deadline."""
+    for stored in workflow.source.images:
+        if stored.reference == image.reference and not stored.nodes:
+            start = f"start {', '.join(stored.lost_nodes)}, or " if stored.lost_nodes else ""
             what = f"no node has the image of workflow/{workflow.metadata.name}, which holds its source"
             raise FailedPrecondition(what, reason="ImageLost", remedy=f"{start}apply its files again")
 
 
 def fetch(app: App, image: PinnedImage, target: Path) -> Project:
-    """Raises CloudlessError and OSError."""
+    """Copies the project's files from its image into `target`, by a job. Raises CloudlessError and OSError."""
     container = {"name": "source", "image": image.reference, "resources": interpreter.RESOURCES, **jobs.IN_PYTHON}
     with tempfile.TemporaryFile() as packed:
         with jobs.running(app, "read the stored project", container, image.architecture) as job:
@@ -101,7 +101,7 @@ def fetch(app: App, image: PinnedImage, target: Path) -> Project:
 
 
 def _unpacked(archive: tarfile.TarFile, target: Path) -> Project:
-    """A node sent it, so only plain files below `target` are written."""
+    """Extracts the project from an archive. A node sent it, so only plain files below `target` are written."""
     layout, code = Layout(), {}
     for member in archive:
         top, *parts = PurePosixPath(member.name).parts or ("",)
@@ -123,7 +123,7 @@ def write_setup(layout: Layout, target: Path) -> None:
     """Writes what the image has of the project's Compose file and requirements, so that `apply` builds the same."""
     if not layout.version:
         return
-    (target / "requirements.txt").write_text("".join(f"{each}\n" for each in layout.requirements), encoding="utf-8")
+    (target / "requirements.txt").write_text("".join(f"{line}\n" for line in layout.requirements), encoding="utf-8")
     mounts = [f"./{name}:{link}" for link, name in layout.links.items() if name.startswith(f"{MOUNTS}/")]
     service = {
         "image": f"apache/airflow:{AIRFLOW_VERSION}",

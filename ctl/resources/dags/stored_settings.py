@@ -1,4 +1,4 @@
-"""The variables, connections and settings that a namespace gives to Airflow's tasks."""
+"""Reads and writes the variables, connections and settings that a namespace gives to Airflow's tasks."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ def read(app: App) -> Settings:
 
 
 def put(app: App, stored: Settings, name: str, values: Mapping[str, bytes]) -> None:
-    """Keeps the secret's other keys."""
+    """Sets values in a secret, creating it if needed, and keeps its other keys."""
     if name in stored.secrets:
         rpc.UpdateSecret(
             app.client, secret_pb2.UpdateSecretRequest(namespace=app.namespace, name=name, set_data=values)

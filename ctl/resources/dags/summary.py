@@ -20,12 +20,14 @@ _INTERVALS = "AIRFLOW__SCHEDULER__CREATE_CRON_DATA_INTERVALS"
 
 
 def listed(names: Iterable[str], limit: int = _NAMED_MAX) -> str:
+    """Joins the distinct names with commas, and says how many more there are beyond `limit`."""
     every = list(dict.fromkeys(names))
     return ", ".join(every[:limit]) + (f" and {len(every) - limit} more" if every[limit:] else "")
 
 
 def notes(bundle: Bundle, stored: Mapping[str, Collection[str]]) -> Iterator[str]:
-    """`stored` has the keys that the fabric has, by the name of their secret or config map."""
+    """Yields the notes and warnings about a project. `stored` has the keys that the fabric has, by the name of their
+    secret or config map."""
     yield from _contents(bundle)
     setup, packages = bundle.setup, bundle.packages
     if packages.is_assumed:
@@ -48,17 +50,18 @@ def notes(bundle: Bundle, stored: Mapping[str, Collection[str]]) -> Iterator[str
         what = f"the Compose file is not applied, and neither are its services {listed(setup.services)}"
         yield f"note: {what}; `cloudlessctl compose up SERVICE` runs one for the tasks"
     if unused := stated_settings.of_servers(setup):
-        yield f"note: settings of Airflow's own servers have no effect: {listed(x.split('__', 1)[1] for x in unused)}"
-    yield from (f"warning: {each}" for each in setup.warnings)
+        names = listed(key.split("__", 1)[1] for key in unused)
+        yield f"note: settings of Airflow's own servers have no effect: {names}"
+    yield from (f"warning: {warning}" for warning in setup.warnings)
     if setup.packages:
         remedy = "set CLOUDLESS_AIRFLOW_BASE to an image that has them"
         yield f"warning: system packages are not installed: {listed(setup.packages)}; if tasks need them, {remedy}"
     wanted = bundle.confidential()
     if missing := {
-        key: x for name, keys in wanted.items() for key, x in keys.items() if key not in stored.get(name, ())
+        key: value for name, keys in wanted.items() for key, value in keys.items() if key not in stored.get(name, ())
     }:
         command = f"cloudlessctl workflow import-settings {shlex.quote(os.path.relpath(bundle.root))}"
-        what = f"{listed(missing)} of {listed(each.file.name for each in missing.values())}"
+        what = f"{listed(missing)} of {listed(value.file.name for value in missing.values())}"
         yield f"warning: tasks do not get {what}, which may be confidential; `{command}` stores them as secrets"
     for name, slots in setup.pools.items():
         command = f"cloudlessctl workflow pool {shlex.quote(name)} --slots {shlex.quote(slots or '1')}"
@@ -66,6 +69,7 @@ def notes(bundle: Bundle, stored: Mapping[str, Collection[str]]) -> Iterator[str
 
 
 def _contents(bundle: Bundle) -> Iterator[str]:
+    """Yields the notes and warnings about which files the image has, and which are left out."""
     found = bundle.contents
     tops = sorted({"".join(name.partition("/")[:2]) for name in found.files} - {f"{MOUNTS}/"})
     tops += [link for link, name in found.links.items() if name.startswith(f"{MOUNTS}/")]
@@ -84,7 +88,8 @@ def _contents(bundle: Bundle) -> Iterator[str]:
         yield f"warning: {what}; list them in .airflowignore too"
     reasons: dict[str, list[str]] = {}
     for path, reason in found.left_out.items():
-        reasons.setdefault(reason, []).append(os.path.relpath(path, bundle.setup.base) + "/" * os.path.isdir(path))
+        shown = os.path.relpath(path, bundle.setup.base)
+        reasons.setdefault(reason, []).append(f"{shown}/" if os.path.isdir(path) else shown)
     if reasons:
         parts = "; ".join(f"{listed(names, 3 * _NAMED_MAX)} ({reason})" for reason, names in sorted(reasons.items()))
         yield f"note: left out: {parts}. `!PATH` in .dockerignore adds a file, for all namespaces to read"

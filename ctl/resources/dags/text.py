@@ -14,7 +14,7 @@ _SYSTEM: Final = ("/etc", "/home", "/mnt", "/opt", "/srv", "/tmp", "/usr", "/var
 
 
 def text_of(path: Path) -> str:
-    """As editors save it. Empty for what is no file, and cut at the limit."""
+    """Reads a text file in UTF-8 or UTF-16 up to the limit, with normalized line ends; empty for what is no file."""
     if not path.is_file():
         return ""
     with path.open("rb") as file:
@@ -34,15 +34,16 @@ def mentioned(texts: Mapping[str, str], first: Iterable[str]) -> list[str]:
     found = [name for name in first if name in texts]
     for name in found:
         words = set(re.findall(r"[\w-]+", texts[name]))
-        new = [each for each, stem in stems.items() if stem in words and each not in found]
+        new = [other for other, stem in stems.items() if stem in words and other not in found]
         found += new
-        for each in new:
-            del stems[each]
+        for mention in new:
+            del stems[mention]
     return found
 
 
 def is_shared(directory: Path) -> bool:
-    """A home directory, a usual one in it, or one of the system: what it holds need not belong together."""
+    """Returns whether it is a home directory, a usual one in it, or one of the system, whose files need not belong
+    together."""
     directory, home = directory.resolve(), Path.home().resolve()
     usual = (home / name for name in ("Desktop", "Documents", "Downloads"))
     is_home = home.is_relative_to(directory) or directory.parent in (Path("/home"), Path("/Users"))
@@ -50,5 +51,6 @@ def is_shared(directory: Path) -> bool:
 
 
 def repository_of(directory: Path) -> Path | None:
-    found = next((each for each in (directory, *directory.parents) if (each / ".git").exists()), None)
+    """Returns the root of the git repository that contains the directory; None if there is none, or it is shared."""
+    found = next((path for path in (directory, *directory.parents) if (path / ".git").exists()), None)
     return None if found is None or is_shared(found) else found

@@ -1,1 +1,1 @@
-"""The DisruptionBudget kind in `cloudlessctl`."""
+"""Implements the DisruptionBudget kind in `cloudlessctl`."""

@@ -1,4 +1,4 @@
-"""The table columns and the description of disruption budgets."""
+"""Defines the table columns and the description of disruption budgets."""
 
 from __future__ import annotations
 

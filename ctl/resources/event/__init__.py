@@ -1,1 +1,1 @@
-"""Events in `cloudlessctl`."""
+"""Implements events in `cloudlessctl`."""

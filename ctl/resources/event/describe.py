@@ -1,4 +1,4 @@
-"""The recent events that `describe` shows for a resource."""
+"""Fetches and formats the recent events that `describe` shows for a resource."""
 
 from __future__ import annotations
 
@@ -25,5 +25,5 @@ def recent_events(app: App, namespace: str, resource: str, limit: int = EVENTS_S
 
 
 def event_lines(events: Sequence[types_pb2.Event], now_ms: int) -> list[str]:
-    cells = [[age(e.time_ms, now_ms), e.type, e.description] for e in events]
+    cells = [[age(event.time_ms, now_ms), event.type, event.description] for event in events]
     return rows(["AGE", "TYPE", "DESCRIPTION"], cells)

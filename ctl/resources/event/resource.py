@@ -1,4 +1,4 @@
-"""The Event type."""
+"""Defines how events are listed and shown."""
 
 from __future__ import annotations
 

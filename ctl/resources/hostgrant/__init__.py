@@ -1,1 +1,1 @@
-"""The HostGrant kind in `cloudlessctl`."""
+"""Implements the HostGrant kind in `cloudlessctl`."""

@@ -1,4 +1,4 @@
-"""The table columns of host grants."""
+"""Defines the table columns of host grants."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ def _access(grant: hostgrant_pb2.HostGrant) -> str:
     from cloudless.core.model import NodeGrant
     from cloudless.resources.hostgrant.rights import flags_of
 
-    return "; ".join(f"{each.node}: {' '.join(flags_of(from_proto(each, NodeGrant)))}" for each in grant.spec.nodes)
+    return "; ".join(f"{entry.node}: {' '.join(flags_of(from_proto(entry, NodeGrant)))}" for entry in grant.spec.nodes)
 
 
 STUB: Final = Stub(registered("HostGrant"))

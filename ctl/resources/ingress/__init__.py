@@ -1,1 +1,1 @@
-"""The Ingress kind in `cloudlessctl`."""
+"""Implements the Ingress kind in `cloudlessctl`."""

@@ -1,4 +1,4 @@
-"""The table columns and the description of ingresses."""
+"""Defines the table columns and the description of ingresses."""
 
 from __future__ import annotations
 
@@ -22,6 +22,7 @@ _LISTED_MAX: Final = 3
 
 
 def some(names: Sequence[str]) -> str:
+    """Joins the first few names with commas, and says how many more there are."""
     more = len(names) - _LISTED_MAX
     return ",".join(names[:_LISTED_MAX]) + (f" and {more} more" if more > 0 else "")
 
@@ -31,20 +32,22 @@ def hosts(ingress: ingress_pb2.Ingress) -> list[str]:
 
 
 def _services(ingress: Any) -> list[str]:
-    named = (each.service for each in (*ingress.spec.rules, ingress.spec.default_backend))
+    named = (route.service for route in (*ingress.spec.rules, ingress.spec.default_backend))
     return list(dict.fromkeys(filter(None, named)))
 
 
 def _verdict(ingress: ingress_pb2.Ingress) -> str:
-    reasons = [each.reason for each in ingress.status.problems]
+    """Returns the STATUS cell: `Ready`, or the reason of a problem."""
+    reasons = [problem.reason for problem in ingress.status.problems]
     if ingress.status.ready:
         return next((reason for reason in ("AppDown", "BackendPending") if reason in reasons), "Ready")
     return next(iter(reasons), "")
 
 
 def _tls(ingress: ingress_pb2.Ingress) -> str:
+    """Returns the TLS cell: the number of ready certificates out of all, or `none`."""
     certificates = ingress.status.certificates
-    ready = sum(each.state == "Ready" for each in certificates)
+    ready = sum(certificate.state == "Ready" for certificate in certificates)
     return f"{ready}/{len(certificates)}" if certificates else "none"
 
 
@@ -102,6 +105,7 @@ def _options(spec: ingress_pb2.IngressSpec) -> Iterator[str]:
 
 
 def _match(rule: ingress_pb2.IngressRule) -> str:
+    """Describes how a rule matches requests: its path type, conditions and priority."""
     parts = [rule.path_type or "Prefix"]
     for test in rule.when:
         wanted = f"~ {test.regex}" if test.regex else some(test.values)
@@ -137,11 +141,17 @@ def _describe(_app: App, ingress: ingress_pb2.Ingress) -> Iterator[str]:
         routes.append((some(hosts(ingress)), "any other", "", _backend(spec.default_backend), ""))
     yield from block("Routes", rows(("HOST", "PATH", "TYPE", "SERVICE", "STRIP"), routes))
     certificates = [
-        (each.host or "*", each.issuer, each.state, instant(each.expires_at_ms), _next_step(each))
-        for each in status.certificates
+        (
+            certificate.host or "*",
+            certificate.issuer,
+            certificate.state,
+            instant(certificate.expires_at_ms),
+            _next_step(certificate),
+        )
+        for certificate in status.certificates
     ]
     yield from block("Certificates", rows(("HOST", "ISSUER", "STATE", "EXPIRES", "NEXT"), certificates))
-    nodes = [(each.node, "yes" if each.serving else "no") for each in status.nodes]
+    nodes = [(entry.node, "yes" if entry.serving else "no") for entry in status.nodes]
     yield from block("Nodes", rows(("NODE", "SERVING"), nodes))
     problems = list(_problems(status))
     if wrong := misdirected(hosts(ingress), status.addresses):

@@ -24,7 +24,7 @@ _PASSING: Final = ("NotApplied", "NodeSilent", "CertificatePending")
 
 
 def ready(app: App, namespace: str, name: str, *, timeout_ms: int) -> None:
-    """Raises DeadlineExceeded, NotFound."""
+    """Waits until the ingress has no error and no pending backend. Raises DeadlineExceeded, NotFound."""
     end_ms = app.clock.monotonic_ms() + timeout_ms
     _until(app, (namespace, name), lambda problem: not problem.warning or problem.reason == PENDING, end_ms)
 
@@ -35,6 +35,7 @@ def settled(app: App, keys: Iterable[tuple[str, str]], *, timeout_ms: int) -> It
     end_ms = app.clock.monotonic_ms() + timeout_ms
 
     def passes(problem: ingress_pb2.IngressProblem) -> bool:
+        """Returns whether a problem is transient, so that it is worth waiting for."""
         return problem.reason in _PASSING and (problem.reason == "NotApplied" or not problem.warning)
 
     for key in keys:
@@ -42,7 +43,7 @@ def settled(app: App, keys: Iterable[tuple[str, str]], *, timeout_ms: int) -> It
 
 
 def failing(app: App, keys: Iterable[tuple[str, str]], *, timeout_ms: int) -> bool:
-    """Waits for the verdicts on the backends, and reports those that do not answer. True if there are any."""
+    """Waits for the verdicts on the backends, reports those that do not answer, and returns whether there are any."""
     end_ms, found = app.clock.monotonic_ms() + timeout_ms, False
     for key in keys:
         with contextlib.suppress(NotFound):  # the user has deleted it
@@ -64,9 +65,11 @@ def require_backends(app: App, name: str, *, timeout_ms: int) -> None:
 
 
 def answers(ingress: ingress_pb2.Ingress) -> bool:
+    """Returns whether the ingress has no backend that is pending or fails to answer."""
     return not any(
-        each.reason == PENDING or (each.reason in (*_NO_ANSWER, "NoReadyReplica", "RouteRejected") and not each.warning)
-        for each in ingress.status.problems
+        problem.reason == PENDING
+        or (problem.reason in (*_NO_ANSWER, "NoReadyReplica", "RouteRejected") and not problem.warning)
+        for problem in ingress.status.problems
     )
 
 
@@ -75,7 +78,11 @@ def _judged(app: App, ingress: ingress_pb2.Ingress, end_ms: int) -> ingress_pb2.
     began_ms, is_explained = app.clock.monotonic_ms(), False
     end_ms, metadata = min(end_ms, began_ms + _VERDICT_MS), ingress.metadata
     while app.clock.monotonic_ms() < end_ms:
-        if (open_ := next((e for e in ingress.status.problems if e.reason in (PENDING, "NotApplied")), None)) is None:
+        if (
+            open_ := next(
+                (problem for problem in ingress.status.problems if problem.reason in (PENDING, "NotApplied")), None
+            )
+        ) is None:
             break
         if not is_explained and app.clock.monotonic_ms() - began_ms >= _PATIENCE_MS:
             app.note(f"waiting for ingress/{metadata.name}: {open_.message}")
@@ -98,11 +105,12 @@ def report(app: App, ingress: ingress_pb2.Ingress, *, table: bool) -> None:
 def _until(
     app: App, key: tuple[str, str], blocks: Callable[[Any], bool], end_ms: int, *, needs_address: bool = False
 ) -> Any:
+    """Polls the ingress until `blocks` holds for none of its problems, and returns it. Raises DeadlineExceeded."""
     while True:
         ingress = STUB.get(app, *key)
         problems = ingress.status.problems
         if needs_address and not ingress.status.addresses:  # no certificate is ordered while no node answers
-            problems = [each for each in problems if each.reason != "CertificatePending"]
+            problems = [other for other in problems if other.reason != "CertificatePending"]
         if (problem := next(filter(blocks, problems), None)) is None:
             return ingress
         if app.clock.monotonic_ms() >= end_ms:

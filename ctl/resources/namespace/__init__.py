@@ -1,1 +1,1 @@
-"""Namespaces in `cloudlessctl`."""
+"""Implements namespaces in `cloudlessctl`."""

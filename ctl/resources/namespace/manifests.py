@@ -22,8 +22,8 @@ _NAMED: Final = 10
 def note_no_action(app: App, manifests: Iterable[NamespaceManifest]) -> None:
     """Notes that Namespace manifests need no action, and that their labels and annotations are not stored."""
     lost: dict[str, bool] = {}
-    for each in manifests:
-        metadata = each.metadata
+    for manifest in manifests:
+        metadata = manifest.metadata
         lost[metadata.name] = lost.get(metadata.name, False) or bool(metadata.labels or metadata.annotations)
     for name, more in lost.items():
         line = f"namespace/{name} does not need to be created: it exists while it holds a resource"
@@ -37,12 +37,12 @@ def report_remaining(
     other resources in it are kept, and listed. Returns the exit status: 0 if only the deliberately `kept` resources
     remain, given as (namespace, TYPE/NAME)."""
     code = 0
-    for name in dict.fromkeys(each.metadata.name for each in manifests):
+    for name in dict.fromkeys(manifest.metadata.name for manifest in manifests):
         left = _left(app, name)
         if not left:
             app.note(f"namespace/{name} no longer exists: it is empty")
             continue
-        if all((name, each) in kept for each in left):
+        if all((name, resource) in kept for resource in left):
             app.note(f"namespace/{name} remains, because it holds {', '.join(left[:_NAMED])}")
             continue
         app.note(f"error: namespace/{name} was not deleted: it still holds {listed(left, _NAMED)}")
@@ -52,7 +52,7 @@ def report_remaining(
 
 
 def _left(app: App, namespace: str) -> list[str]:
-    """The resources in the namespace as `TYPE/NAME`, except those being deleted."""
+    """Returns the resources in the namespace as `TYPE/NAME`, except those being deleted."""
     query = Query(namespace)
     held = [resources.load(kind) for kind in kinds.APPLIED if kind.namespaced]
     found = []

@@ -15,7 +15,7 @@ _TYPES: Final = ("workloads", "services", "ingresses", "volumes", "buckets", "wo
 
 
 def warn_of_unknown(app: App, namespaces: Iterable[str]) -> None:
-    """Says nothing if the resources cannot be listed."""
+    """Warns of each namespace that seems to hold no resource. Prints nothing if the resources cannot be listed."""
     known, unknown = {"default"}, set(namespaces) - {"", "*", "default"}
     for word in _TYPES:
         if not unknown:
@@ -27,5 +27,5 @@ def warn_of_unknown(app: App, namespaces: Iterable[str]) -> None:
             return
         unknown -= known
     for name in sorted(unknown):
-        hint = "".join(f"; did you mean {each}?" for each in difflib.get_close_matches(name.lower(), known, n=1))
+        hint = "".join(f"; did you mean {match}?" for match in difflib.get_close_matches(name.lower(), known, n=1))
         app.note(f"warning: found nothing in namespace {name}{hint}")

@@ -1,1 +1,1 @@
-"""The NetworkPolicy kind in `cloudlessctl`."""
+"""Implements the NetworkPolicy kind in `cloudlessctl`."""

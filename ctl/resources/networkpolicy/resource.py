@@ -1,4 +1,4 @@
-"""The NetworkPolicy kind: its table columns and description."""
+"""Defines the table columns and the description of network policies."""
 
 from __future__ import annotations
 
@@ -37,12 +37,12 @@ def _port(port: service_pb2.NetworkPolicyPort) -> str:
 
 
 def _enforced(policy: networkpolicy_pb2.NetworkPolicy) -> str:
-    """`3/4`: enforced on three of the four selected replicas."""
+    """Formats on how many of the selected replicas the policy is enforced, as in `3/4`."""
     return f"{policy.selected - policy.unenforced_count}/{policy.selected}"
 
 
 def _status(policy: networkpolicy_pb2.NetworkPolicy) -> dict[str, object]:
-    gaps = [{"replica": each.replica_id, "node": each.node_id, "reason": each.reason} for each in policy.unenforced]
+    gaps = [{"replica": gap.replica_id, "node": gap.node_id, "reason": gap.reason} for gap in policy.unenforced]
     return {"selected": policy.selected, "enforced": policy.selected - policy.unenforced_count, "notEnforced": gaps}
 
 
@@ -60,7 +60,7 @@ def _describe(app: App, policy: networkpolicy_pb2.NetworkPolicy) -> Iterator[str
             yield from block(f"Allowed {direction}", rows((end, "PORTS"), allowed))
         else:
             yield pair(direction.title(), "nothing is allowed" if policy.spec.HasField(direction) else "not restricted")
-    if gaps := [(each.replica_id, each.node_id, each.reason) for each in policy.unenforced]:
+    if gaps := [(gap.replica_id, gap.node_id, gap.reason) for gap in policy.unenforced]:
         yield from block("Not enforced", rows(("REPLICA", "NODE", "REASON"), gaps))
 
 

@@ -1,1 +1,1 @@
-"""Nodes in `cloudlessctl`."""
+"""Implements nodes in `cloudlessctl`."""

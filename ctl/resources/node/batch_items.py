@@ -1,4 +1,4 @@
-"""The items of `map --at-most-once` on a node, for which its drain waits."""
+"""Reports the items of `map --at-most-once` on a node, for which its drain waits."""
 
 from __future__ import annotations
 
@@ -13,15 +13,17 @@ from cloudless.wording import counted
 
 
 def waits(app: App, node: str) -> Iterator[str]:
-    """A sentence for each batch."""
+    """Yields a sentence for each batch whose items the node's drain waits for."""
     options = control_pb2.ListOptions(all_namespaces=True, label_selector=BATCH_LABEL)
     workloads, _ = rpc.ListWorkloads.pages(app.client, control_pb2.ListWorkloadsRequest(options=options))
     batches = {
-        (each.metadata.namespace, each.spec.batch.workflow) for each in workloads if each.spec.batch.each.at_most_once
+        (workload.metadata.namespace, workload.spec.batch.workflow)
+        for workload in workloads
+        if workload.spec.batch.each.at_most_once
     }
     for namespace, name in sorted(batches):
         found = rpc.ListBatchNodes(app.client, batch_pb2.ListBatchNodesRequest(namespace=namespace, workflow=name))
-        count = sum(each.items for each in found.nodes if each.node == node)
+        count = sum(entry.items for entry in found.nodes if entry.node == node)
         if count and name.startswith(DASK_PREFIX):
             yield f"the drain is waiting for the program of Dask cluster {name} to end {counted(count, 'worker')}"
         elif count:

@@ -21,7 +21,7 @@ _KEEPERS_PAUSE_MS: Final = 10_000  # nothing moves while the leader names a new 
 
 
 def storage_status(app: App) -> repair_pb2.GetStorageStatusResponse | None:
-    """None if the coordinators have no object store, or the user may not see it."""
+    """Returns the object store's status; None if the coordinators have no object store, or the user may not see it."""
     try:
         return rpc.GetStorageStatus(app.client, repair_pb2.GetStorageStatusRequest())
     except CloudlessError as error:
@@ -31,12 +31,13 @@ def storage_status(app: App) -> repair_pb2.GetStorageStatusResponse | None:
 
 
 def held_chunks(app: App, node: types_pb2.Node, *, current: bool = False) -> repair_pb2.HolderHealth | None:
-    """The node's `HolderHealth`; None if it is not a holder. `current` waits briefly for a survey of recent changes."""
+    """Returns the node's `HolderHealth`; None if it is not a holder. `current` waits briefly for a survey of recent
+    changes."""
     if not any(feature.name == STORAGE_FEATURE for feature in node.device.features):
         return None
     end_ms = app.clock.monotonic_ms() + _SURVEY_WAIT_MS
     while (status := storage_status(app)) is not None:
-        holder = next((each for each in status.holders if each.node_id == node.id), None)
+        holder = next((entry for entry in status.holders if entry.node_id == node.id), None)
         if holder is None:
             return None
         if not current or status.current or app.clock.monotonic_ms() >= end_ms:
@@ -56,13 +57,18 @@ def local_snapshots(app: App, node_id: str) -> list[str]:
         if error.retryable:
             raise
         return []
-    return [f"{each.metadata.namespace}/{each.metadata.name}" for each in found if node_id in each.status.held_by]
+    return [
+        f"{snapshot.metadata.namespace}/{snapshot.metadata.name}"
+        for snapshot in found
+        if node_id in snapshot.status.held_by
+    ]
 
 
 def wait_until_moved(app: App, node: types_pb2.Node, *, timeout_ms: int) -> Any:
     """Waits until repair has moved all movable chunks. Returns as `held_chunks`. Raises DeadlineExceeded."""
     end_ms = app.clock.monotonic_ms() + timeout_ms
-    pause_ms, busy_ms = _KEEPERS_PAUSE_MS * bool(local_snapshots(app, node.id)), app.clock.monotonic_ms()
+    pause_ms = _KEEPERS_PAUSE_MS if local_snapshots(app, node.id) else 0
+    busy_ms = app.clock.monotonic_ms()
     with Progress(app) as progress:
         while (health := held_chunks(app, node)) is not None:
             if health.moving or not health.leaving:

@@ -49,39 +49,52 @@ class HeldVolume:
 
 
 def volumes_on(app: App, node: types_pb2.Node) -> list[HeldVolume]:
-    """The volumes that are bound to the node. A share that any node can mount is none of them."""
+    """Returns the volumes that are bound to the node, without shares that any node can mount."""
     found = [
-        each
-        for each in _all(app, volumes.VOLUME, node)
-        if each.status.node_id == node.id and volumes.phase(each) != "Lost" and not each.status.copy_of
-        if each.spec.node or not each.spec.HasField("share")
+        volume
+        for volume in _all(app, volumes.VOLUME, node)
+        if volume.status.node_id == node.id and volumes.phase(volume) != "Lost" and not volume.status.copy_of
+        if volume.spec.node or not volume.spec.HasField("share")
     ]
-    workloads = {namespace: list_workloads(app, namespace) for namespace in {v.metadata.namespace for v in found}}
+    workloads = {
+        namespace: list_workloads(app, namespace) for namespace in {volume.metadata.namespace for volume in found}
+    }
     return [
         HeldVolume(
-            each.metadata.namespace,
-            each.metadata.name,
-            volumes.phase(each),
-            each.status.size_bytes,
-            each.status.used_bytes,
-            tuple(w.metadata.name for w in workloads[each.metadata.namespace] if volumes.uses(w, each.metadata.name)),
-            each.spec.on_drain == "stay",
-            volumes.location(each),
+            volume.metadata.namespace,
+            volume.metadata.name,
+            volumes.phase(volume),
+            volume.status.size_bytes,
+            volume.status.used_bytes,
+            tuple(
+                workload.metadata.name
+                for workload in workloads[volume.metadata.namespace]
+                if volumes.uses(workload, volume.metadata.name)
+            ),
+            volume.spec.on_drain == "stay",
+            volumes.location(volume),
         )
-        for each in found
+        for volume in found
     ]
 
 
 def volume_rows(held: Sequence[HeldVolume]) -> list[str]:
     cells = [
-        [v.namespace, v.name, v.phase, rough_bytes(v.size_bytes), rough_bytes(v.used_bytes), ",".join(v.workloads)]
-        for v in held
+        [
+            volume.namespace,
+            volume.name,
+            volume.phase,
+            rough_bytes(volume.size_bytes),
+            rough_bytes(volume.used_bytes),
+            ",".join(volume.workloads),
+        ]
+        for volume in held
     ]
     return rows(["NAMESPACE", "NAME", "PHASE", "SIZE", "USED", "WORKLOADS"], cells)
 
 
 def budget_holds(app: App, node: types_pb2.Node) -> list[str]:
-    """A sentence for each disruption budget that keeps replicas on the draining node."""
+    """Returns a sentence for each disruption budget that keeps replicas on the draining node."""
     holding = [budget for budget in _all(app, DISRUPTIONBUDGET, node) if budget.status.held]
     here = {replica.id for replica in list_replicas(app, node=node.id)} if holding else set()
     return [
@@ -93,15 +106,16 @@ def budget_holds(app: App, node: types_pb2.Node) -> list[str]:
 
 
 def erased_with_replicas(app: App, node: str) -> list[control_pb2.DataAtStake]:
-    """The ephemeral and image volumes that are erased when the node's replicas move, as `DataAtStake`. Advisory: empty
-    if the coordinator cannot predict it."""
+    """Returns the ephemeral and image volumes that are erased when the node's replicas move, as `DataAtStake`.
+    Advisory: empty if the coordinator cannot predict it."""
     try:
         data = rpc.Simulate(app.client, control_pb2.SimulateRequest(drop_nodes=[node])).data
     except CloudlessError:
         return []
-    return [each for each in data if each.effect == "erased" and each.node_id == node and each.name]
+    return [item for item in data if item.effect == "erased" and item.node_id == node and item.name]
 
 
 def _all(app: App, resource: Resource, node: types_pb2.Node) -> list[Any]:
-    """Empty unless the node was recorded with the newer schema: the coordinators may not know the kind yet."""
+    """Lists a kind's resources in all namespaces. Returns none unless the node was recorded with the newer schema: the
+    coordinators may not know the kind yet."""
     return resource.items(app, Query(all_namespaces=True))[0] if node.device.spec_schema else []

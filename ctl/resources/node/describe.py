@@ -1,4 +1,4 @@
-"""The output of `describe node`."""
+"""Builds the output of `describe node`."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ def describe(app: App, view: control_pb2.NodeView) -> Iterator[str]:
     yield pair("Usually online", device_words.presence(item))
     yield pair("Region, zone", f"{item.region or '-'}, {item.zone or '-'}")
     yield pair("Labels", labels(item.labels))
-    taints = [f"{t.key}={t.value}:{field_word(t, 'effect')}" for t in item.taints]
+    taints = [f"{taint.key}={taint.value}:{field_word(taint, 'effect')}" for taint in item.taints]
     yield pair("Taints", ", ".join(taints) or "none")
     yield pair(
         "Device", f"{field_word(device, 'device_class') or 'unknown'}, {device.os}/{device.arch}, {device.kernel}"
@@ -71,12 +71,18 @@ def describe(app: App, view: control_pb2.NodeView) -> Iterator[str]:
     state = field_word(item, "state")
     away = {} if state == "Ready" else {item.id: state}
     cells = [
-        [r.namespace, r.id, r.workload, replica_status(r, away), with_gpus(amounts(r.fragment), r.placement.gpus)]
-        for r in replicas
+        [
+            replica.namespace,
+            replica.id,
+            replica.workload,
+            replica_status(replica, away),
+            with_gpus(amounts(replica.fragment), replica.placement.gpus),
+        ]
+        for replica in replicas
     ]
     yield from block("Replicas", rows(["NAMESPACE", "NAME", "WORKLOAD", "STATUS", "RESERVED"], cells))
     if volumes or device.owner.volume_bytes:
-        reserved = rough_bytes(sum(each.size_bytes for each in volumes))
+        reserved = rough_bytes(sum(volume.size_bytes for volume in volumes))
         yield pair("Lent disk", f"{rough_bytes(device.owner.volume_bytes)} for volumes, {reserved} reserved")
         yield from block("Volumes", volume_rows(volumes))
     yield from block("Events", event_lines(events, now_ms))

@@ -1,4 +1,4 @@
-"""A node's status, owner terms, reliability and usual online hours as text."""
+"""Formats a node's status, owner terms, reliability and usual online hours as text."""
 
 from __future__ import annotations
 
@@ -22,12 +22,13 @@ Pairs = Iterator[tuple[str, str]]
 
 
 def accepts(device: types_pb2.DeviceInfo) -> bool:
-    """Whether the node's owner accepts work now. True if the agent reports no terms."""
+    """Returns whether the node's owner accepts work now; True if the agent reports no terms."""
     return not device.HasField("owner") or bool(device.owner.accepting)
 
 
 def node_status(node: types_pb2.Node) -> str:
-    """`Ready`, `Ready,Cordoned`, `Unreachable,Draining`, or `Ready,NotAccepting` if its owner refuses work now."""
+    """Formats a node's state: `Ready`, `Ready,Cordoned`, `Unreachable,Draining`, or `Ready,NotAccepting` if its owner
+    refuses work now."""
     words = [field_word(node, "state")]
     if node.draining:
         words.append("Draining")
@@ -39,7 +40,7 @@ def node_status(node: types_pb2.Node) -> str:
 
 
 def owner(device: types_pb2.DeviceInfo) -> Pairs:
-    """The owner's terms as (label, text) pairs."""
+    """Yields the owner's terms as (label, text) pairs."""
     if not device.HasField("owner"):
         yield "accepting", "yes; its agent reports no terms"
         return
@@ -72,7 +73,7 @@ def owner(device: types_pb2.DeviceInfo) -> Pairs:
 
 
 def percent(permille: int) -> str:
-    """`99.5%`, `100%`."""
+    """Formats thousandths as a percentage: `99.5%`, `100%`."""
     return f"{permille / 10:.1f}".removesuffix(".0") + "%"
 
 
@@ -89,7 +90,7 @@ def reliability(node: types_pb2.Node, now_ms: int) -> str:
 
 
 def presence(node: types_pb2.Node) -> str:
-    """`Mon-Fri 08-23, Sat-Sun all day (UTC)`: the hours of the week at which it is online more often than not."""
+    """Formats the hours of the week at which the node is usually online: `Mon-Fri 08-23, Sat-Sun all day (UTC)`."""
     hours = list(node.presence.online_permille) if node.HasField("presence") else []
     if len(hours) != WEEK_HOURS or max(hours) < 0:
         return "no data yet"
@@ -108,7 +109,7 @@ def presence(node: types_pb2.Node) -> str:
 
 
 def _spans(hours: Sequence[int]) -> str:
-    """One day's hours: `08-12 14-23`, `all day`, or empty."""
+    """Formats one day's online hours: `08-12 14-23`, `all day`, or empty."""
     online = [permille >= USUALLY_PERMILLE for permille in hours]
     if all(online):
         return "all day"

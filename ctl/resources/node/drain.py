@@ -23,8 +23,8 @@ _BUDGETS_EVERY_MS: Final = 15_000
 
 
 class Drain:
-    """The drain of one node. `erased` is the `DataAtStake` of its replicas. `quiet` leaves standard output to the
-    caller."""
+    """Follows the drain of one node. `erased` is the `DataAtStake` of its replicas. `quiet` leaves standard output to
+    the caller."""
 
     def __init__(
         self, app: App, node: types_pb2.Node, erased: Sequence[control_pb2.DataAtStake], *, quiet: bool
@@ -40,6 +40,7 @@ class Drain:
         self._stopped: dict[waiting.Key, int] = {}
 
     def announce(self) -> None:
+        """Prints that the node is draining, with notes on its volumes, chunks, batch items and data that is erased."""
         from cloudless.ctl.resources.node import batch_items  # other commands on nodes need no batch messages
 
         self._print(f"node/{self._node.id} draining")
@@ -48,10 +49,10 @@ class Drain:
         if self._chunks is not None and self._chunks.chunks:
             held = chunks.describe_chunks(self._chunks)
             self._app.note(f"note: {self._node.id} holds {held}; they move if another holder can take them")
-        for each in batch_items.waits(self._app, self._node.id):
-            self._app.note(f"note: {each}")
+        for wait in batch_items.waits(self._app, self._node.id):
+            self._app.note(f"note: {wait}")
         if self._erased:
-            named = listed([f"{each.name} of {each.replica_id}" for each in self._erased])
+            named = listed([f"{item.name} of {item.replica_id}" for item in self._erased])
             self._app.note(f"warning: erased with the replicas that move: {named}")
 
     def finish(self, *, timeout_ms: int) -> None:
@@ -74,14 +75,15 @@ class Drain:
         self._stopped |= {key: list(left.values()).count(key) for key in sorted(pinned)}
         self._moved = len(left) - sum(self._stopped.values())
         self._print(f"node/{name} drained" + (f", replicas moved: {self._moved}" if self._moved else ""))
-        if each := self._listed(pinned=False):
-            self._app.note(f"warning: stopped and not rescheduled: {each}; they start when a node has capacity")
-        if each := self._listed(pinned=True):
+        if names := self._listed(pinned=False):
+            self._app.note(f"warning: stopped and not rescheduled: {names}; they start when a node has capacity")
+        if names := self._listed(pinned=True):
             self._app.note(
-                f"warning: stopped, as their volumes cannot move: {each}; `cloudlessctl uncordon {name}` starts them"
+                f"warning: stopped, as their volumes cannot move: {names}; `cloudlessctl uncordon {name}` starts them"
             )
 
     def data(self) -> dict[str, Any]:
+        """Returns the drain's result for JSON and YAML output."""
         stopped = [
             {"namespace": key[0], "workload": key[1], "replicas": count, "pinned": self._is_pinned(key)}
             for key, count in self._stopped.items()
@@ -92,11 +94,13 @@ class Drain:
             "moved": self._moved or 0,
             "stopped": stopped,
             "volumes": [volume.data() | self._moves.data(volume) for volume in self._volumes],
-            "erased": [plain(each) for each in self._erased],
+            "erased": [plain(item) for item in self._erased],
             **({} if self._chunks is None else {"chunks": plain(self._chunks)}),
         }
 
     def _wait(self, end_ms: int, left: dict[str, waiting.Key]) -> dict[str, waiting.Key]:
+        """Waits until the node is empty, noting the disruption budgets that hold replicas. Returns the replicas that
+        left."""
         clock, told = self._app.clock, set[str]()
         while True:
             remaining_ms = max(1, end_ms - clock.monotonic_ms())
@@ -112,10 +116,12 @@ class Drain:
                     raise
 
     def _is_pinned(self, key: waiting.Key) -> bool:
+        """Returns whether the workload uses a volume that has not moved off the node."""
         staying = (volume for volume in self._volumes if not self._moves.has_moved(volume))
         return any(volume.namespace == key[0] and key[1] in volume.workloads for volume in staying)
 
     def _listed(self, *, pinned: bool) -> str:
+        """Lists the stopped workloads with their replica counts: those pinned by a volume, or the others."""
         chosen = ((key, count) for key, count in self._stopped.items() if self._is_pinned(key) is pinned)
         return ", ".join(f"{namespace}/{workload} ({count})" for (namespace, workload), count in chosen)
 

@@ -20,7 +20,7 @@ _EVERYWHERE: Final = "*"
 
 
 class NodeChange:
-    """The difference between a manifest and its node. It is applied in two steps, before and after the workloads:
+    """Holds the difference between a manifest and its node. It is applied in two steps, before and after the workloads:
     taints that block new replicas already apply to those workloads, and their tolerations exist before a taint evicts
     replicas."""
 
@@ -35,7 +35,9 @@ class NodeChange:
         self.revision: int = node.revision
         self._app = app
         self._labels = dict(node.labels)
-        self._taints = {(taint.key, taint.effect): taint for taint in (from_proto(t, Taint) for t in node.taints)}
+        self._taints = {
+            (taint.key, taint.effect): taint for taint in (from_proto(stored, Taint) for stored in node.taints)
+        }
         self._first = control_pb2.UpdateNodeRequest(id=node.id)
         self._last = control_pb2.UpdateNodeRequest(id=node.id)
         for key, value in manifest.metadata.labels.items():
@@ -48,6 +50,7 @@ class NodeChange:
 
     @property
     def is_due(self) -> bool:
+        """Returns whether the manifest changes any label or taint."""
         return any(request.set_labels or request.set_taints for request in (self._first, self._last))
 
     def put_before_workloads(self, *, dry_run: bool) -> None:
@@ -75,7 +78,8 @@ class NodeChange:
         self.changed = "updated"
 
     def before(self) -> tuple[Metadata, NodeSpec]:
-        """The node's current values of the labels and taints that the manifest names, in the manifest's order."""
+        """Returns the node's current values of the labels and taints that the manifest names, in the manifest's
+        order."""
         from cloudless.core.node_spec import NodeSpec
         from cloudless.core.spec import Metadata
 
@@ -87,10 +91,11 @@ class NodeChange:
 
 
 def changes(app: App, manifests: Sequence[NodeManifest], *, consequence: str = "") -> list[NodeChange]:
-    """The change for each manifest, in order. Raises NotFound, with `consequence` appended, for the first node that is
-    not a member: a manifest cannot create a node."""
+    """Returns the change for each manifest, in order. Raises NotFound, with `consequence` appended, for the first node
+    that is not a member: a manifest cannot create a node."""
 
     def job(manifest: NodeManifest) -> Callable[[], Any]:
+        """Returns a function that fetches the manifest's node."""
         request = control_pb2.GetNodeRequest(id=manifest.metadata.name)
         return lambda: rpc.GetNode(app.client, request)
 
@@ -115,7 +120,9 @@ def changes(app: App, manifests: Sequence[NodeManifest], *, consequence: str = "
 def check_role(app: App) -> None:
     """Raises PermissionDenied if the user may not change nodes. Node updates have no server-side dry run."""
     answer = rpc.WhoAmI(app.client, control_pb2.WhoAmIRequest())
-    if not any(b.role == types_pb2.ROLE_ADMIN and b.namespace == _EVERYWHERE for b in answer.bindings):
+    if not any(
+        binding.role == types_pb2.ROLE_ADMIN and binding.namespace == _EVERYWHERE for binding in answer.bindings
+    ):
         raise PermissionDenied(
             f"changing nodes needs role admin in every namespace ({_EVERYWHERE})",
             reason="RoleRequired",

@@ -32,7 +32,7 @@ class VolumeMoves:
     def __init__(self, app: App, node: Any, held: Sequence[HeldVolume]) -> None:
         self._app = app
         self._node = node
-        self._leaving = [(each.namespace, each.name) for each in held if not self.obstacle(each)]
+        self._leaving = [(volume.namespace, volume.name) for volume in held if not self.obstacle(volume)]
         self._seen: dict[Key, Any] = {}
         self._noted: set[str] = set()
 
@@ -54,19 +54,23 @@ class VolumeMoves:
         workload. Raises DeadlineExceeded."""
         app, waiting = self._app, list(self._leaving)
         replicas = list_replicas(app, node=self._node.id) if waiting else []
-        left = {r.id: (r.namespace, r.workload) for r in replicas if field_word(r.status, "phase") not in ENDED}
+        left = {
+            replica.id: (replica.namespace, replica.workload)
+            for replica in replicas
+            if field_word(replica.status, "phase") not in ENDED
+        }
         begin_by_ms: int | None = app.clock.monotonic_ms() + _BEGIN_MS
         with Progress(app) as line:
             while waiting:
                 listed = volumes.VOLUME.items(app, Query(all_namespaces=True))[0]
-                self._seen = {(each.metadata.namespace, each.metadata.name): each for each in listed}
+                self._seen = {(volume.metadata.namespace, volume.metadata.name): volume for volume in listed}
                 line.clear()
                 waiting = [key for key in waiting if self._is_pending(key, report)]
                 transfers = [(key, self._seen[key].status.transfer) for key in waiting]
                 doing = [
-                    f"volume {'/'.join(key)}: {activity(t, app.clock.now_ms())}"
-                    for key, t in transfers
-                    if is_running(t)
+                    f"volume {'/'.join(key)}: {activity(transfer, app.clock.now_ms())}"
+                    for key, transfer in transfers
+                    if is_running(transfer)
                 ]
                 begin_by_ms = None if doing else begin_by_ms
                 if waiting and begin_by_ms is not None and app.clock.monotonic_ms() >= begin_by_ms:
@@ -83,6 +87,7 @@ class VolumeMoves:
         return left
 
     def _is_pending(self, key: Key, report: Callable[[str], None]) -> bool:
+        """Returns whether the volume is still to move, and reports it if it has moved, waits or has failed."""
         volume, name = self._seen.get(key), "/".join(key)
         if volume is None or volumes.phase(volume) != "Ready":
             return False
@@ -107,7 +112,7 @@ class VolumeMoves:
             self._app.note(text)
 
     def obstacle(self, volume: HeldVolume) -> str:
-        """Why it cannot move; empty if it may."""
+        """Returns why the volume cannot move; empty if it may."""
         if volume.location:
             return "its files are not Cloudless's to move"
         if volume.stays:
@@ -116,6 +121,6 @@ class VolumeMoves:
             return f"it is {volume.phase}"
         if (state := field_word(self._node, "state")) != "Ready":
             return f"the node is {state}"
-        if not any(each.name == FEATURE and each.available for each in self._node.device.features):
+        if not any(feature.name == FEATURE and feature.available for feature in self._node.device.features):
             return "its agent cannot take snapshots"
         return ""

@@ -1,4 +1,4 @@
-"""The Node type: a device that runs replicas."""
+"""Defines how nodes are listed, shown, watched and removed."""
 
 from __future__ import annotations
 
@@ -37,8 +37,8 @@ def _remove_node(app: App, _namespace: str, name: str, force: bool) -> None:
 
 
 def exact_node(app: App, name: str) -> Any:
-    """The node with exactly this name, for commands that change it or depend on it; a coordinator also matches name
-    prefixes. Raises NotFound."""
+    """Fetches the node with exactly this name, for commands that change it or depend on it; a coordinator also matches
+    name prefixes. Raises NotFound."""
     view = _get_node(app, name)
     if view.node.id != name:
         raise NotFound(
@@ -59,6 +59,7 @@ def _runtimes(view: control_pb2.NodeView) -> str:
 
 
 def _reserved(view: control_pb2.NodeView, amount: str, write: Callable[[int], str]) -> str:
+    """Formats the reserved amount of a resource over the node's capacity, as `RESERVED/CAPACITY`."""
     return f"{write(getattr(view.reserved, amount))}/{write(getattr(view.node.device.capacity, amount))}"
 
 

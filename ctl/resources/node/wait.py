@@ -71,7 +71,7 @@ def node_empty(app: App, node: str, *, timeout_ms: int, left: dict[str, Key] | N
         except DeadlineExceeded:
             progress.clear()
             stay = list(there.replicas.values())
-            names = ", ".join(f"{r.namespace}/{r.id}" for r in stay[:EXPLAINED_MAX])
+            names = ", ".join(f"{replica.namespace}/{replica.id}" for replica in stay[:EXPLAINED_MAX])
             raise DeadlineExceeded(
                 f"{len(stay)} {'replica still runs' if len(stay) == 1 else 'replicas still run'} on {node}: {names}",
                 reason="NotDrained",
@@ -82,10 +82,13 @@ def node_empty(app: App, node: str, *, timeout_ms: int, left: dict[str, Key] | N
 
 
 def unplaced(app: App, replicas: Mapping[str, Key]) -> dict[Key, int]:
-    """For each workload whose replicas left a node, the number of unplaced replicas, capped at the number that left."""
+    """Returns the number of unplaced replicas of each workload whose replicas left a node, capped at the number that
+    left."""
     wanted = Counter(replicas.values())
     every = list_replicas(app) if wanted else []
-    pending = Counter((r.namespace, r.workload) for r in every if not r.node_id and not r.stopping)
+    pending = Counter(
+        (replica.namespace, replica.workload) for replica in every if not replica.node_id and not replica.stopping
+    )
     return {key: min(count, pending[key]) for key, count in sorted(wanted.items()) if pending[key]}
 
 

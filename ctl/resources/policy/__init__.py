@@ -1,1 +1,1 @@
-"""Policies in `cloudlessctl`."""
+"""Implements policies in `cloudlessctl`."""

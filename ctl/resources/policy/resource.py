@@ -1,4 +1,4 @@
-"""The Policy kind. A name refers to a fabric-wide policy unless `-n` is given."""
+"""Defines the columns and description of policies. A name refers to a fabric-wide policy unless `-n` is given."""
 
 from __future__ import annotations
 
@@ -25,12 +25,12 @@ def scope(policy: policy_pb2.Policy) -> str:
 
 
 def effects(policy: policy_pb2.Policy) -> str:
-    """`deny`, or `allow,deny`."""
+    """Lists the distinct effects of the policy's rules, as in `deny` or `allow,deny`."""
     return ",".join(sorted({field_word(rule, "effect").lower() for rule in policy.spec.rules}))
 
 
 def condition(rule: policy_pb2.PolicyRule) -> str:
-    """The name of the rule's condition, as the manifest has it."""
+    """Returns the name of the rule's condition, as the manifest has it."""
     names = [field.json_name for field, _ in rule.ListFields() if field.name not in ("name", "effect", "message")]
     return ",".join(names)
 
@@ -44,7 +44,9 @@ def _describe(app: App, policy: policy_pb2.Policy) -> Iterator[str]:
     yield pair("Revision", f"{policy.revision}, changed {age(policy.updated_at_ms, app.clock.now_ms())} ago")
     spec = to_manifest(_STUB.kind, policy)["spec"]
     yield from block("Match", to_yaml(spec["match"]).splitlines() if spec.get("match") else ["every workload"])
-    cells = [(r.name, field_word(r, "effect").lower(), condition(r), r.message) for r in policy.spec.rules]
+    cells = [
+        (rule.name, field_word(rule, "effect").lower(), condition(rule), rule.message) for rule in policy.spec.rules
+    ]
     yield from block("Rules", rows(("NAME", "EFFECT", "TYPE", "MESSAGE"), cells))
     for rule in spec["rules"]:
         known = {key: value for key, value in rule.items() if key not in ("name", "effect", "message")}
@@ -58,7 +60,7 @@ _COLUMNS: Final = (
     Column("RULES", lambda p, _: str(len(p.spec.rules))),
     Column("EFFECTS", lambda p, _: effects(p)),
     AGE_COLUMN,
-    Column("TYPES", lambda p, _: ",".join(sorted({condition(r) for r in p.spec.rules})), wide=True),
+    Column("TYPES", lambda p, _: ",".join(sorted({condition(rule) for rule in p.spec.rules})), wide=True),
     Column("DESCRIPTION", lambda p, _: p.spec.description, wide=True),
 )
 POLICY: Final = standard(_STUB, _COLUMNS, describe=_describe)

@@ -1,1 +1,1 @@
-"""Problems in `cloudlessctl`."""
+"""Implements problems in `cloudlessctl`."""

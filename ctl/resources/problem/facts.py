@@ -20,7 +20,7 @@ _PAGE_SIZE: Final = 500
 def read_facts(
     app: App, coordinators: Sequence[control_pb2.GetStatusResponse], namespace: str | None
 ) -> tuple[Facts, dict[str, CloudlessError]]:
-    """The facts, and for each field that could not be read, why. `namespace` None: all."""
+    """Returns the facts, and the error of each field that could not be read. `namespace` None: all."""
     found: dict[str, Any] = {}
     unread: dict[str, CloudlessError] = {}
     for source in SOURCES:
@@ -34,7 +34,8 @@ def read_facts(
 
 
 def is_expected(error: CloudlessError) -> bool:
-    """Whether the user may not read that list, or the coordinator is too old to have it."""
+    """Returns whether the error means that the user may not read that list, or the coordinator is too old to have
+    it."""
     return isinstance(error, PermissionDenied) or error.reason == "UpgradeNotFinished"
 
 

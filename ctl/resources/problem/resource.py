@@ -1,4 +1,4 @@
-"""The Problem type."""
+"""Defines how problems are listed and shown."""
 
 from __future__ import annotations
 
@@ -31,12 +31,17 @@ def _list(app: App, query: Query) -> tuple[list[problem_pb2.Problem], int]:
 
 
 def _found_here(app: App, namespace: str | None) -> list[problem_pb2.Problem]:
+    """Finds the problems in the client, for coordinators that are too old to list them."""
     status = rpc.GetStatus(app.client, control_pb2.GetStatusRequest(omit_state_hash=True))
     facts, unread = read_facts(app, [status], namespace)
     for error in unread.values():
         if not is_expected(error):
             raise error
-    return [to_message(each) for each in find_problems(facts) if namespace is None or each.namespace in ("", namespace)]
+    return [
+        to_message(problem)
+        for problem in find_problems(facts)
+        if namespace is None or problem.namespace in ("", namespace)
+    ]
 
 
 def _get(app: App, name: str) -> object:

@@ -1,1 +1,1 @@
-"""The ProxyConfig kind in `cloudlessctl`."""
+"""Implements the ProxyConfig kind in `cloudlessctl`."""

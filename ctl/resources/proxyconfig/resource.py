@@ -1,4 +1,4 @@
-"""The table columns of proxy configs."""
+"""Defines the table columns of proxy configs."""
 
 from __future__ import annotations
 
@@ -22,12 +22,12 @@ def _serves(spec: proxyconfig_pb2.ProxyConfigSpec) -> str:
         return f"nothing until {spec.removed} is deployed again"
     if not spec.program:
         return ""
-    limits = ["enabled"] * spec.must_enable + ["matching"] * bool(spec.constraints)
+    limits = [word for word, applies in (("enabled", spec.must_enable), ("matching", spec.constraints)) if applies]
     return f"{' and '.join(limits) or 'all'} services"
 
 
 def _entry_points(spec: proxyconfig_pb2.ProxyConfigSpec) -> str:
-    return some([each.name + ("" if each.public else " (not public)") for each in spec.entry_points])
+    return some([point.name + ("" if point.public else " (not public)") for point in spec.entry_points])
 
 
 def _delete(app: App, namespace: str, name: str, allow_wider: bool) -> None:
@@ -43,7 +43,7 @@ _STANDARD: Final = standard(
         Column("PROGRAM", lambda config, _: str(config.spec.program)),
         Column("SERVES", lambda config, _: _serves(config.spec)),
         Column("ENTRYPOINTS", lambda config, _: _entry_points(config.spec)),
-        Column("MIDDLEWARES", lambda config, _: some([each.name for each in config.spec.middlewares])),
+        Column("MIDDLEWARES", lambda config, _: some([step.name for step in config.spec.middlewares])),
         AGE_COLUMN,
     ),
 )

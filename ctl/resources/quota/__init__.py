@@ -1,1 +1,1 @@
-"""The Quota kind in `cloudlessctl`."""
+"""Implements the Quota kind in `cloudlessctl`."""

@@ -1,4 +1,4 @@
-"""The table columns and the description of quotas."""
+"""Defines the table columns and the description of quotas."""
 
 from __future__ import annotations
 

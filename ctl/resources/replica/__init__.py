@@ -1,1 +1,1 @@
-"""Replicas in `cloudlessctl`."""
+"""Implements replicas in `cloudlessctl`."""

@@ -27,7 +27,7 @@ def list_workloads(app: App, namespace: str) -> list[Any]:
 
 
 def unready_nodes(app: App, names: Collection[str]) -> dict[str, str]:
-    """The state of each of these nodes that is not ready. Empty if the nodes cannot be listed."""
+    """Returns the state of each of these nodes that is not ready; empty if the nodes cannot be listed."""
     try:
         views = rpc.ListNodes.pages(app.client, control_pb2.ListNodesRequest())[0] if names else []
     except CloudlessError:
@@ -37,24 +37,25 @@ def unready_nodes(app: App, names: Collection[str]) -> dict[str, str]:
 
 
 def get_workload(app: App, namespace: str, name: str) -> types_pb2.Workload:
-    """Raises NotFound."""
+    """Fetches a workload. Raises NotFound."""
     request = control_pb2.GetWorkloadRequest(namespace=namespace, name=name)
     return rpc.GetWorkload(app.client, request).workload
 
 
 class WatchedReplicas:
-    """The replicas that a watch has reported, and whether its initial list is complete."""
+    """Holds the replicas that a watch has reported, and whether its initial list is complete."""
 
     def __init__(self) -> None:
         self.replicas: dict[str, Any] = {}
         self._synced = False
 
     def forget(self) -> None:
-        """Called when the watch starts its list again."""
+        """Clears the state, for when the watch starts its list again."""
         self.replicas.clear()
         self._synced = False
 
     def take(self, message: control_pb2.WatchReplicasResponse) -> None:
+        """Applies a watch message's deletion and its sync mark. The caller adds replicas."""
         self.replicas.pop(message.deleted_id, None)
         self._synced = self._synced or message.synced
 

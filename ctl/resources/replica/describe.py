@@ -1,4 +1,4 @@
-"""The output of `describe replica`."""
+"""Builds the output of `describe replica`."""
 
 from __future__ import annotations
 
@@ -50,9 +50,13 @@ def describe(app: App, item: types_pb2.Replica) -> Iterator[str]:
     first = {container.name for container in spec.init_containers} if spec is not None else set()
     if first:
         yield from block(
-            "Init containers", _containers([c for c in status.containers if c.name in first], spec, now_ms)
+            "Init containers",
+            _containers([container for container in status.containers if container.name in first], spec, now_ms),
         )
-    yield from block("Containers", _containers([c for c in status.containers if c.name not in first], spec, now_ms))
+    yield from block(
+        "Containers",
+        _containers([container for container in status.containers if container.name not in first], spec, now_ms),
+    )
     if last_lines.has_failed(item):
         yield from last_lines.described(app, item.namespace, replica_id=item.id)
     yield from block("Placement", placement(item.placement))
@@ -60,7 +64,7 @@ def describe(app: App, item: types_pb2.Replica) -> Iterator[str]:
 
 
 def _spec(app: App, replica: types_pb2.Replica) -> spec_pb2.WorkloadSpec | None:
-    """The workload's spec, if the replica runs its current generation."""
+    """Returns the workload's spec if the replica runs its current generation; else None."""
     try:
         workload = get_workload(app, replica.namespace, replica.workload)
     except NotFound:
@@ -76,7 +80,7 @@ def _containers(
         if spec is not None
         else {}
     )
-    run_once = {each.name for each in spec.init_containers if not each.sidecar} if spec is not None else set()
+    run_once = {init.name for init in spec.init_containers if not init.sidecar} if spec is not None else set()
     for status in statuses:
         yield f"{status.name}:"
         container = images.get(status.name)

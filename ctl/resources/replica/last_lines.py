@@ -18,19 +18,19 @@ if TYPE_CHECKING:
 
 
 def fetch(app: App, namespace: str, *, replica_id: str = "", workload: str = "") -> list[last_lines_pb2.LastLines]:
-    """Newest first."""
+    """Fetches the saved last lines of a replica or workload, newest first."""
     from cloudless.api.v1 import last_lines_pb2
 
     request = last_lines_pb2.GetLastLinesRequest(namespace=namespace, replica_id=replica_id, workload=workload)
-    return [each for each in rpc.GetLastLines(app.client, request).items if each.text]
+    return [item for item in rpc.GetLastLines(app.client, request).items if item.text]
 
 
 def has_failed(replica: types_pb2.Replica) -> bool:
-    return any(each.last_reason not in ("", "Completed") for each in replica.status.containers)
+    return any(container.last_reason not in ("", "Completed") for container in replica.status.containers)
 
 
 def described(app: App, namespace: str, *, replica_id: str = "", workload: str = "") -> Iterator[str]:
-    """For a workload, those of the replica that failed last."""
+    """Yields a block with each container's last lines; for a workload, those of the replica that failed last."""
     try:
         found = fetch(app, namespace, replica_id=replica_id, workload=workload)
     except PermissionDenied:
@@ -38,9 +38,9 @@ def described(app: App, namespace: str, *, replica_id: str = "", workload: str =
         return
     except CloudlessError:  # such as an older coordinator; the rest of the description is still useful
         return
-    for each in found:
-        if each.replica_id == found[0].replica_id:
-            yield from block(title(app, each), terminal.plain(each.text).splitlines())
+    for item in found:
+        if item.replica_id == found[0].replica_id:
+            yield from block(title(app, item), terminal.plain(item.text).splitlines())
 
 
 def title(app: App, item: last_lines_pb2.LastLines) -> str:

@@ -20,14 +20,14 @@ if TYPE_CHECKING:
 
 
 def of(app: App, word: str, *, verb: str, selector: str = "") -> tuple[list[types_pb2.Replica], bool]:
-    """The replicas that `ID`, `replica/ID`, `workload/NAME` or `service/NAME` means, and whether one was named
+    """Returns the replicas that `ID`, `replica/ID`, `workload/NAME` or `service/NAME` means, and whether one was named
     directly. `verb` is the command that asks, for the hint.
 
     Raises NotFound where there are none, InvalidArgument for a prefix of several.
     """
     if selector:
         found, _ = REPLICA.items(app, Query(app.namespace, False, selector))
-        return _some(found, f"{selector!r} selects no replicas"), False
+        return _require_replicas(found, f"{selector!r} selects no replicas"), False
     kind, slash, name = word.partition("/")
     if not slash:
         try:
@@ -52,14 +52,14 @@ def of(app: App, word: str, *, verb: str, selector: str = "") -> tuple[list[type
     if resource.kind is not kinds.WORKLOAD:
         raise usage(f"{word} has no replicas", "name a replica, workload/NAME or service/NAME")
     resource.get(app, name)
-    return _some(_of_workload(app, name), f"workload/{name} has no replicas"), False
+    return _require_replicas(_of_workload(app, name), f"workload/{name} has no replicas"), False
 
 
 def awake(app: App, word: str, *, verb: str) -> tuple[list[types_pb2.Replica], bool]:
-    """Like `of`, and wakes a sleeping workload."""
+    """Works like `of`, but first wakes a sleeping workload."""
     try:
         found, single = of(app, word, verb=verb)
-        if single or not all(each.stopping for each in found) or not _wake(app, word):
+        if single or not all(replica.stopping for replica in found) or not _wake(app, word):
             return found, single
     except NotFound:
         if not _wake(app, word):
@@ -76,6 +76,7 @@ def _is_app(app: App, name: str) -> bool:
 
 
 def _wake(app: App, word: str) -> bool:
+    """Wakes the workload that the argument names, directly or by a service, and returns whether it slept."""
     kind, _, name = word.rpartition("/")
     if kind and (resource := resources.find(kind)).kind.name == "Service":
         name = resource.get(app, name).spec.workload
@@ -83,15 +84,15 @@ def _wake(app: App, word: str) -> bool:
 
 
 def one(app: App, word: str, *, verb: str) -> types_pb2.Replica:
-    """The replica to work in: the named one, else the first ready one of a workload. For an id prefix, it prints the
-    full id. Wakes a sleeping workload. Raises FailedPrecondition."""
+    """Returns the replica to work in: the named one, else the first ready one of a workload. For an id prefix, it
+    prints the full id. Wakes a sleeping workload. Raises FailedPrecondition."""
     found, single = awake(app, word, verb=verb)
     if single:
         numbered = found[0].HasField("ordinal") and ordinal_name(found[0].workload, found[0].ordinal)
         if word.rpartition("/")[2] not in (found[0].id, found[0].workload, numbered):
             app.note(f"in replica {found[0].id}")
         return found[0]
-    running = [r for r in found if r.node_id and not r.stopping and _runs(r.status)]
+    running = [replica for replica in found if replica.node_id and not replica.stopping and _runs(replica.status)]
     running.sort(key=lambda r: ("Ready", "Running", "Starting").index(field_word(r.status, "phase")))
     if not running:
         raise FailedPrecondition(
@@ -103,10 +104,11 @@ def one(app: App, word: str, *, verb: str) -> types_pb2.Replica:
 
 
 def _runs(status: types_pb2.ReplicaStatus) -> bool:
-    """A starting replica counts as running while one of its containers runs, such as an init container."""
+    """Returns whether a replica runs. A starting one counts while one of its containers runs, such as an init
+    container."""
     phase = field_word(status, "phase")
     return phase in ("Ready", "Running") or (
-        phase == "Starting" and any(c.state == "running" for c in status.containers)
+        phase == "Starting" and any(container.state == "running" for container in status.containers)
     )
 
 
@@ -123,14 +125,14 @@ def _of_workload(app: App, name: str) -> list[types_pb2.Replica]:
 
 
 def _of_service(app: App, service: service_pb2.Service) -> list[types_pb2.Replica]:
-    """Its endpoints, or while it has none, the replicas of the workload that it names."""
-    ids, workload = {each.replica_id for each in service.endpoints}, service.spec.workload
+    """Returns a service's endpoint replicas, or while it has none, the replicas of the workload that it names."""
+    ids, workload = {endpoint.replica_id for endpoint in service.endpoints}, service.spec.workload
     found = list_replicas(app, namespace=app.namespace, workload=workload) if ids or workload else []
-    found = [each for each in found if not ids or each.id in ids]
-    return _some(found, f"service/{service.metadata.name} routes to no replica")
+    found = [replica for replica in found if not ids or replica.id in ids]
+    return _require_replicas(found, f"service/{service.metadata.name} routes to no replica")
 
 
-def _some(found: list[types_pb2.Replica], message: str) -> list[types_pb2.Replica]:
+def _require_replicas(found: list[types_pb2.Replica], message: str) -> list[types_pb2.Replica]:
     if not found:
         raise NotFound(message, reason="ReplicaNotFound", remedy="`cloudlessctl get replicas` lists them")
     return found

@@ -20,7 +20,7 @@ NODES_SHOWN: Final = 8
 
 
 def placement(decision: types_pb2.PlacementDecision) -> Iterator[str]:
-    """The decision in one line, each candidate's score breakdown, and why the other nodes were filtered out."""
+    """Yields the decision in one line, each candidate's score breakdown, and why the other nodes were filtered out."""
     yield pair("decision", decision.summary or (f"on {decision.node_id}" if decision.node_id else "none yet"))
     if decision.decided_at_ms:
         yield pair(
@@ -38,7 +38,7 @@ def placement(decision: types_pb2.PlacementDecision) -> Iterator[str]:
             )
         header = ["NODE", "TOTAL", *(name.upper().replace("_", " ") for name in terms), ""]
         yield from (f"  {line}" for line in table.layout(header, cells))
-    rejections = [each for each in decision.rejections if each.node_count or each.node_ids]  # the others only wait
+    rejections = [entry for entry in decision.rejections if entry.node_count or entry.node_ids]  # the others only wait
     if rejections:
         yield "ruled out:"
         for rejection in rejections:

@@ -1,4 +1,4 @@
-"""The Replica type: a running instance of a workload on one node."""
+"""Defines how replicas are listed, shown, watched and deleted. A replica is an instance of a workload on one node."""
 
 from __future__ import annotations
 

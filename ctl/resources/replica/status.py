@@ -1,4 +1,4 @@
-"""A replica's status, restart count and ports as text."""
+"""Formats a replica's status, restart count and ports as text."""
 
 from __future__ import annotations
 
@@ -16,21 +16,25 @@ ENDED: Final = ("Succeeded", "Failed", "Lost")
 
 
 def away(app: App, replicas: Sequence[types_pb2.Replica]) -> dict[str, str]:
-    """The state of each node of these replicas that is not ready. The status of a replica there is only the last one
-    reported. Empty if the nodes cannot be listed."""
-    used = {r.node_id for r in replicas if r.node_id and field_word(r.status, "phase") not in ENDED}
+    """Returns the state of each node of these replicas that is not ready. The status of a replica there is only the
+    last one reported. Empty if the nodes cannot be listed."""
+    used = {
+        replica.node_id for replica in replicas if replica.node_id and field_word(replica.status, "phase") not in ENDED
+    }
     return unready_nodes(app, used)
 
 
 def replica_status(replica: types_pb2.Replica, away: Mapping[str, str] | None = None) -> str:
-    """The phase, and in brackets what explains it, as in `Starting (ImageMissing)`. If the replica's node is in `away`
-    (see `away()`), it is `Unknown (node unreachable)`."""
+    """Formats the phase, and in brackets what explains it, as in `Starting (ImageMissing)`. If the replica's node is in
+    `away` (see `away()`), it is `Unknown (node unreachable)`."""
     phase = field_word(replica.status, "phase")
     if away and replica.node_id in away and phase not in ENDED:
         return f"Unknown (node {away[replica.node_id].lower()})"
     if replica.stopping and phase not in ENDED:
         phase = "Stopping"
-    waiting = [c.reason for c in replica.status.containers if c.state != "running" and c.reason]
+    waiting = [
+        container.reason for container in replica.status.containers if container.state != "running" and container.reason
+    ]
     reason = replica.status.reason or (waiting[0] if waiting else "")
     if replica.finished and not replica.stopping:
         code = next((container.exit_code for container in replica.status.containers if container.exit_code), 0)
@@ -47,7 +51,9 @@ def replica_status(replica: types_pb2.Replica, away: Mapping[str, str] | None = 
 
 
 def restarts(replica: types_pb2.Replica) -> int:
-    return int(max(replica.status.restart_count, sum(c.restart_count for c in replica.status.containers)))
+    return int(
+        max(replica.status.restart_count, sum(container.restart_count for container in replica.status.containers))
+    )
 
 
 def port(binding: types_pb2.PortBinding) -> str:

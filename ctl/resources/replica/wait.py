@@ -14,7 +14,7 @@ from cloudless.errors import DeadlineExceeded
 
 
 def gone(app: App, namespace: str, name: str, *, timeout_ms: int) -> None:
-    """Raises DeadlineExceeded."""
+    """Waits until the replica no longer exists. Raises DeadlineExceeded."""
     options = control_pb2.ListOptions(namespace=namespace)
 
     def request(revision: int) -> Any:

@@ -18,7 +18,8 @@ _POLL_S: Final = 0.2
 
 
 def wake(app: App, workload: types_pb2.Workload) -> bool:
-    """Returns whether it slept. The wait also ends if the start fails; the caller then finds no running replica."""
+    """Wakes the workload if it sleeps, waits until it is available, and returns whether it slept. The wait also ends if
+    the start fails; the caller then finds no running replica."""
     if not is_sleeping(workload):
         return False
     from cloudless.core.sleep import SLEEP, WAKE_TIMEOUT_S

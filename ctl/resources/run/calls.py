@@ -27,7 +27,7 @@ _ID_DIGITS_MAX: Final = 18
 
 
 def id_of(text: str) -> int:
-    """Accepts `12` or `run/12`."""
+    """Parses a run's id from `12` or `run/12`."""
     kind, slash, name = text.rpartition("/")
     named = not slash or kind.lower() in kinds.RUN.names
     if not (named and name.isascii() and name.isdigit() and len(name) <= _ID_DIGITS_MAX):
@@ -36,6 +36,7 @@ def id_of(text: str) -> int:
 
 
 def call(app: App, method: Unary[Any, Response], id: int, **fields: Any) -> Response:
+    """Calls an RPC about the run with this id in the current namespace."""
     request = method.request(namespace=app.namespace, id=id, **fields)
     return method(app.client, request)
 
@@ -45,7 +46,7 @@ def get(app: App, name: str) -> Any:
 
 
 def newest(app: App, request: run_pb2.ListWorkflowRunsRequest, limit: int) -> tuple[list[run_pb2.WorkflowRun], bool]:
-    """Up to `limit` runs, newest first, and whether there are more."""
+    """Returns up to `limit` runs, newest first, and whether there are more."""
     runs: list[Any] = []
     while len(runs) < limit:
         request.page_size = min(limit - len(runs), 1000)
@@ -63,7 +64,7 @@ def history(app: App, id: int, step: str = "") -> list[run_pb2.WorkflowRunRecord
 
 
 def changes(app: App, id: int, left_ms: Callable[[], int] | None = None) -> Iterator[run_pb2.WorkflowRun]:
-    """The run now and after each change, through any coordinator, until it has finished."""
+    """Yields the run now and after each change, through any coordinator, until it has finished."""
     request = run_pb2.WatchWorkflowRunRequest(namespace=app.namespace, id=id)
     uid = ""
     # Each stream begins with the whole run, so there is no revision to resume from.
@@ -87,7 +88,7 @@ def graph_of(app: App, namespace: str, workflow: str, version: int) -> Graph:
 
 
 def data(message: Message) -> dict[str, Any]:
-    """For `-o json`: a field `xJson` becomes `x`, with its value inline."""
+    """Converts a message for `-o json`: a field `xJson` becomes `x`, with its value inline."""
 
     def inline(values: dict[str, Any]) -> dict[str, object]:
         found = {}
@@ -95,7 +96,7 @@ def data(message: Message) -> dict[str, Any]:
             if key.endswith("Json"):
                 found[key.removesuffix("Json")] = json.loads(value) if value else None
             elif isinstance(value, list):
-                found[key] = [inline(each) if isinstance(each, dict) else each for each in value]
+                found[key] = [inline(item) if isinstance(item, dict) else item for item in value]
             else:
                 found[key] = value
         return found
@@ -104,7 +105,7 @@ def data(message: Message) -> dict[str, Any]:
 
 
 def command(app: App, namespace: str, *words: object) -> str:
-    """A command line for a hint, ready to paste."""
+    """Returns a `cloudlessctl` command line for a hint, with the flags that select this fabric and namespace."""
     flags = [f"--{flag}={value}" for flag, value in _fabric_flags(app) if value]
     if namespace != (app.environment.get("CLOUDLESS_NAMESPACE") or app.context.namespace):
         flags += ["-n", namespace]

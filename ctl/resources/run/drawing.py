@@ -49,7 +49,7 @@ def lines(graph: Graph) -> list[Line]:
 
 
 def of_workflow(graph: Graph) -> list[str]:
-    rows = [[each.label, each.node.element if each.node else "", each.notes] for each in lines(graph)]
+    rows = [[line.label, line.node.element if line.node else "", line.notes] for line in lines(graph)]
     return table.layout(["STEP", "TYPE", "NOTES"], rows)
 
 
@@ -57,7 +57,7 @@ RUN_HEADER: Final = ("STEP", "TYPE", "STATE", "TOOK", "NOTES")
 
 
 def of_run(drawn: Sequence[Line], run: run_pb2.WorkflowRun, now_ms: int) -> list[list[str]]:
-    """The cells under `RUN_HEADER`. A step's own state takes precedence over the graph's."""
+    """Returns the rows of cells under `RUN_HEADER`. A step's own state takes precedence over the graph's."""
     steps, tokens = {step.id: step for step in run.steps}, status.tokens_by_step(run)
     rows = []
     for line in drawn:
@@ -71,9 +71,12 @@ def of_run(drawn: Sequence[Line], run: run_pb2.WorkflowRun, now_ms: int) -> list
 
 
 def _scope(graph: Graph, scope: Node, indent: str) -> Iterator[Line]:
+    """Yields the drawn lines of a scope's steps, with nested scopes indented."""
     members = {node.id: node for node in graph.members.get(scope.id, ())}
-    successors = {id: [each for each in _successors(graph, node) if each in members] for id, node in members.items()}
-    forward = rails.ordered(successors, [each for each in scope.starts if each in members])
+    successors = {
+        id: [target for target in _successors(graph, node) if target in members] for id, node in members.items()
+    }
+    forward = rails.ordered(successors, [start for start in scope.starts if start in members])
     rows = rails.draw(forward)
     sources: dict[str, list[str]] = {}
     if rows is None:  # too many lines to follow: each step names those before it instead
@@ -96,15 +99,20 @@ def _scope(graph: Graph, scope: Node, indent: str) -> Iterator[Line]:
 
 def _successors(graph: Graph, node: Node) -> list[str]:
     after = (*graph.dependents.get(node.id, ()), *graph.boundaries.get(node.id, ()))
-    return [*(edge.to for edge in node.edges), *(each.id for each in after), *(each.to for each in node.catches)]
+    return [
+        *(edge.to for edge in node.edges),
+        *(follower.id for follower in after),
+        *(catch.to for catch in node.catches),
+    ]
 
 
 def _short(node: Node) -> str:
+    """Returns a step's id without the prefix of its scope."""
     return node.id.removeprefix(f"{node.scope}.")
 
 
 def _label(node: Node) -> str:
-    """Commands take the id; a BPMN element also has a name."""
+    """Returns a step's short id, which commands take, followed by its name if it has one, as a BPMN element does."""
     named = node.name and node.name != _short(node)
     return _short(node) + (f' "{status.cut(node.name, _NAME_CHARS)}"' if named else "")
 
@@ -117,6 +125,7 @@ def _text(value: Value | None) -> str:
 
 
 def _entering(graph: Graph, node: Node) -> Iterator[str]:
+    """Yields notes on when and how often a step starts: its trigger, join, condition, fan-out and loop."""
     if node.trigger is not Trigger.ALL_SUCCEEDED:
         yield f"if {node.trigger}"
     if node.join is not Join.ANY and len(graph.incoming.get(node.id, ())) > 1:
@@ -133,13 +142,15 @@ def _entering(graph: Graph, node: Node) -> Iterator[str]:
 
 
 def _repeated(condition: Value) -> str:
-    """The compiler writes `until: X` as the negation of X, with a line break in case X ends with a comment."""
+    """Formats a loop's condition as `until X` or `while X`. The compiler writes `until: X` as the negation of X, with a
+    line break in case X ends with a comment."""
     if condition.text.startswith("!(") and condition.text.endswith("\n)"):
         return f"until {status.cut(condition.text[2:-2], _VALUE_CHARS)}"
     return f"while {_text(condition)}"
 
 
 def _doing(node: Node) -> Iterator[str]:
+    """Yields notes on what a step does, and on its retries, timeout and checks."""
     if node.work is not None and node.work.executor in (Executor.WORKER, Executor.CALL):
         yield f"{'type' if node.work.executor is Executor.WORKER else 'calls'} {_text(node.work.type)}"
     if node.wait is not None:
@@ -167,6 +178,8 @@ def _wait(wait: Wait) -> str:
 
 
 def _leaving(graph: Graph, node: Node, forward: Sequence[str]) -> Iterator[str]:
+    """Yields notes on where a step leads: its conditional and backward edges, and the errors that it catches."""
+
     def arrow(target: str) -> str:
         return f"{'→' if target in forward else '↺'} {_short(graph.nodes[target])}"
 

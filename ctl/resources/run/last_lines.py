@@ -20,7 +20,8 @@ _LINE_CHARS_MAX: Final = 500
 
 
 def show(app: App, run: run_pb2.WorkflowRun) -> None:
-    """API errors are ignored, because this only supplements the run's error. A viewer may not read logs."""
+    """Prints the last log lines of the job at which the run failed. API errors are ignored, because this only
+    supplements the run's error. A viewer may not read logs."""
     if run.phase != "Failed" or not any(step.id == run.error.step and step.type == "job" for step in run.steps):
         return
     with contextlib.suppress(CloudlessError):
@@ -34,13 +35,13 @@ def _log(app: App, run: run_pb2.WorkflowRun) -> bytes:
     # The error of a fan-out is that of the first item that failed in its last visit.
     history = calls.history(app, run.id, run.error.step)
     visit = next(step.token for step in run.steps if step.id == run.error.step)
-    failed = [each.token for each in history if each.type == "step.failed" and each.attempt]
+    failed = [entry.token for entry in history if entry.type == "step.failed" and entry.attempt]
     failed = [token for token in failed if token >= visit][:1] or failed
     request = step_job_pb2.GetStepLogsRequest(
         namespace=run.namespace, run=run.id, step=run.error.step, token=failed[-1] if failed else 0, tail_lines=_LINES
     )
     messages, cancel = rpc.GetStepLogs(app.client, request)
     try:
-        return b"".join(each.data for each in messages)
+        return b"".join(message.data for message in messages)
     finally:
         cancel()

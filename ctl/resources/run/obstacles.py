@@ -31,13 +31,14 @@ def of(app: App, run: run_pb2.WorkflowRun) -> list[str]:
         called = _called(run)
         for id in itertools.islice(called, _CALLED_RUNS_MAX):
             child = calls.call(app, rpc.GetWorkflowRun, id).run
-            found += (f"in run/{id}, {each}" for each in (*status.hints(app, child), *_of_jobs(app, child)))
+            found += (f"in run/{id}, {hint}" for hint in (*status.hints(app, child), *_of_jobs(app, child)))
             called += _called(child)
     return found[:_SHOWN]
 
 
 def is_behind_others(app: App, run: run_pb2.WorkflowRun) -> bool:
-    """Under `maxActiveRuns`, each run is queued for a moment, also below the limit."""
+    """Returns whether the workflow has more runs than `maxActiveRuns`. Each run is queued for a moment, also below
+    that."""
     with contextlib.suppress(CloudlessError):
         workflow = workflow_pb2.GetWorkflowRequest(namespace=run.namespace, name=run.workflow)
         limit = rpc.GetWorkflow(app.client, workflow).workflow.spec.max_active_runs
@@ -48,20 +49,23 @@ def is_behind_others(app: App, run: run_pb2.WorkflowRun) -> bool:
 
 
 def _called(run: run_pb2.WorkflowRun) -> list[int]:
+    """Returns the ids of the runs that this run is calling."""
     return [token.child for token in run.tokens if token.child]
 
 
 def _of_batch(app: App, run: run_pb2.WorkflowRun) -> list[str]:
+    """Describes why each node takes none of the run's queued batch items; empty if any node does."""
     if not any(token.executor == "batch" and token.status == "queued" for token in run.tokens):
         return []
     request = batch_pb2.ListBatchNodesRequest(namespace=run.namespace, workflow=run.workflow)
     nodes = rpc.ListBatchNodes(app.client, request).nodes
-    if any(not each.reason for each in nodes):
+    if any(not entry.reason for entry in nodes):
         return []
-    return [idleness(each.node, status.cut(each.message or each.reason, _CAUSE_CHARS)) for each in nodes]
+    return [idleness(entry.node, status.cut(entry.message or entry.reason, _CAUSE_CHARS)) for entry in nodes]
 
 
 def _of_jobs(app: App, run: run_pb2.WorkflowRun) -> list[str]:
+    """Describes each job of the run that is not placed, is frozen, or is stuck before its start."""
     steps = {
         f"{run.id}-{token.id}-{token.attempt}": token.step
         for token in run.tokens
@@ -81,11 +85,14 @@ def _of_jobs(app: App, run: run_pb2.WorkflowRun) -> list[str]:
 
 
 def _cause(replica: types_pb2.Replica, state: str) -> str:
+    """Returns why a job's replica makes no progress; empty if no cause is known."""
     if not replica.node_id:
         return replica.placement.summary and f"not placed: {replica.placement.summary}"
     if replica.status.reason == FROZEN:
         return f"frozen while node {replica.node_id} is paused; that time does not count for its timeout"
     if not (state.startswith(("Pending", "Preparing", "Starting", "Unknown")) and "(" in state):
         return ""
-    message = replica.status.message or next((each.message for each in replica.status.containers if each.message), "")
+    message = replica.status.message or next(
+        (container.message for container in replica.status.containers if container.message), ""
+    )
     return f"{state} on node {replica.node_id}" + (f": {message}" if message else "")

@@ -23,7 +23,8 @@ _STATE_COLUMN: Final = 2
 
 
 class ProgressView:
-    """A thread redraws it every second, because times advance and jobs get stuck while the run is unchanged."""
+    """Shows a run's progress. A thread redraws it every second, because times advance and jobs get stuck while the run
+    is unchanged."""
 
     def __init__(self, app: App) -> None:
         self._app = app
@@ -58,7 +59,7 @@ class ProgressView:
                         self._draw(self._advice(run))
 
     def _advice(self, run: run_pb2.WorkflowRun) -> list[str]:
-        undelivered = (f"could not deliver {each}" for each in status.undelivered(run))
+        undelivered = (f"could not deliver {text}" for text in status.undelivered(run))
         return [*undelivered, *status.hints(self._app, run), *self._obstacles]
 
     def _draw(self, hints: list[str]) -> None:
@@ -87,8 +88,8 @@ class LineView(ProgressView):
             if step.state != "pending" and self._steps.get(step.id) != line:
                 changed.append(((step.ended_ms or sys.maxsize, bool(step.ended_ms) and step.id in scopes), line))
             self._steps[step.id] = line
-        ordered = (line for _, line in sorted(changed, key=lambda each: each[0]))
-        for line in (*ordered, *(f"hint: {each}" for each in hints if each not in self._hints)):
+        ordered = (line for _, line in sorted(changed, key=lambda change: change[0]))
+        for line in (*ordered, *(f"hint: {hint}" for hint in hints if hint not in self._hints)):
             self._app.note(table.safe(line))
         self._hints = hints
 
@@ -117,14 +118,15 @@ class LiveView(ProgressView):
 def frame(
     app: App, drawn: Sequence[Any], run: run_pb2.WorkflowRun, hints: list[str], *, columns: int, rows: int
 ) -> tuple[list[str], int]:
-    """Returns the lines and their height. They must fit the screen, or the cursor cannot return to the first."""
+    """Returns the lines of one frame, and their height. They must fit the screen, or the cursor cannot return to the
+    first."""
     from cloudless.ctl.resources.run import drawing
 
     def height(lines: Sequence[str]) -> int:
         return sum(max(table.width(line) - 1, 0) // columns + 1 for line in lines)
 
     now_ms = app.clock.now_ms()
-    hints = [table.safe(f"hint: {each}") for each in hints]  # not truncated: users copy them
+    hints = [table.safe(f"hint: {hint}") for hint in hints]  # not truncated: users copy them
     while hints and height(hints) > rows // 2:
         hints.pop()
     cells, room = drawing.of_run(drawn, run, now_ms), max(rows - height(hints) - 2, 0)
@@ -149,4 +151,5 @@ def _fitted(line: str, columns: int) -> str:
 
 
 def on_stderr(app: App) -> ProgressView:
+    """Returns the view that suits standard error: a live graph on a terminal, otherwise lines."""
     return LiveView(app) if sys.stderr.isatty() and app.environment.get("TERM") != "dumb" else LineView(app)

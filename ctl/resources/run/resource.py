@@ -1,4 +1,4 @@
-"""The columns and the description of a run."""
+"""Defines the table columns and the description of runs."""
 
 from __future__ import annotations
 

@@ -20,7 +20,7 @@ _HINTS_MAX: Final = 5
 
 
 def step_name(id: str) -> str:
-    """The scope of the exit steps has an id that no manifest shows."""
+    """Returns a step's name for display: `onExit` for the scope of the exit steps, whose id no manifest shows."""
     return "onExit" if id == EXIT else id
 
 
@@ -37,7 +37,7 @@ def _is_not_reached(run: run_pb2.WorkflowRun, step: run_pb2.WorkflowRunStep) -> 
 
 
 def took(item: run_pb2.WorkflowRun | run_pb2.WorkflowRunStep, now_ms: int) -> str:
-    """The duration of a run or step; the time so far if it has not ended."""
+    """Formats the duration of a run or step; the time so far if it has not ended."""
     if not item.started_ms:
         return ""
     ms = max((item.ended_ms or now_ms) - item.started_ms, 0)
@@ -47,6 +47,7 @@ def took(item: run_pb2.WorkflowRun | run_pb2.WorkflowRunStep, now_ms: int) -> st
 
 
 def cut(text: str, length: int) -> str:
+    """Returns the text on one line, safe for a terminal, and shortened to `length` characters."""
     line = safe(" ".join(text.split()))
     return line if len(line) <= length else line[: length - 3] + "..."
 
@@ -60,11 +61,13 @@ def error_cell(run: run_pb2.WorkflowRun) -> str:
 
 
 def undelivered(run: run_pb2.WorkflowRun) -> list[str]:
-    names = (f"the notification of step {each.step}" if each.step else "a lineage event" for each in run.undelivered)
-    return [safe(f"{name}: {error(each)}") for name, each in zip(names, run.undelivered, strict=True)]
+    """Describes each notification or lineage event that could not be delivered."""
+    names = (f"the notification of step {item.step}" if item.step else "a lineage event" for item in run.undelivered)
+    return [safe(f"{name}: {error(item)}") for name, item in zip(names, run.undelivered, strict=True)]
 
 
 def tally(run: run_pb2.WorkflowRun) -> str:
+    """Formats how many steps are in each state, most frequent first."""
     states = Counter(
         "not reached" if _is_not_reached(run, step) else step.state for step in run.steps if step.id != EXIT
     )
@@ -72,18 +75,18 @@ def tally(run: run_pb2.WorkflowRun) -> str:
 
 
 def tokens_by_step(run: run_pb2.WorkflowRun) -> dict[str, object]:
-    """For each step, the token that says what it waits for."""
+    """Returns, for each step, the token that says what it waits for."""
     return {token.step: token for token in reversed(run.tokens) if token.role in ("step", "item", "watch")}
 
 
 def detail(step: run_pb2.WorkflowRunStep, token: Any | None, now_ms: int | None) -> str:
-    """Without `now_ms`, the text omits anything that changes with time."""
+    """Describes a step's progress, wait, warnings and error. Without `now_ms`, it omits anything that changes with
+    time."""
     left = f" in {span(step.due_ms - now_ms + 999)}" if now_ms is not None and step.due_ms > now_ms else ""
     parts = []
     if step.items:
-        parts.append(
-            f"{step.items_done} of {step.items} done" + f", {step.items_failed} failed" * bool(step.items_failed)
-        )
+        failed = f", {step.items_failed} failed" if step.items_failed else ""
+        parts.append(f"{step.items_done} of {step.items} done{failed}")
     elif step.visits > 1:
         parts.append(f"visit {step.visits}")
     if step.attempt > 1:
@@ -126,7 +129,7 @@ def _waits_for(token: run_pb2.WorkflowRunToken, left: str) -> str:
 
 
 def hints(app: App, run: run_pb2.WorkflowRun) -> list[str]:
-    """What users can do now: one text for each open task and incident."""
+    """Returns what users can do now: one hint for each open task and incident."""
     found = list(dict.fromkeys(_hints(app, run)))
     return (
         found
@@ -155,6 +158,7 @@ def _hints(app: App, run: run_pb2.WorkflowRun) -> Iterator[str]:
 
 
 def after_failure(app: App, run: run_pb2.WorkflowRun) -> str:
+    """Returns the hint on how to inspect and rerun a failed run."""
     name = f"run/{run.id}"
     rerun = calls.command(app, run.namespace, "workflow", "rerun", name)
     if run.error.code == "ExpressionFailed":  # a rerun has the same input and version

@@ -16,7 +16,8 @@ _YES: Final = {"y": True, "yes": True, "true": True, "n": False, "no": False, "f
 
 
 def build(what: str, *, text: str = "", file: str = "", sets: Sequence[str] = (), schema: Callable[[], object]) -> Any:
-    """Applies `--set` on top of the text or file. `schema` is called only for `--set`, and may return None."""
+    """Returns the value of the text or file, with `--set` applied. `schema` is called only for `--set`, and may return
+    None."""
     if text and file:
         raise usage("give either a value or a file, not both", "--set changes single fields of either")
     value = _parse(text, "--input") if text else _read(file) if file else None
@@ -30,7 +31,7 @@ def build(what: str, *, text: str = "", file: str = "", sets: Sequence[str] = ()
 
 
 def typed(text: str, schema: object) -> object:
-    """A string if the schema requires one. Otherwise the text parsed as JSON, falling back to a string."""
+    """Returns the text as a string if the schema requires one; otherwise parsed as JSON, falling back to a string."""
     if isinstance(schema, dict):
         types, choices = schema.get("type"), schema.get("enum")
         if types == "string" or (isinstance(choices, list) and text in choices):
@@ -46,6 +47,7 @@ def typed(text: str, schema: object) -> object:
 
 
 def _set(value: dict[str, Any], assignment: str, schema: object) -> None:
+    """Applies one `NAME=VALUE` assignment to `value`. Dots in the name select nested fields."""
     path, equals, text = assignment.partition("=")
     *outer, last = names = path.strip().split(".")
     if not equals or not all(names):
@@ -78,7 +80,8 @@ def _read(file: str) -> object:
 
 
 def _parse(text: str, name: str) -> object:
-    """Text that looks like JSON must be valid JSON, because YAML would silently misread its mistakes."""
+    """Parses JSON or YAML. Text that looks like JSON must be valid JSON, because YAML would silently misread its
+    mistakes."""
     if not text.strip():
         raise usage(f"{name} is empty", "write a JSON or YAML value, such as {}")
     try:
@@ -107,6 +110,8 @@ def _json_remedy(text: str, error: ValueError) -> str:
 
 
 def _json(text: str) -> object:
+    """Parses JSON, and raises ValueError also for duplicate names, NaN and Infinity."""
+
     def unique(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
         found: dict[str, Any] = {}
         for key, value in pairs:

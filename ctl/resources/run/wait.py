@@ -17,7 +17,10 @@ if TYPE_CHECKING:
     from cloudless.api.v1 import run_pb2
 
 CONDITIONS: Final[Mapping[str, tuple[str, Callable[[Any], bool]]]] = {
-    "task": ("a task", lambda run: any(t.executor == "human" and t.status == "waiting" for t in run.tokens)),
+    "task": (
+        "a task",
+        lambda run: any(token.executor == "human" and token.status == "waiting" for token in run.tokens),
+    ),
     "incident": ("an incident", lambda run: bool(run.incidents)),
 }
 
@@ -54,7 +57,7 @@ def outcome(app: App, id: int, timeout_ms: int | None, format: str = "table") ->
     if format not in ("table", "wide"):
         show(app, run, format)
     elif run.phase == "Succeeded":
-        warnings = f", with {run.warnings} warning{'s' * (run.warnings > 1)}" if run.warnings else ""
+        warnings = f", with {run.warnings} warning{'s' if run.warnings > 1 else ''}" if run.warnings else ""
         app.print(f"run/{id} succeeded in {status.took(run, 0) or '0s'}{warnings}")
         if run.output_json not in ("", "null", "{}"):
             app.print(formats.to_json(calls.data(run)["output"]))
@@ -77,6 +80,7 @@ def report(
 
 
 def condition(app: App, id: int, name: str, timeout_ms: int, format: str) -> None:
+    """Waits until the run has a task or an incident, as `name` says. Raises FailedPrecondition if it ends first."""
     what, holds = CONDITIONS[name]
     run = follow(app, id, timeout_ms, holds)
     if not holds(run):
@@ -86,7 +90,7 @@ def condition(app: App, id: int, name: str, timeout_ms: int, format: str) -> Non
 
 def show(app: App, run: run_pb2.WorkflowRun, format: str) -> None:
     """Prints the run in a machine-readable format, as `get` does."""
-    formats.show_data(app, format, [run], single=True, data=calls.data, name=lambda each: f"run/{each.id}")
+    formats.show_data(app, format, [run], single=True, data=calls.data, name=lambda item: f"run/{item.id}")
 
 
 def _unsuccessful(app: App, run: run_pb2.WorkflowRun) -> FailedPrecondition:

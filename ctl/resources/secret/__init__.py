@@ -1,1 +1,1 @@
-"""Secrets in `cloudlessctl`."""
+"""Implements secrets in `cloudlessctl`."""

@@ -1,4 +1,4 @@
-"""The Secret kind. `get` and `describe` show keys and sizes, never values."""
+"""Defines the table columns and the description of secrets, which show keys and sizes, never values."""
 
 from __future__ import annotations
 
@@ -20,7 +20,8 @@ if TYPE_CHECKING:
 
 
 def _data(secret: secret_pb2.Secret) -> dict[str, object]:
-    """Has the shape of a manifest, but cannot be applied: it has no values."""
+    """Returns a secret for JSON and YAML output. It has the shape of a manifest, but no values, so it cannot be
+    applied."""
     from cloudless.api.v1.convert import from_proto
     from cloudless.core.spec import Metadata
     from cloudless.manifest import encode

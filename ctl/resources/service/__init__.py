@@ -1,1 +1,1 @@
-"""Services in `cloudlessctl`."""
+"""Implements services in `cloudlessctl`."""

@@ -76,7 +76,7 @@ def _read(app: App, service: service_pb2.Service) -> service_pb2.Service:
 
 
 def published_ports(app: App, services: Sequence[service_pb2.Service]) -> list[PublishedPort]:
-    """For Service messages as the coordinator returns them: by service, then port, then ready node."""
+    """Returns the node ports of Service messages from the coordinator: by service, then port, then ready node."""
     if not any(number for service in services for _, number in ports_of(service)):
         return []
     nodes = _nodes(app)
@@ -93,11 +93,11 @@ def published_ports(app: App, services: Sequence[service_pb2.Service]) -> list[P
 
 
 def summary(ports: Sequence[PublishedPort]) -> Iterator[str]:
-    """A line for each port and state, with its first nodes."""
+    """Yields a line for each port and state, with its first nodes."""
     groups: dict[tuple[str, str, int, str, str, str], list[PublishedPort]] = {}
-    for each in ports:
-        key = (each.namespace, each.service, each.port, each.protocol, each.target_port, each.problem)
-        groups.setdefault(key, []).append(each)
+    for port in ports:
+        key = (port.namespace, port.service, port.port, port.protocol, port.target_port, port.problem)
+        groups.setdefault(key, []).append(port)
     for (_, service, _, protocol, target, problem), places in islice(groups.items(), _PORTS_SHOWN):
         shown = ", ".join(map(_where, places[:_NODES_SHOWN]))
         more = f" and on {len(places) - _NODES_SHOWN} more nodes" if len(places) > _NODES_SHOWN else ""
@@ -113,7 +113,7 @@ def _where(place: PublishedPort) -> str:
 
 
 def _nodes(app: App) -> dict[str, Any]:
-    """Nodes by id; empty if the user may not list nodes."""
+    """Fetches the nodes by id; empty if the user may not list nodes."""
     try:
         views, _ = rpc.ListNodes.pages(app.client, control_pb2.ListNodesRequest())
     except PermissionDenied:
@@ -122,7 +122,7 @@ def _nodes(app: App) -> dict[str, Any]:
 
 
 def _places(service: service_pb2.Service, at: int, nodes: Mapping[str, Any]) -> Iterator[tuple[str, str, str]]:
-    """Node, address and problem."""
+    """Yields the node, address and problem of each place where the service's port number `at` is published."""
     from cloudless.core.service import WILDCARDS
 
     bound = service.spec.ports[at].node_address
@@ -131,6 +131,8 @@ def _places(service: service_pb2.Service, at: int, nodes: Mapping[str, Any]) -> 
             yield node_id, bound, problem
             continue
         # An address that ends with .1 usually belongs to a bridge, such as Docker's, that no other machine reaches.
-        addresses = sorted(nodes[node_id].device.addresses, key=lambda each: (":" in each, each.endswith(".1")))
-        fitting = (each for each in addresses if not bound or (":" in each) == (":" in bound))
+        addresses = sorted(
+            nodes[node_id].device.addresses, key=lambda address: (":" in address, address.endswith(".1"))
+        )
+        fitting = (address for address in addresses if not bound or (":" in address) == (":" in bound))
         yield node_id, next(fitting, bound if ":" in bound else "127.0.0.1"), problem

@@ -1,4 +1,4 @@
-"""The Service kind: a DNS name and a virtual IP that route to replicas."""
+"""Defines the table columns and the description of services: DNS names and virtual IPs that route to replicas."""
 
 from __future__ import annotations
 
@@ -25,11 +25,16 @@ _STUB: Final = Stub(registered("Service"))
 
 def _status(service: service_pb2.Service) -> dict[str, Any]:
     endpoints = [
-        {"replica": e.replica_id, "node": e.node_id, "address": e.address, "ports": list(e.ports)}
-        | ({"hostname": e.hostname} if e.hostname else {})
-        | ({"ready": False} if e.not_ready else {})
-        | ({"relayed": True} if e.relayed else {})
-        for e in service.endpoints
+        {
+            "replica": endpoint.replica_id,
+            "node": endpoint.node_id,
+            "address": endpoint.address,
+            "ports": list(endpoint.ports),
+        }
+        | ({"hostname": endpoint.hostname} if endpoint.hostname else {})
+        | ({"ready": False} if endpoint.not_ready else {})
+        | ({"relayed": True} if endpoint.relayed else {})
+        for endpoint in service.endpoints
     ]
     allocated = {"nodePorts": list(service.node_ports)} if service.node_ports else {}
     status = {"virtualIP": service.virtual_ip or "None", "endpoints": endpoints, **allocated}
@@ -42,26 +47,28 @@ def _status(service: service_pb2.Service) -> dict[str, Any]:
 
 
 def name(service: Any) -> str:
-    """Its full DNS name."""
+    """Returns the service's full DNS name."""
     from cloudless.core.service import DOMAIN
 
     return f"{service.metadata.name}.{service.metadata.namespace}.{DOMAIN}"
 
 
 def port(service: service_pb2.Service, port: service_pb2.ServicePort, node_port: int) -> str:
-    """`80/TCP`; `80:8080/TCP` with a node port; `80:127.0.0.1:8080/TCP` with a node port on one address."""
+    """Formats a port: `80/TCP`; `80:8080/TCP` with a node port; `80:127.0.0.1:8080/TCP` with a node port on one
+    address."""
     outer = f":{host_port(port.node_address, node_port) if port.node_address else node_port}" if node_port else ""
     return f"{_number(service, port)}{outer}/{field_word(port, 'protocol').upper()}"
 
 
 def _number(service: service_pb2.Service, port: service_pb2.ServicePort) -> str:
-    """A Compose service stores its image's port under a placeholder number. Only its endpoints have the real one."""
+    """Returns a port's number for display. A Compose service stores its image's port under a placeholder number; only
+    its endpoints have the real one."""
     from cloudless.core.containers.image_port import IMAGE_PORT, IMAGE_PORT_NUMBER
 
     if (port.name, port.port) != (IMAGE_PORT, IMAGE_PORT_NUMBER):
         return str(port.port)
     index = list(service.spec.ports).index(port)
-    numbers = {each.ports[index] for each in service.endpoints} - {0}
+    numbers = {endpoint.ports[index] for endpoint in service.endpoints} - {0}
     return str(*numbers) if len(numbers) == 1 else "image"
 
 
@@ -73,7 +80,7 @@ def _ports(service: service_pb2.Service) -> str:
 
 
 def selects(service: service_pb2.Service) -> str:
-    """The service's backends, such as `workload/web`, `app=web` or `workload/v1 (90), workload/v2 (10)`."""
+    """Describes the service's backends, such as `workload/web`, `app=web` or `workload/v1 (90), workload/v2 (10)`."""
     if service.spec.external_name:
         return str(service.spec.external_name)
     if service.spec.backends:
@@ -82,7 +89,7 @@ def selects(service: service_pb2.Service) -> str:
 
 
 def _selected(spec: Any) -> str:
-    """`spec` is a service's spec or one of its backends."""
+    """Describes what a service's spec, or one of its backends, selects."""
     if spec.workload:
         return f"workload/{spec.workload}"
     if not spec.selector:
@@ -114,39 +121,44 @@ def _describe(app: App, service: service_pb2.Service) -> Iterator[str]:
     yield pair("Allowed from", ", ".join([service.metadata.namespace, *service.spec.allow_from]))
     yield pair("Revision", f"{service.revision}, changed {age(service.updated_at_ms, app.clock.now_ms())} ago")
     cells = [
-        (p.name, port(service, p, number), p.target_port + " (node port only)" * p.node_only)
-        for p, number in ports_of(service)
+        (entry.name, port(service, entry, number), entry.target_port + (" (node port only)" if entry.node_only else ""))
+        for entry, number in ports_of(service)
     ]
     yield from block("Ports", rows(("NAME", "PORT", "TARGET"), cells))
     places = [
-        (f"{each.port}/{each.protocol}", each.node, each.address, each.problem or "open")
-        for each in published_ports(app, [service])
+        (f"{place.port}/{place.protocol}", place.node, place.address, place.problem or "open")
+        for place in published_ports(app, [service])
     ]
     if places:
         yield from block("Published", rows(("NODE PORT", "NODE", "ADDRESS", "STATE"), places))
-    ready = [(_endpoint(e), e.node_id, e.address or "relayed", _targets(service, e)) for e in service.endpoints]
+    ready = [
+        (_endpoint(endpoint), endpoint.node_id, endpoint.address or "relayed", _targets(service, endpoint))
+        for endpoint in service.endpoints
+    ]
     yield from block("Endpoints", rows(("REPLICA", "NODE", "ADDRESS", "PORTS"), ready))
     if service.obstacles:
         yield from block("Cannot reach", list(service.obstacles))
 
 
 def _endpoint(endpoint: service_pb2.ServiceEndpoint) -> str:
-    notes = ", ".join(filter(None, (endpoint.hostname, "not ready" * endpoint.not_ready)))
+    notes = ", ".join(filter(None, (endpoint.hostname, "not ready" if endpoint.not_ready else "")))
     return f"{endpoint.replica_id} ({notes})" if notes else endpoint.replica_id or "outside"
 
 
 def _targets(service: service_pb2.Service, endpoint: service_pb2.ServiceEndpoint) -> str:
-    missing = [p.target_port for p, number in zip(service.spec.ports, endpoint.ports, strict=True) if not number]
+    missing = [
+        entry.target_port for entry, number in zip(service.spec.ports, endpoint.ports, strict=True) if not number
+    ]
     numbers = ",".join(str(number) for number in endpoint.ports if number)
     return f"{numbers} (it has no port {', '.join(missing)})" if missing else numbers
 
 
 def _audience(service: service_pb2.Service) -> str:
-    """Of its published ports."""
+    """Returns who can reach the service's published ports."""
     from cloudless.exposure.audience import of_port
 
-    published = (each for each in service.spec.ports if each.node_port or each.auto_node_port)
-    return ", ".join(sorted({str(of_port(each.node_address)) for each in published})) or "-"
+    published = (entry for entry in service.spec.ports if entry.node_port or entry.auto_node_port)
+    return ", ".join(sorted({str(of_port(entry.node_address)) for entry in published})) or "-"
 
 
 _COLUMNS: Final = (

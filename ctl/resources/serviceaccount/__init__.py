@@ -1,1 +1,1 @@
-"""The ServiceAccount kind in `cloudlessctl`."""
+"""Implements the ServiceAccount kind in `cloudlessctl`."""

@@ -1,4 +1,4 @@
-"""The table columns of service accounts."""
+"""Defines the table columns of service accounts."""
 
 from __future__ import annotations
 

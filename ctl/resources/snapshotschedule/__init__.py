@@ -1,1 +1,1 @@
-"""The SnapshotSchedule kind."""
+"""Implements the SnapshotSchedule kind in `cloudlessctl`."""

@@ -1,4 +1,4 @@
-"""The table columns of snapshot schedules."""
+"""Defines the table columns of snapshot schedules."""
 
 from __future__ import annotations
 
@@ -14,11 +14,11 @@ SNAPSHOTSCHEDULE: Final = standard(
     STUB,
     (
         NAME_COLUMN,
-        Column("APP", lambda each, _: each.spec.app),
-        Column("SCHEDULE", lambda each, _: each.spec.snapshots.schedule),
-        Column("DESTINATION", lambda each, _: each.spec.snapshots.destination.endpoint or "default"),
-        Column("VOLUMES", lambda each, _: str(len(each.volumes))),
+        Column("APP", lambda schedule, _: schedule.spec.app),
+        Column("SCHEDULE", lambda schedule, _: schedule.spec.snapshots.schedule),
+        Column("DESTINATION", lambda schedule, _: schedule.spec.snapshots.destination.endpoint or "default"),
+        Column("VOLUMES", lambda schedule, _: str(len(schedule.volumes))),
         AGE_COLUMN,
     ),
-    status=lambda each: {"volumes": list(each.volumes)},
+    status=lambda schedule: {"volumes": list(schedule.volumes)},
 )

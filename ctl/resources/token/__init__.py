@@ -1,1 +1,1 @@
-"""Join tokens in `cloudlessctl`."""
+"""Implements join tokens in `cloudlessctl`."""

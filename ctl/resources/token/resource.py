@@ -1,4 +1,4 @@
-"""The Token type: a join token that enrolls devices."""
+"""Defines how join tokens, which enroll nodes, are listed, shown and revoked."""
 
 from __future__ import annotations
 

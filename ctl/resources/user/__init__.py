@@ -1,1 +1,1 @@
-"""Users in `cloudlessctl`."""
+"""Implements users in `cloudlessctl`."""

@@ -1,4 +1,4 @@
-"""The option --role."""
+"""Defines and parses the option --role."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ Roles = Annotated[tuple[str, ...], typer.Option("--role", metavar="ROLE[@NAMESPA
 
 
 def _binding(text: str) -> types_pb2.RoleBinding:
-    """`ROLE` (everywhere) or `ROLE@NAMESPACE`."""
+    """Parses `ROLE` (everywhere) or `ROLE@NAMESPACE` into a role binding."""
     role, at, namespace = text.replace(":", "@", 1).partition("@")
     if role not in _ROLES or (at and not namespace):
         raise usage(

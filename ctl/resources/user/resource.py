@@ -1,4 +1,4 @@
-"""The User type: people, with their role bindings and credentials."""
+"""Defines how users, with their role bindings and credentials, are listed, shown and revoked."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
 
 def roles(bindings: Sequence[types_pb2.RoleBinding]) -> str:
-    """`admin`, `operator@shop`: a role without a namespace holds everywhere."""
+    """Formats role bindings as in `admin,operator@shop`: a role without a namespace holds everywhere."""
     words = []
     for binding in bindings:
         role = field_word(binding, "role")
@@ -60,8 +60,8 @@ USER: Final = Resource(
         Column("SESSIONS", lambda u, _: str(len(u.sessions))),
         Column("TOKENS", lambda u, _: str(len(u.tokens))),
         Column("CERTIFICATES", lambda u, _: str(len(u.certificates))),
-        Column("DEVICES", lambda u, _: ",".join(each.name for each in u.devices) or "-"),
-        Column("SITES", lambda u, _: ",".join(dict.fromkeys(each.host for each in u.sites)) or "-"),
+        Column("DEVICES", lambda u, _: ",".join(device.name for device in u.devices) or "-"),
+        Column("SITES", lambda u, _: ",".join(dict.fromkeys(site.host for site in u.sites)) or "-"),
         Column("2FA", lambda u, _: "on" if u.has_second_factor else "off" if u.has_password else "-"),
     ),
     _list_users,

@@ -1,1 +1,1 @@
-"""The Volume kind in `cloudlessctl`."""
+"""Implements the Volume kind in `cloudlessctl`."""

@@ -31,6 +31,7 @@ class Deletion:
     records: dict[Target, Any] = field(default_factory=dict)
 
     def destroyed(self, target: Target) -> Iterator[str]:
+        """Yields a note on what deleting this volume does to its data, if it has any."""
         if (volume := self.records.get(target)) is not None and holds_data(volume):
             yield f"volume/{target[2]}: node {volume.status.node_id} destroys its data ({_used(volume)})"
         elif volume is not None and (place := location(volume)):
@@ -46,7 +47,8 @@ class Deletion:
 def plan(
     app: App, targets: Sequence[Target], *, from_files: bool, by_selector: bool, with_volumes: bool, confirmed: bool
 ) -> Deletion:
-    """Raises InvalidArgument if a selector matches volumes with data and that is not confirmed."""
+    """Plans which volumes a deletion destroys and which it keeps. Raises InvalidArgument if a selector matches volumes
+    with data and that is not confirmed."""
     deletion = Deletion([target for target in targets if target[0].kind is not VOLUME.kind])
     named = [target for target in targets if target[0].kind is VOLUME.kind]
     workloads = {(namespace, name) for resource, namespace, name in targets if resource.kind is kinds.WORKLOAD}
@@ -61,8 +63,8 @@ def plan(
             if with_volumes or (named and by_selector):
                 raise
             continue  # only a note depends on it, and an older coordinator has no volumes
-        going = [each for each in going if (namespace, each.metadata.name) in workloads]
-        for volume in (each for each in present if not each.deleting):
+        going = [workload for workload in going if (namespace, workload.metadata.name) in workloads]
+        for volume in (candidate for candidate in present if not candidate.deleting):
             name = volume.metadata.name
             target = (VOLUME, namespace, name)
             deletion.records[target] = volume
@@ -72,9 +74,9 @@ def plan(
             if location(volume) and target not in named:
                 continue  # it has no data to destroy, and other apps may need its grant
             is_workspace = name == layout.VOLUME and namespace in of_workflows  # other projects may share it
-            if with_volumes and any(uses(each, name, per_replica_only=from_files) for each in going):
+            if with_volumes and any(uses(workload, name, per_replica_only=from_files) for workload in going):
                 deletion.volumes.append(target)
-            elif target in named or is_workspace or any(uses(each, name) for each in going):
+            elif target in named or is_workspace or any(uses(workload, name) for workload in going):
                 deletion.kept.append(volume)
     at_stake = [volume for target in named if (volume := deletion.records.get(target)) and holds_data(volume)]
     if by_selector and at_stake and not (confirmed or with_volumes):

@@ -1,4 +1,4 @@
-"""The results of scrubs and checks, for `describe volume` and `volume scrub`."""
+"""Describes the results of scrubs and checks, for `describe volume` and `volume scrub`."""
 
 from __future__ import annotations
 
@@ -43,8 +43,8 @@ def damaged_files(status: volume_pb2.VolumeStatus) -> list[str]:
     more = [f"and {report.count - len(report.files)} more"] if report.count > len(report.files) else []
     return [
         *(
-            f"{each.path} ({rough_bytes(each.size_bytes)}{'; may be an edit' * each.uncertain})"
-            for each in report.files
+            f"{file.path} ({rough_bytes(file.size_bytes)}{'; may be an edit' if file.uncertain else ''})"
+            for file in report.files
         ),
         *more,
         *(f"{path} (missing)" for path in report.missing_paths),

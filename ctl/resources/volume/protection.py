@@ -1,4 +1,4 @@
-"""The lines of `describe volume` about the standby, snapshots, failover and the latest transfer."""
+"""Builds the lines of `describe volume` about the standby, snapshots, failover and the latest transfer."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ _SNAPSHOTS_SHOWN: Final = 5
 
 
 def origin(volume: volume_pb2.PersistentVolume) -> str:
-    """The origin of an automatically created volume, or why a clone is not ready."""
+    """Describes the origin of an automatically created volume, or why a clone is not ready; else returns ""."""
     status = volume.status
     if status.sync.standby_for:
         return f"the standby of volume {status.copy_of}"
@@ -41,7 +41,7 @@ def origin(volume: volume_pb2.PersistentVolume) -> str:
 
 
 def how_to_claim(volume: volume_pb2.PersistentVolume) -> str:
-    """Empty unless it is Unclaimed."""
+    """Returns the hint on how to use the files of an Unclaimed volume; empty for any other."""
     if field_word(volume.status, "phase") != "Unclaimed":
         return ""
     name, namespace = volume.metadata.name, volume.metadata.namespace
@@ -72,7 +72,7 @@ def describe_standby(volume: volume_pb2.PersistentVolume, now_ms: int) -> Iterat
         lag = f"lag {age(standby.synced_at_ms, now_ms)}; updated every {every}"
         if standby.current:
             lag = f"updated {age(standby.synced_at_ms, now_ms)} ago; no change of the volume was reported since"
-        yield pair("Standby", f"on {standby.node_id}{' by default' * standby.by_default}, {lag}")
+        yield pair("Standby", f"on {standby.node_id}{' by default' if standby.by_default else ''}, {lag}")
         sent, pause = rough_bytes(standby.transferred_bytes), snapshots.pause(standby.pause_ms)
         yield pair("", f"its last update sent {sent}, and paused writes for {pause}")
     elif standby.node_id:
@@ -115,13 +115,13 @@ def describe_snapshots(app: App, volume: volume_pb2.PersistentVolume) -> Iterato
         yield pair("On drain", "stays" if spec.on_drain == "stay" else "moves")
     cells = [
         (
-            each.metadata.name,
-            snapshots.phase(each),
-            rough_bytes(each.status.size_bytes) if each.status.root else "",
-            age(snapshots.taken_at_ms(each), now_ms),
-            snapshots.message(each),
+            snapshot.metadata.name,
+            snapshots.phase(snapshot),
+            rough_bytes(snapshot.status.size_bytes) if snapshot.status.root else "",
+            age(snapshots.taken_at_ms(snapshot), now_ms),
+            snapshots.message(snapshot),
         )
-        for each in taken[-_SNAPSHOTS_SHOWN:]
+        for snapshot in taken[-_SNAPSHOTS_SHOWN:]
     ]
     more = [f"and {len(taken) - len(cells)} older ones"] if len(taken) > len(cells) else []
     yield from block("Snapshots", [*rows(("NAME", "PHASE", "SIZE", "AGE", "MESSAGE"), cells), *more])

@@ -1,4 +1,4 @@
-"""The Volume kind: disk space on one node that outlives the replicas that use it."""
+"""Defines the table columns and the description of volumes: disk space on one node that outlives its replicas."""
 
 from __future__ import annotations
 
@@ -43,12 +43,12 @@ def phase(volume: volume_pb2.PersistentVolume) -> str:
 
 
 def holds_data(volume: Any) -> bool:
-    """Whether deleting it destroys data."""
+    """Returns whether deleting the volume destroys data."""
     return phase(volume) in ("Ready", "Failed", "Unclaimed") and not location(volume)
 
 
 def location(volume: volume_pb2.PersistentVolume) -> str:
-    """Its directory or share; empty if its data is Cloudless's own."""
+    """Returns the volume's directory or share; empty if its data is Cloudless's own."""
     if not (volume.spec.HasField("directory") or volume.spec.HasField("share")):
         return ""
     from cloudless.resources.volume.model import external_location
@@ -57,13 +57,13 @@ def location(volume: volume_pb2.PersistentVolume) -> str:
 
 
 def uses(workload: types_pb2.Workload, name: str, *, per_replica_only: bool = False) -> bool:
-    """Whether a workload names the volume, or has a `perReplica` template that creates it."""
-    for each in workload.spec.volumes:
-        if each.persistent.HasField("per_replica"):
-            prefix = f"{each.name}-{workload.metadata.name}-"
+    """Returns whether a workload names the volume, or has a `perReplica` template that creates it."""
+    for volume in workload.spec.volumes:
+        if volume.persistent.HasField("per_replica"):
+            prefix = f"{volume.name}-{workload.metadata.name}-"
             if name.startswith(prefix) and name.removeprefix(prefix).isdecimal():
                 return True
-        elif each.persistent.name == name and not per_replica_only:
+        elif volume.persistent.name == name and not per_replica_only:
             return True
     return False
 
@@ -137,7 +137,7 @@ def _describe(app: App, volume: volume_pb2.PersistentVolume) -> Iterator[str]:
     yield pair("Node", _node(volume, _unreachable_nodes(app, [volume])) or "none: chosen with its first replica")
     if place := location(volume):
         is_read_only = volume.spec.share.read_only or volume.spec.directory.read_only
-        yield pair("Files", f"{place}{' (read-only)' * is_read_only}; they stay when the volume is deleted")
+        yield pair("Files", f"{place}{' (read-only)' if is_read_only else ''}; they stay when the volume is deleted")
     else:
         yield pair("Size", _size(volume) + ("" if volume.spec.size_bytes else ", grows as it fills"))
     if status.disk:
@@ -146,7 +146,7 @@ def _describe(app: App, volume: volume_pb2.PersistentVolume) -> Iterator[str]:
         yield pair("", f"{format_bytes(volume.spec.size_bytes)} is requested, but a volume cannot shrink")
     if not place:
         yield pair("Used", _used(volume))
-    users = [each.metadata.name for each in list_workloads(app, namespace) if uses(each, name)]
+    users = [workload.metadata.name for workload in list_workloads(app, namespace) if uses(workload, name)]
     yield pair("Workloads", ", ".join(users) or "none")
     yield pair(
         "Attached to", f"{', '.join(status.attachments)} (epoch {status.epoch})" if status.attachments else "none"

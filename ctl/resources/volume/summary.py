@@ -1,4 +1,4 @@
-"""The one line with which a deployment says what protects its data, or why nothing does."""
+"""Builds the one line with which a deployment reports what protects its data, or why nothing does."""
 
 from __future__ import annotations
 
@@ -25,7 +25,8 @@ _GROUPS_MAX: Final = 4
 
 
 def note_protection(app: App, keys: Collection[tuple[str, str]]) -> None:
-    """`keys` are those of workloads. Advisory: it prints nothing if they have no data, or if a list fails."""
+    """Prints what protects the data of the workloads `keys`. Advisory: it prints nothing if they have none, or a list
+    fails."""
     for note in protection_notes(app, keys):
         app.note(note)
 
@@ -36,7 +37,11 @@ def protection_notes(app: App, keys: Collection[tuple[str, str]], shown_name: Ca
     with contextlib.suppress(CloudlessError):
         for namespace in sorted({namespace for namespace, _ in keys}):
             listing = list_workloads(app, namespace)
-            own = [each for each in listing if (namespace, each.metadata.name) in keys and each.spec.volumes]
+            own = [
+                workload
+                for workload in listing
+                if (namespace, workload.metadata.name) in keys and workload.spec.volumes
+            ]
             if own and (text := _line(app, namespace, own, shown_name)):
                 notes.append(safe(f"protection: {text}"))
     return notes
@@ -49,9 +54,9 @@ def _line(app: App, namespace: str, workloads: Sequence[types_pb2.Workload], sho
     with contextlib.suppress(CloudlessError):  # the user of a namespace may not list them
         nodes = rpc.ListNodes.pages(app.client, control_pb2.ListNodesRequest())[0]
     volumes = STUB.items(app, Query(namespace))[0]
-    used = [each for each in volumes if any(uses(workload, each.metadata.name) for workload in workloads)]
+    used = [volume for volume in volumes if any(uses(workload, volume.metadata.name) for workload in workloads)]
     return summary(
-        used, sorted({path for each in workloads for path in written_host_paths(each.spec)}), nodes, shown_name
+        used, sorted({path for workload in workloads for path in written_host_paths(workload.spec)}), nodes, shown_name
     )
 
 
@@ -61,7 +66,8 @@ def summary(
     nodes: Sequence[control_pb2.NodeView] = (),
     shown_name: Callable[[str], str] = str,
 ) -> str:
-    """The data without a copy comes first, and the line ends with the step for it."""
+    """Summarizes the copies of the volumes and host paths. Data without a copy comes first, and the step for it
+    last."""
     from cloudless.problems.unprotected import gap_of, is_disposable, machines_by_node
 
     lacking: dict[str, list[str]] = defaultdict(list)
@@ -85,6 +91,7 @@ def summary(
 
 
 def _copies(volume: volume_pb2.PersistentVolume) -> Iterator[str]:
+    """Yields a phrase for each kind of copy that the volume has: its standby and its snapshots."""
     from cloudless.problems.unprotected import snapshot_policy
     from cloudless.resources.snapshotschedule.model import AWAITS_STANDBY, DEFAULT, is_hourly
 
@@ -95,5 +102,5 @@ def _copies(volume: volume_pb2.PersistentVolume) -> Iterator[str]:
         yield "a standby (not placed yet)"
     when = "hourly" if status.schedule == DEFAULT and is_hourly(policy.schedule) else policy.schedule
     if policy.schedule and status.snapshot_obstacle in ("", AWAITS_STANDBY):
-        copied = f", copied to {listed([each.node_id for each in status.keepers])}" if status.keepers else ""
-        yield f"{when} {'off-site ' * bool(policy.destination.endpoint)}snapshots{copied}"
+        copied = f", copied to {listed([keeper.node_id for keeper in status.keepers])}" if status.keepers else ""
+        yield f"{when} {'off-site ' if policy.destination.endpoint else ''}snapshots{copied}"

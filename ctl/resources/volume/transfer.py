@@ -23,6 +23,7 @@ def is_running(transfer: volume_pb2.VolumeTransfer) -> bool:
 
 
 def loss(transfer: volume_pb2.VolumeTransfer, now_ms: int) -> str:
+    """Describes the data that a failover loses."""
     if transfer.direct:
         ago = age(transfer.snapshot_at_ms, now_ms)
         return f"everything written after the last update of its standby on {transfer.to_node}, {ago} ago"
@@ -30,6 +31,7 @@ def loss(transfer: volume_pb2.VolumeTransfer, now_ms: int) -> str:
 
 
 def activity(transfer: volume_pb2.VolumeTransfer, now_ms: int) -> str:
+    """Describes what a running transfer is doing."""
     phase, kind = field_word(transfer, "phase"), kind_of(transfer)
     if phase == "Waiting":
         left = span(max(0, transfer.started_at_ms + transfer.wait_ms - now_ms))
@@ -41,7 +43,7 @@ def activity(transfer: volume_pb2.VolumeTransfer, now_ms: int) -> str:
 
 
 def outcome(transfer: volume_pb2.VolumeTransfer) -> str:
-    """The transfer must have ended."""
+    """Describes the result of a transfer, which must have ended."""
     kind = kind_of(transfer)
     if field_word(transfer, "phase") == "Failed":
         return f"{kind} {'failed' if transfer.to_node else 'did not start'}: {transfer.message}"

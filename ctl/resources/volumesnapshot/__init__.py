@@ -1,1 +1,1 @@
-"""The VolumeSnapshot kind."""
+"""Implements the VolumeSnapshot kind in `cloudlessctl`."""

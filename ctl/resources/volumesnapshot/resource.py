@@ -1,4 +1,4 @@
-"""The VolumeSnapshot kind: the files of a volume at one instant."""
+"""Defines the table columns and the description of volume snapshots: the files of a volume at one instant."""
 
 from __future__ import annotations
 
@@ -34,9 +34,9 @@ def taken_at_ms(snapshot: volumesnapshot_pb2.VolumeSnapshot) -> int:
 
 
 def snapshots_of(app: App, query: Query, volume: str = "") -> list[volumesnapshot_pb2.VolumeSnapshot]:
-    """Oldest first. Without `volume`, the snapshots of all volumes."""
-    found = (each for each in STUB.items(app, query)[0] if volume in ("", each.spec.volume))
-    return sorted(found, key=lambda each: (not each.status.id, each.status.id, each.metadata.name))
+    """Fetches the snapshots of a volume, oldest first; without `volume`, those of all volumes."""
+    found = (snapshot for snapshot in STUB.items(app, query)[0] if volume in ("", snapshot.spec.volume))
+    return sorted(found, key=lambda snapshot: (not snapshot.status.id, snapshot.status.id, snapshot.metadata.name))
 
 
 def progress(value: volume_pb2.TaskProgress) -> str:
@@ -46,6 +46,7 @@ def progress(value: volume_pb2.TaskProgress) -> str:
 
 
 def pause(ms: int) -> str:
+    """Formats the duration of a pause."""
     return f"{ms / 1000:.1f}s" if 1000 <= ms < 60_000 else format_duration(ms if ms < 1000 else ms // 1000 * 1000)
 
 
@@ -78,15 +79,15 @@ def _describe(app: App, snapshot: volumesnapshot_pb2.VolumeSnapshot) -> Iterator
 
 _COLUMNS: Final = (
     NAME_COLUMN,
-    Column("VOLUME", lambda each, _: each.spec.volume),
-    Column("PHASE", lambda each, _: phase(each)),
-    Column("TRIGGER", lambda each, _: field_word(each.status, "trigger")),
-    Column("SIZE", lambda each, _: _if_ready(each, rough_bytes(each.status.size_bytes))),
-    Column("ADDED", lambda each, _: _if_ready(each, rough_bytes(each.status.transferred_bytes))),
-    Column("PAUSE", lambda each, _: _if_ready(each, pause(each.status.pause_ms))),
-    Column("AGE", lambda each, at: age(taken_at_ms(each), at.now_ms)),
-    Column("MESSAGE", lambda each, _: message(each), wide=True),
+    Column("VOLUME", lambda snapshot, _: snapshot.spec.volume),
+    Column("PHASE", lambda snapshot, _: phase(snapshot)),
+    Column("TRIGGER", lambda snapshot, _: field_word(snapshot.status, "trigger")),
+    Column("SIZE", lambda snapshot, _: _if_ready(snapshot, rough_bytes(snapshot.status.size_bytes))),
+    Column("ADDED", lambda snapshot, _: _if_ready(snapshot, rough_bytes(snapshot.status.transferred_bytes))),
+    Column("PAUSE", lambda snapshot, _: _if_ready(snapshot, pause(snapshot.status.pause_ms))),
+    Column("AGE", lambda snapshot, at: age(taken_at_ms(snapshot), at.now_ms)),
+    Column("MESSAGE", lambda snapshot, _: message(snapshot), wide=True),
 )
 VOLUMESNAPSHOT: Final = standard(
-    STUB, _COLUMNS, describe=_describe, status=lambda each: plain(each.status) | {"phase": phase(each)}
+    STUB, _COLUMNS, describe=_describe, status=lambda snapshot: plain(snapshot.status) | {"phase": phase(snapshot)}
 )

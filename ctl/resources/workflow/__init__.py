@@ -1,1 +1,1 @@
-"""The Workflow kind in `cloudlessctl`."""
+"""Implements the Workflow kind in `cloudlessctl`."""

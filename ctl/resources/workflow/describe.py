@@ -1,4 +1,4 @@
-"""The description of a workflow: what starts it, its graph and its last runs."""
+"""Describes a workflow: what starts it, its graph and its last runs."""
 
 from __future__ import annotations
 
@@ -21,6 +21,7 @@ _RUNS_SHOWN: Final = 5
 
 
 def _start(entry: workflow_pb2.WorkflowStart) -> str:
+    """Describes an event that starts the workflow: partitions, a message or writes of datasets."""
     if entry.partitions_json:
         return f"partitions of {' and '.join(json.loads(entry.partitions_json))}"
     return f"message {entry.message}" if entry.message else f"writes of {' and '.join(entry.datasets)}"

@@ -1,4 +1,4 @@
-"""The table columns of workflows, and how they are applied."""
+"""Defines the table columns of workflows, and how they are applied."""
 
 from __future__ import annotations
 
@@ -24,8 +24,9 @@ def _schedule(workflow: workflow_pb2.Workflow) -> str:
 
 
 def _steps(workflow: workflow_pb2.Workflow) -> str:
-    states = ["stale"] * bool(workflow.source.stale_settings)
-    states += ["image lost"] * any(not each.nodes for each in workflow.source.images)
+    states = ["stale"] if workflow.source.stale_settings else []
+    if any(not image.nodes for image in workflow.source.images):
+        states.append("image lost")
     count = "BPMN" if workflow.spec.HasField("bpmn") else str(len(workflow.spec.steps))
     return f"{count} ({', '.join(states)})" if states else count
 
@@ -39,9 +40,9 @@ WORKFLOW: Final = standard(
     _STUB,
     (
         NAME_COLUMN,
-        Column("GENERATION", lambda each, _: str(each.generation)),
-        Column("STEPS", lambda each, _: _steps(each)),
-        Column("SCHEDULE", lambda each, _: _schedule(each)),
+        Column("GENERATION", lambda workflow, _: str(workflow.generation)),
+        Column("STEPS", lambda workflow, _: _steps(workflow)),
+        Column("SCHEDULE", lambda workflow, _: _schedule(workflow)),
         AGE_COLUMN,
     ),
     describe=describe,

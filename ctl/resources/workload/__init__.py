@@ -1,1 +1,1 @@
-"""Workloads in `cloudlessctl`."""
+"""Implements workloads in `cloudlessctl`."""

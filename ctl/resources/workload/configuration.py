@@ -27,7 +27,9 @@ def container_configuration(container: spec_pb2.Container) -> Iterator[str]:
 
 def volumes(spec: spec_pb2.WorkloadSpec) -> Iterator[str]:
     if spec.volumes:
-        yield from block("Volumes", rows(("NAME", "KIND", "SOURCE"), [(v.name, *_volume(v)) for v in spec.volumes]))
+        yield from block(
+            "Volumes", rows(("NAME", "KIND", "SOURCE"), [(volume.name, *_volume(volume)) for volume in spec.volumes])
+        )
 
 
 def _named(reference: Any, key: str = "") -> str:
@@ -53,6 +55,7 @@ def _value(variable: spec_pb2.EnvVar) -> str:
 
 
 def _volume(volume: spec_pb2.Volume) -> tuple[str, str]:
+    """Returns a volume's kind and a description of its source."""
     if volume.HasField("config"):
         return "config", ", ".join(sorted(volume.config.files))
     if volume.HasField("config_map"):
@@ -60,8 +63,8 @@ def _volume(volume: spec_pb2.Volume) -> tuple[str, str]:
     if volume.HasField("secret"):
         return "secret", _named(volume.secret)
     if volume.HasField("projected"):
-        parts = [f"config map {_named(each)}" for each in volume.projected.config_maps]
-        parts += [f"secret {_named(each)}" for each in volume.projected.secrets]
+        parts = [f"config map {_named(source)}" for source in volume.projected.config_maps]
+        parts += [f"secret {_named(source)}" for source in volume.projected.secrets]
         return "projected", ", ".join([*parts, *(["downward API"] if volume.projected.downward else [])])
     if volume.HasField("persistent"):
         copied = f", with the files of {volume.persistent.copy_from}" if volume.persistent.copy_from else ""

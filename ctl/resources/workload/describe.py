@@ -1,4 +1,4 @@
-"""The output of `describe workload`."""
+"""Builds the output of `describe workload`."""
 
 from __future__ import annotations
 
@@ -31,16 +31,25 @@ def describe(app: App, item: types_pb2.Workload) -> Iterator[str]:
     events, unreachable = events_of(app, namespace, name), away(app, replicas)
     yield from spec_and_status(item, now_ms)
     cells = [
-        [r.id, replica_status(r, unreachable), r.node_id, restarts(r), age(r.created_at_ms, now_ms)] for r in replicas
+        [
+            replica.id,
+            replica_status(replica, unreachable),
+            replica.node_id,
+            restarts(replica),
+            age(replica.created_at_ms, now_ms),
+        ]
+        for replica in replicas
     ]
     yield from block("Replicas", rows(["NAME", "STATUS", "NODE", "RESTARTS", "AGE"], cells))
-    if any(r.attempt or last_lines.has_failed(r) for r in replicas) or any(run.failed for run in item.runs):
+    if any(replica.attempt or last_lines.has_failed(replica) for replica in replicas) or any(
+        run.failed for run in item.runs
+    ):
         yield from last_lines.described(app, namespace, workload=name)
     if item.status.ready:
         from cloudless.ctl.resources.workload import traffic
 
         yield from traffic.described(app, namespace, [name])
-    nowhere = [r for r in replicas if not r.node_id and not r.stopping]
+    nowhere = [replica for replica in replicas if not replica.node_id and not replica.stopping]
     if nowhere:
         more = f" (and {len(nowhere) - 1} more like it)" if len(nowhere) > 1 else ""
         yield from block(f"Why {nowhere[0].id} is not placed{more}", placement(nowhere[0].placement))
@@ -48,8 +57,8 @@ def describe(app: App, item: types_pb2.Workload) -> Iterator[str]:
 
 
 def events_of(app: App, namespace: str, name: str) -> list[types_pb2.Event]:
-    """The newest events of a workload, oldest first: its own, and the scheduling events, warnings and errors of its
-    replicas, including deleted ones."""
+    """Returns the newest events of a workload, oldest first: its own, and the scheduling events, warnings and errors of
+    its replicas, including deleted ones."""
     found = recent_events(app, namespace, f"workload/{namespace}/{name}")
     for event in recent_events(app, namespace, "replica/", REPLICA_EVENTS_READ):
         replica = event.resource.removeprefix("replica/")
@@ -99,17 +108,21 @@ def spec_and_status(item: Any, now_ms: int) -> Iterator[str]:
     yield from block("Containers", _templates(spec.containers))
     if item.image_digests:
         yield from block(
-            "Pinned images", rows(["TAG", "DIGEST"], [list(each) for each in sorted(item.image_digests.items())])
+            "Pinned images", rows(["TAG", "DIGEST"], [list(entry) for entry in sorted(item.image_digests.items())])
         )
     yield from configuration.volumes(spec)
 
 
-def _dependency(each: spec_pb2.Dependency) -> str:
-    return f"{each.workload} ({field_word(each, 'condition') or 'Started'}{', optional' if each.optional else ''})"
+def _dependency(dependency: spec_pb2.Dependency) -> str:
+    condition = field_word(dependency, "condition") or "Started"
+    return f"{dependency.workload} ({condition}{', optional' if dependency.optional else ''})"
 
 
 def workload_events(events: Sequence[types_pb2.Event], now_ms: int) -> Iterator[str]:
-    cells = [[age(e.time_ms, now_ms), e.type, e.resource.rpartition("/")[2], e.description] for e in events]
+    cells = [
+        [age(event.time_ms, now_ms), event.type, event.resource.rpartition("/")[2], event.description]
+        for event in events
+    ]
     yield from block("Events", rows(["AGE", "TYPE", "OF", "DESCRIPTION"], cells))
 
 
@@ -133,7 +146,7 @@ def _rollout(item: types_pb2.Workload, now_ms: int) -> Iterator[str]:
 
 
 def _runs(item: types_pb2.Workload, now_ms: int) -> Iterator[str]:
-    """The past and upcoming runs of a job or cron, newest first."""
+    """Yields the lines on the past and upcoming runs of a job or cron, newest first."""
     if item.next_run_at_ms:
         yield pair("Next run", f"{instant(item.next_run_at_ms)} (in {span(max(0, item.next_run_at_ms - now_ms))})")
     cells = [
@@ -156,7 +169,7 @@ def _runs(item: types_pb2.Workload, now_ms: int) -> Iterator[str]:
 
 
 def _when(spec: spec_pb2.WorkloadSpec) -> Iterator[str]:
-    """The schedule and run settings of a job or cron."""
+    """Yields the lines on the schedule and run settings of a job or cron."""
     schedule, completion = spec.schedule, spec.completion
     if schedule.cron:
         zone = f" in {schedule.time_zone}" if schedule.time_zone else ""
@@ -185,12 +198,13 @@ def _strategy(rollout: spec_pb2.Rollout) -> str:
 
 
 def _templates(containers: Sequence[spec_pb2.Container]) -> Iterator[str]:
+    """Yields the lines that describe each container's spec."""
     for container in containers:
         yield f"{container.name}:"
         yield from sources(container)
         if container.command or container.args:
             yield pair("command", command([*container.command, *container.args]), 2)
-        ports = [f"{p.name or p.container_port}={p.container_port}" for p in container.ports]
+        ports = [f"{port.name or port.container_port}={port.container_port}" for port in container.ports]
         if ports:
             yield pair("ports", ", ".join(ports), 2)
         yield pair("requests", amounts(container.resources.requests), 2)
@@ -203,7 +217,7 @@ def _templates(containers: Sequence[spec_pb2.Container]) -> Iterator[str]:
 
 
 def probe(message: spec_pb2.Probe) -> str:
-    """`http :http/ every 1s, timeout 1s, 3 failures`."""
+    """Formats a probe, as in `http :http/ every 1s, timeout 1s, 3 failures`."""
     what = "none"
     if message.HasField("http"):
         what = f"{message.http.scheme.lower() or 'http'} :{message.http.port}{message.http.path}"

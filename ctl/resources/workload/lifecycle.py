@@ -1,4 +1,4 @@
-"""The lines of `describe workload` on how containers start, run and stop."""
+"""Builds the lines of `describe workload` on how containers start, run and stop."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 def of_workload(spec: spec_pb2.WorkloadSpec) -> Iterator[str]:
     if account := _account(spec.security_context):
         yield pair("Runs as", account)
-    paths = [f"{each.name}={each.host_path.path}" for each in spec.volumes if each.HasField("host_path")]
+    paths = [f"{volume.name}={volume.host_path.path}" for volume in spec.volumes if volume.HasField("host_path")]
     if paths:
         yield pair("Host paths", ", ".join(paths))
 
@@ -29,7 +29,7 @@ def limits(resources: spec_pb2.Resources) -> str:
 
 
 def details(container: spec_pb2.Container) -> Iterator[str]:
-    """A line for each of these fields that the container sets."""
+    """Yields a line for each lifecycle setting that the container has, such as its hooks and ulimits."""
     lines = {
         "sidecar": "yes" if container.sidecar else "",
         "runs as": _account(container.security_context),
@@ -38,7 +38,7 @@ def details(container: spec_pb2.Container) -> Iterator[str]:
         "pre stop": "; ".join(map(_hook, container.pre_stop)),
         "stop signal": container.stop_signal,
         "streams": ", ".join(word for word in ("stdin", "tty") if getattr(container, word)),
-        "ulimits": ", ".join(f"{each.name}={each.soft}:{each.hard}" for each in container.ulimits),
+        "ulimits": ", ".join(f"{limit.name}={limit.soft}:{limit.hard}" for limit in container.ulimits),
         "devices": ", ".join(map(_device, container.devices)),
     }
     return (pair(name, text, 2) for name, text in lines.items() if text)

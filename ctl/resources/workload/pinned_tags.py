@@ -15,14 +15,15 @@ if TYPE_CHECKING:
 
 
 def note_unchecked(app: App, manifests: Iterable[Manifest], outcomes: Iterable[Outcome]) -> None:
-    """Names the first unchanged workload whose tag is expected to move."""
-    unchanged = {(each.namespace, each.name) for each in outcomes if each.changed == "unchanged"}
+    """Prints a note on the first unchanged workload whose tag is expected to move."""
+    unchanged = {(outcome.namespace, outcome.name) for outcome in outcomes if outcome.changed == "unchanged"}
     for manifest in manifests:
         if manifest.key not in unchanged or manifest.spec.type in (WorkloadType.JOB, WorkloadType.CRON):
             continue
         for container in filter(is_pinnable, all_containers(manifest.spec)):
             if pull_policy(container) is ImagePullPolicy.ALWAYS:
                 namespace, name = manifest.key
-                restart = f"cloudlessctl rollout restart {name}" + (f" -n {namespace}" * (namespace != app.namespace))
+                scope = "" if namespace == app.namespace else f" -n {namespace}"
+                restart = f"cloudlessctl rollout restart {name}{scope}"
                 app.note(f"note: apply does not look for a newer {container.image}; `{restart}` does")
                 return

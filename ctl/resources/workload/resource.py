@@ -1,4 +1,4 @@
-"""The Workload type."""
+"""Defines the table columns of workloads, and their subsets by type."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ _STUB: Final = Stub(kinds.WORKLOAD, put_verb="Update")
 
 
 def source(container: spec_pb2.Container) -> str:
-    """The container's image, module or command line."""
+    """Returns the container's image, module or command line."""
     return str(container.image or container.module or " ".join(container.process))
 
 

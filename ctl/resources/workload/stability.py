@@ -34,6 +34,11 @@ def hold(
         return StabilityWindow(frozenset(), now_ms + _RECHECK_MS, disturbed=True)
     if before is not None and before.runs == runs:
         return before  # also if a node's clock is ahead, which makes its containers look new
-    starts_ms = [each.started_at_ms for r in present for each in r.status.containers if each.state == "running"]
+    starts_ms = [
+        container.started_at_ms
+        for replica in present
+        for container in replica.status.containers
+        if container.state == "running"
+    ]
     age_ms = max(0, wall_ms - max(starts_ms, default=0))
     return StabilityWindow(runs, now_ms + stable_ms - age_ms, disturbed=before is not None)

@@ -21,7 +21,7 @@ RUN_TYPES: Final = ("job", "cron")
 
 
 def pending_command(workload: types_pb2.Workload) -> str:
-    """The `cloudlessctl` command that the rollout is waiting for; empty if there is none."""
+    """Returns the `cloudlessctl` command that the rollout is waiting for; empty if there is none."""
     name, progress = workload.metadata.name, workload.rollout
     if progress.generation != workload.generation or has_runs(workload):
         return ""
@@ -38,13 +38,13 @@ def problem(workload: Any, now_ms: int) -> Problem | None:
 
 
 def rollout_phase(workload: types_pb2.Workload) -> str:
-    """A rollout is not shown as complete or progressing while a replica keeps failing."""
+    """Returns the rollout's phase, but `Degraded` instead of complete or progressing while a replica keeps failing."""
     phase = field_word(workload.rollout, "phase")
     return "Degraded" if workload.status.reason and phase in ("Complete", "Progressing") else phase
 
 
 def status(workload: types_pb2.Workload) -> str:
-    """The phase in a word or a few, adapted for jobs and crons."""
+    """Returns the workload's phase in a word or a few, adapted for jobs and crons."""
     phase = field_word(workload.status, "phase")
     kind = field_word(workload.spec, "type")
     if is_stopped(workload) and not workload.deleting:
@@ -64,7 +64,8 @@ def status(workload: types_pb2.Workload) -> str:
 
 
 def ready(workload: types_pb2.Workload) -> str:
-    """`2/3`: ready and desired replicas. For a job or cron, the newest run's successes and required completions."""
+    """Formats ready and desired replicas, as in `2/3`; for a job or cron, the newest run's successes and required
+    completions."""
     if not has_runs(workload):
         return f"{workload.status.ready}/{workload.status.desired}"
     run = newest_run(workload)

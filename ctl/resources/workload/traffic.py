@@ -17,16 +17,17 @@ _HINT = "to exempt an uptime monitor, list its path, user agent or address in th
 
 
 def described(app: App, namespace: str, workloads: Sequence[str]) -> Iterator[str]:
-    """`workloads`: one, or those of an app, which sleep together."""
+    """Yields when the workloads sleep, and which clients keep them awake. `workloads`: one, or those of an app, which
+    sleep together."""
     try:
         answer = rpc.GetTraffic(app.client, sleep_pb2.GetTrafficRequest(namespace=namespace, workloads=workloads))
     except CloudlessError:  # a coordinator of an earlier release
         return
     if not answer.sleep_after_ms:
         return
-    recent = [each for each in answer.clients if each.age_ms < answer.sleep_after_ms + 1000]
-    lines = [safe(f"{_client(each)}, {span(each.age_ms)} ago") for each in recent]
-    lines += [f"hint: {_HINT}"] if any(each.path for each in recent) else []
+    recent = [client for client in answer.clients if client.age_ms < answer.sleep_after_ms + 1000]
+    lines = [safe(f"{_client(client)}, {span(client.age_ms)} ago") for client in recent]
+    lines += [f"hint: {_HINT}"] if any(client.path for client in recent) else []
     yield pair("Sleeps", f"after {format_duration(answer.sleep_after_ms)} without traffic")
     if lines:
         yield from block("Kept awake by", lines)

@@ -66,6 +66,7 @@ def rolled_out(app: App, key: Key, *, timeout_ms: int) -> None:
     """Waits until the workload is available or its rollout needs manual action. Raises as `available`."""
 
     def settled(workload: types_pb2.Workload) -> bool:
+        """Returns whether the workload is available, or its rollout waits for a command."""
         return verdicts.is_available(workload) or bool(verdicts.pending_command(workload))
 
     _until_stable(app, [key], settled, timeout_ms=timeout_ms, done=lambda workload: None)
@@ -110,7 +111,8 @@ def stopped(app: App, keys: Collection[Key], *, timeout_ms: int, done: Callable[
 def _until_stable(
     app: App, keys: Collection[Key], condition: Callable[[Any], bool], *, timeout_ms: int, done: Callable[[Any], None]
 ) -> None:
-    """If the timeout expires during the stability check, the wait fails only if a container has not stayed up."""
+    """Waits until `condition` holds for each workload and its containers have stayed up. If the timeout expires during
+    the stability check, the wait fails only if a container has not stayed up."""
     text = app.environment.get(stability.STABLE_VARIABLE)
     stable_ms = 0 if text == "0" else duration_ms(text, stability.STABLE_VARIABLE) if text else stability.STABLE_MS
     end_ms = app.clock.monotonic_ms() + timeout_ms
@@ -120,6 +122,7 @@ def _until_stable(
     warned: set[Key] = set()
 
     def reached(workload: types_pb2.Workload) -> None:
+        """Calls `done` for a workload that has met the condition, unless it must first be watched for stability."""
         key = workload.metadata.namespace, workload.metadata.name
         if stable_ms and not verdicts.has_runs(workload) and verdicts.is_available(workload):
             replicas = list_replicas(app, namespace=key[0], workload=key[1])
@@ -156,7 +159,8 @@ def _until(
     warned: set[Key] | None = None,
     left_ms: int = 0,
 ) -> None:
-    """`since`: the generations at the start of the wait. `left_ms`: the remaining timeout; 0 means all of it."""
+    """Watches the workloads until `condition` holds for each, calling `done` then. `since`: the generations at the
+    start of the wait. `left_ms`: the remaining timeout; 0 means all of it."""
     left = set(keys)
     latest: dict[Key, Any] = {}
     since = {} if since is None else since
@@ -193,14 +197,14 @@ def _until(
 
 
 def _warning(workload: types_pb2.Workload) -> str:
-    """While a generation is prepared, the warning is that of the previous one."""
+    """Returns the workload's warning; empty while a generation is prepared, because it is that of the previous one."""
     return "" if workload.HasField("preparation") else workload.warning
 
 
 def _workloads(
     app: App, keys: Collection[Key], timeout_ms: int, *, on_relist: Callable[[], None]
 ) -> Iterator[control_pb2.WatchWorkloadsResponse]:
-    """Changes of these workloads: watched by name where there is one, else by namespace."""
+    """Yields the watch messages of these workloads: watched by name where there is one, else by namespace."""
     namespaces = {namespace for namespace, _ in keys}
     options = control_pb2.ListOptions(
         namespace=next(iter(namespaces)) if len(namespaces) == 1 else "", all_namespaces=len(namespaces) != 1
@@ -229,13 +233,14 @@ def _summary(left: Collection[Key], latest: dict[Key, types_pb2.Workload]) -> st
 
 
 def _gone(name: str) -> CloudlessError:
+    """Returns the error for a workload that was deleted during the wait."""
     return NotFound(f"workload {name!r} was deleted while waiting", reason="WorkloadNotFound")
 
 
 def _timeout_error(
     app: App, left: Collection[Key], latest: dict[Key, types_pb2.Workload], timeout_ms: int
 ) -> CloudlessError:
-    """Why the workloads are not available, from their replicas."""
+    """Returns the error that explains why the workloads are not available, from their replicas."""
     from cloudless.ctl.output.times import span
 
     reasons: list[str] = []
@@ -318,7 +323,10 @@ def gone(app: App, key: Key, *, timeout_ms: int) -> None:
                 progress.show(f"workload/{name}: {len(there.replicas)} replicas are stopping")
         except DeadlineExceeded:
             left = list_replicas(app, namespace=namespace, workload=name)
-            still = "".join(f"\n  replica/{r.id}: {replica_status(r)} on {r.node_id or 'no node'}" for r in left)
+            still = "".join(
+                f"\n  replica/{replica.id}: {replica_status(replica)} on {replica.node_id or 'no node'}"
+                for replica in left
+            )
             raise DeadlineExceeded(
                 f"workload/{name} is not gone yet{still}",
                 reason="NotGone",

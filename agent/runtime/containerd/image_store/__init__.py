@@ -1,2 +1,1 @@
-"""The images in containerd: import, pull, signatures, export to peers and pruning. `image_service` is the entry
-point."""
+"""Manages the images in containerd: import, pull, signatures, export and pruning. Start with `image_service`."""

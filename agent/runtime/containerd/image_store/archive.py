@@ -81,7 +81,7 @@ _REFERENCE = re.compile(
 
 @dataclass(frozen=True, slots=True)
 class Blob:
-    """Bytes for the content store: either in memory or a part of the archive."""
+    """Holds bytes for the content store: either in memory or as a part of the archive."""
 
     media_type: str
     digest: str
@@ -102,7 +102,7 @@ class ArchivedImage:
 
     @property
     def target(self) -> Blob:
-        """The manifest or index that the image's name points to."""
+        """Returns the manifest or index that the image's name points to."""
         return (*self.indexes, self.manifest)[0]
 
     @property
@@ -111,7 +111,7 @@ class ArchivedImage:
 
 
 def read_archive(path: Path, *, platform: Platform, reference: str = "") -> tuple[ArchivedImage, ...]:
-    """The images of an archive. `reference` overrides the name of an archive's only image."""
+    """Returns the images of an archive. `reference` overrides the name of an archive's only image."""
     if reference and not valid_reference(reference):
         raise InvalidArgument(f"{reference!r} is not an image reference", reason="BadReference")
     try:
@@ -130,7 +130,8 @@ def read_archive(path: Path, *, platform: Platform, reference: str = "") -> tupl
 
 
 def blob_chunks(file: BinaryIO, blob: Blob, *, start: int = 0) -> Iterator[bytes]:
-    """The bytes of a blob from `start`, in pieces of 1 MiB. Raises InvalidArgument if the archive got shorter."""
+    """Yields the bytes of a blob from `start`, in pieces of 1 MiB. Raises InvalidArgument if the archive got
+    shorter."""
     if blob.data is not None:
         yield blob.data[start:]
         return
@@ -187,7 +188,7 @@ def _annotated_names(descriptor: Mapping[str, object]) -> tuple[str, ...]:
 
 
 def _signatures(file: BinaryIO, index: TarIndex, descriptor: Mapping[str, object]) -> Iterator[Signed]:
-    """The image signatures that `cosign save` stores in the archive."""
+    """Yields the image signatures that `cosign save` stores in the archive."""
     manifest = _document(file, index, descriptor).data
     assert manifest is not None
     for digest, size, signature in parse_layers(parse_document(manifest)):
@@ -205,6 +206,7 @@ def _oci_image(
     *,
     indexes: tuple[Blob, ...],
 ) -> ArchivedImage:
+    """Reads the first usable image for this platform among an index's entries. Raises BadArchive if there is none."""
     if len(indexes) > INDEX_DEPTH_MAX:
         raise BadArchive("an index is nested too deeply")
     candidates = choose_platform(entries, platform)
@@ -226,6 +228,7 @@ def _image_of(
     *,
     indexes: tuple[Blob, ...],
 ) -> ArchivedImage:
+    """Reads the image that a descriptor points to, descending into an index."""
     blob = _document(file, index, descriptor)
     assert blob.data is not None
     document = parse_document(blob.data)
@@ -262,6 +265,7 @@ def _blob_name(descriptor: Mapping[str, object]) -> str:
 
 
 def _document(file: BinaryIO, index: TarIndex, descriptor: Mapping[str, object]) -> Blob:
+    """Reads a small blob into memory, and checks its size and digest."""
     member = index.find(_blob_name(descriptor))
     data = read_bytes(file, member, limit=DOCUMENT_BYTES_MAX)
     if len(data) != descriptor["size"] or digest_of(data) != descriptor["digest"]:
@@ -270,6 +274,7 @@ def _document(file: BinaryIO, index: TarIndex, descriptor: Mapping[str, object])
 
 
 def _layer(index: TarIndex, descriptor: Mapping[str, object]) -> Blob:
+    """Locates a layer in the archive and checks its size, without reading it."""
     member = index.find(_blob_name(descriptor))
     if member.size != descriptor["size"]:
         raise BadArchive(f"the size of layer {descriptor['digest']} does not match its manifest")
@@ -290,7 +295,7 @@ def _docker_images(file: BinaryIO, index: TarIndex) -> Iterator[ArchivedImage]:
         if not isinstance(entry, dict) or not isinstance(entry.get("Config"), str):
             raise BadArchive("manifest.json has an image without a config")
         names, files = entry.get("RepoTags") or [], entry.get("Layers")
-        if not isinstance(files, list) or len(files) > LAYERS_MAX or not all(isinstance(f, str) for f in files):
+        if not isinstance(files, list) or len(files) > LAYERS_MAX or not all(isinstance(layer, str) for layer in files):
             raise BadArchive("manifest.json has an image without layers")
         if not isinstance(names, list) or not all(isinstance(n, str) and valid_reference(n) for n in names):
             raise BadArchive("manifest.json has a bad name")
@@ -334,6 +339,8 @@ def _hashed_layer(file: BinaryIO, member: Member) -> Blob:
 
 
 def _named(images: tuple[ArchivedImage, ...], reference: str) -> tuple[ArchivedImage, ...]:
+    """Returns the images, applying `reference` as the name of an only one. Raises if there is none, or one has no
+    name."""
     if reference:
         if len(images) != 1:
             raise BadArchive(f"it holds {len(images)} images; a reference can name only one")

@@ -30,11 +30,12 @@ class BlobExporter:
         self._parts: OrderedDict[str, frozenset[str]] = OrderedDict()  # by the image's target digest
 
     async def blob(self, repository: str, digest: str) -> ImageBlob:
-        """Raises NotFound(BlobNotFound), InvalidArgument(BadReference)."""
+        """Returns a blob's size and reader, if a local image of the repository has it. Raises NotFound(BlobNotFound),
+        InvalidArgument(BadReference)."""
         wanted = _repository(repository)
         answer = await self._client.call(self._client.images.List, images_pb2.ListImagesRequest())
-        for each in answer.images:
-            if _is_of(each.name, wanted) and digest in await self._parts_of(each.target.digest):
+        for image in answer.images:
+            if _is_in_repository(image.name, wanted) and digest in await self._parts_of(image.target.digest):
                 break
         else:
             raise NotFound(f"no image of {repository} on this node has {digest}", reason=BLOB_NOT_FOUND)
@@ -63,13 +64,14 @@ class BlobExporter:
         return known
 
     async def _walk(self, digest: str, *, depth: int) -> set[str]:
-        """The digests of the document and of everything that it references, as far as that is stored locally."""
+        """Returns the digests of the document and of everything that it references, as far as that is stored
+        locally."""
         parts = {digest}
         try:
             document = await content.read_document(self._client, digest)
             if "manifests" not in document:
                 config, layers = parse_manifest(document)
-                return parts | {str(each["digest"]) for each in (config, *layers)}
+                return parts | {str(descriptor["digest"]) for descriptor in (config, *layers)}
             entries = document["manifests"]
             for entry in entries if isinstance(entries, list) and depth < INDEX_DEPTH_MAX else ():
                 parts |= await self._walk(str(check_descriptor(entry)["digest"]), depth=depth + 1)
@@ -78,7 +80,7 @@ class BlobExporter:
         return parts
 
 
-def _is_of(name: str, wanted: tuple[str, str]) -> bool:
+def _is_in_repository(name: str, wanted: tuple[str, str]) -> bool:
     try:
         return _repository(name) == wanted
     except InvalidArgument:
@@ -86,6 +88,6 @@ def _is_of(name: str, wanted: tuple[str, str]) -> bool:
 
 
 def _repository(name: str) -> tuple[str, str]:
-    """Registry and repository, however the registry is written. Raises InvalidArgument(BadReference)."""
+    """Returns an image's normalized registry and its repository. Raises InvalidArgument(BadReference)."""
     reference = references.parse(name)
     return reference.registry.lower().removesuffix(":443"), reference.repository

@@ -35,7 +35,7 @@ Pieces: TypeAlias = Callable[[int], AsyncGenerator[bytes, None]]
 
 
 async def read_blob(client: Client, digest: str) -> bytes:
-    """A small blob, checked against its digest. Raises NotFound, or Corrupt if it does not match."""
+    """Reads a small blob, and checks its digest. Raises NotFound, or Corrupt if it does not match."""
     data = bytearray()
     request = content_pb2.ReadContentRequest(digest=digest)
     async for message in client.stream(client.content.Read, request):
@@ -48,7 +48,7 @@ async def read_blob(client: Client, digest: str) -> bytes:
 
 
 async def has_blob(client: Client, digest: str) -> bool:
-    """Whether all of a blob is in the store."""
+    """Returns whether all of a blob is in the store."""
     try:
         await client.call(client.content.Info, content_pb2.InfoRequest(digest=digest))
     except NotFound:
@@ -85,7 +85,7 @@ async def write_blob(client: Client, blob: Blob, file: BinaryIO, *, labels: Mapp
 
 
 async def write_bytes(client: Client, digest: str, data: bytes, *, labels: Mapping[str, str]) -> None:
-    """`write_stream` for a blob in memory."""
+    """Writes a blob from memory, as `write_stream` does."""
 
     async def pieces(offset: int) -> AsyncGenerator[bytes, None]:
         for start in range(offset, len(data), 2**20):
@@ -95,8 +95,8 @@ async def write_bytes(client: Client, digest: str, data: bytes, *, labels: Mappi
 
 
 async def write_stream(client: Client, digest: str, size: int, pieces: Pieces, *, labels: Mapping[str, str]) -> None:
-    """Like `write_blob`, from any source. `pieces(offset)` yields the bytes from that offset, in chunks of at most 1
-    MiB; it is not called if the blob exists.
+    """Writes a blob like `write_blob`, from any source. `pieces(offset)` yields the bytes from that offset, in chunks
+    of at most 1 MiB; it is not called if the blob exists.
 
     Raises FailedPrecondition(DigestMismatch), and discards the data, if it does not match. Errors of `pieces`
     propagate, and the next attempt resumes at that point.
@@ -125,9 +125,11 @@ class _Refused(Exception):
 async def _write(
     client: Client, digest: str, size: int, pieces: Pieces, reference: str, labels: Mapping[str, str]
 ) -> None:
+    """Streams a blob to containerd from the offset that it already has, and commits it."""
     call = client.content.Write(metadata=client.metadata)
 
     async def exchange(request: content_pb2.WriteContentRequest) -> Any:
+        """Sends one request on the write stream, and returns the response."""
         # Send one request at a time: containerd may answer the first with AlreadyExists, and later writes would race.
         try:
             async with asyncio.timeout(TASK_TIMEOUT_S):
@@ -178,6 +180,7 @@ async def _write(
 
 
 async def _settled(exchange: Awaitable[object]) -> None:
+    """Awaits a write or commit. Wraps a full disk or a permanent error, other than AlreadyExists, in `_Refused`."""
     try:
         await exchange
     except AlreadyExists:

@@ -35,8 +35,8 @@ _DISK_LOW: Final = ResourceExhausted(
 
 
 class ImageService:
-    """The images of one containerd connection. `store` holds local images, `manager` pulls missing ones, and `exporter`
-    serves them to other nodes."""
+    """Bundles the image services of one containerd connection. `store` holds local images, `manager` pulls missing
+    ones, and `exporter` serves them to other nodes."""
 
     def __init__(
         self,
@@ -61,10 +61,10 @@ class ImageService:
         self.exporter = BlobExporter(client)
         architecture = this_platform().architecture
         self.builtin = {
-            each.image: BuiltinImage(
-                each, spool, architecture=architecture, import_archive=store.import_archive, target=store.target
+            program.image: BuiltinImage(
+                program, spool, architecture=architecture, import_archive=store.import_archive, target=store.target
             )
-            for each in PROGRAMS
+            for program in PROGRAMS
         }
 
     async def prune(

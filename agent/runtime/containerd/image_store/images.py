@@ -67,7 +67,7 @@ class ResolvedImage:
 
 
 class ImageStore:
-    """Event loop only. `snapshotter` is chosen at start."""
+    """Stores the images of one containerd namespace. Event loop only. `snapshotter` is chosen at start."""
 
     def __init__(self, client: Client, *, now_ms: Callable[[], int] | None = None) -> None:
         """`now_ms` is the wall clock."""
@@ -117,7 +117,7 @@ class ImageStore:
         return [await self._describe(image) for image in answer.images]
 
     async def resolve(self, reference: str) -> ResolvedImage:
-        """The image that a workload names, unpacked. Raises FailedPrecondition(ImageMissing)."""
+        """Returns the image that a workload names, unpacking it if needed. Raises FailedPrecondition(ImageMissing)."""
         if (stored := await self._find(reference)) is None:
             raise _missing(reference, "is not on this node")
         for names in self._noting:
@@ -142,10 +142,10 @@ class ImageStore:
         try:
             yield names
         finally:
-            self._noting = [each for each in self._noting if each is not names]
+            self._noting = [other for other in self._noting if other is not names]
 
     async def present(self, reference: str) -> bool:
-        """Whether the image is stored and unpacked. Raises the errors of `resolve` for a corrupt image."""
+        """Returns whether the image is stored and unpacked. Raises the errors of `resolve` for a corrupt image."""
         try:
             await self.resolve(reference)
         except FailedPrecondition as error:
@@ -155,18 +155,18 @@ class ImageStore:
         return True
 
     async def target(self, reference: str) -> str:
-        """The digest that the name points to locally (an index or a manifest); empty if it is not stored."""
+        """Returns the digest that the name points to locally (an index or a manifest); empty if it is not stored."""
         stored = await self._find(reference)
         return "" if stored is None else str(stored.target.digest)
 
     async def origin(self, reference: str) -> Origin:
         stored = await self._find(reference)
         label = "" if stored is None else stored.labels.get(_ORIGIN, "")
-        return next((each for each in Origin if each == label), Origin.UNKNOWN)
+        return next((origin for origin in Origin if origin == label), Origin.UNKNOWN)
 
     async def _find(self, reference: str) -> Any | None:
-        """As in Docker, NAME@DIGEST also finds an image of that name that was imported or pulled under a tag, or
-        that is stored under the digest of its index."""
+        """Returns containerd's record of an image, or None. As in Docker, NAME@DIGEST also finds an image of that name
+        that was imported or pulled under a tag, or that is stored under the digest of its index."""
         names = reference_candidates(reference)
         for name in names:
             with contextlib.suppress(NotFound):
@@ -182,7 +182,7 @@ class ImageStore:
         return None
 
     async def manifest_digest(self, reference: str) -> str:
-        """The digest of the manifest that this device runs. Raises the errors of `resolve`."""
+        """Returns the digest of the manifest that this node runs. Raises the errors of `resolve`."""
         return (await self.resolve(reference)).digest
 
     async def mark_released(self, names: Iterable[str]) -> None:
@@ -207,7 +207,7 @@ class ImageStore:
         self._touched[name] = now_ms
 
     def blob_lock(self, digest: str) -> asyncio.Lock:
-        """Held while a blob is written: containerd allows only one writer."""
+        """Returns the lock to hold while a blob is written: containerd allows only one writer."""
         return self._blobs.setdefault(digest, asyncio.Lock())
 
     def forget(self, digest: str) -> None:
@@ -216,7 +216,8 @@ class ImageStore:
 
     @contextlib.asynccontextmanager
     async def view(self, image: ResolvedImage) -> AsyncIterator[Sequence[types_pb2.Mount]]:
-        """The mounts of a temporary, read-only snapshot of the image. Raises FailedPrecondition(ImageMissing)."""
+        """Yields the mounts of a temporary, read-only snapshot of the image. Raises
+        FailedPrecondition(ImageMissing)."""
         if not image.chain_id:
             yield ()
             return
@@ -231,10 +232,10 @@ class ImageStore:
             try:
                 yield mounts
             finally:
-                await self._discard(key)
+                await self._remove_snapshot(key)
 
     async def account_files(self, image: ResolvedImage) -> tuple[str, str]:
-        """/etc/passwd and /etc/group of an image, read once. Raises as `view` does."""
+        """Returns the text of an image's /etc/passwd and /etc/group, read once. Raises as `view` does."""
         if image.chain_id in self._accounts:
             return self._accounts[image.chain_id]
         async with self.view(image) as mounts:
@@ -246,6 +247,7 @@ class ImageStore:
         return passwd, group
 
     async def _resolve(self, name: str, target: types_pb2.Descriptor) -> ResolvedImage:
+        """Reads an image's manifest and config, and unpacks its layers if needed. Raises Corrupt."""
         manifest_digest, document = await self._manifest(target.digest)
         try:
             config_descriptor, layers = archive.parse_manifest(document)
@@ -269,7 +271,7 @@ class ImageStore:
         return ResolvedImage(name, target.digest, manifest_digest, chain_id, settings)
 
     async def _manifest(self, digest: str, *, depth: int = 0) -> tuple[str, Mapping[str, Any]]:
-        """The digest and document of the best local manifest for this platform."""
+        """Returns the digest and document of the best local manifest for this platform."""
         document = await content.read_document(self._client, digest)
         if "manifests" not in document:
             return digest, document
@@ -300,6 +302,7 @@ class ImageStore:
         return Image(image.name, digest, size, used_at_ms=used_at_ms(image.labels), pinned=PINNED in image.labels)
 
     async def _store(self, image: archive.ArchivedImage, file: object) -> None:
+        """Writes an archived image's blobs and signatures to the content store, and unpacks it."""
         for layer in image.layers:
             await self._write(layer, file, labels={})
         await self._write(image.config, file, labels=self.snapshot_labels(image.diff_ids))
@@ -395,12 +398,12 @@ class ImageStore:
             commit = snapshots_pb2.CommitSnapshotRequest(snapshotter=self.snapshotter, name=chain, key=key)
             await self._client.call(snapshots.Commit, commit)
         except AlreadyExists:  # another import was faster
-            await self._discard(key)
+            await self._remove_snapshot(key)
         except BaseException:
-            await self._discard(key)
+            await self._remove_snapshot(key)
             raise
 
-    async def _discard(self, key: str) -> None:
+    async def _remove_snapshot(self, key: str) -> None:
         try:
             request = snapshots_pb2.RemoveSnapshotRequest(snapshotter=self.snapshotter, key=key)
             await self._client.call(self._client.snapshots.Remove, request)
@@ -408,7 +411,7 @@ class ImageStore:
             log.debug("snapshot.kept", key=key, cause=str(error))
 
     async def unpacked(self, chain: str) -> bool:
-        """Whether the snapshot with this chain id exists."""
+        """Returns whether the snapshot with this chain id exists."""
         request = snapshots_pb2.StatSnapshotRequest(snapshotter=self.snapshotter, key=chain)
         try:
             await self._client.call(self._client.snapshots.Stat, request)
@@ -417,7 +420,8 @@ class ImageStore:
         return True
 
     async def folder(self) -> Path | None:
-        """A directory on the file system that images are unpacked to; None if snapshots are not local directories."""
+        """Returns a directory on the file system that images are unpacked to; None if snapshots are not local
+        directories."""
         folder = await self._create_and_remove_snapshot()
         return nearest_existing(Path(folder)) if folder else None
 
@@ -436,21 +440,22 @@ class ImageStore:
             request = snapshots_pb2.PrepareSnapshotRequest(snapshotter=self.snapshotter, key=key)
             mounts = (await self._client.call(self._client.snapshots.Prepare, request)).mounts
             folder = next(own_folders(mounts), "")
-            await self._discard(key)
+            await self._remove_snapshot(key)
         return folder
 
     def snapshot_labels(self, diff_ids: tuple[str, ...]) -> dict[str, str]:
-        """The labels with which an image's config protects its unpacked layers from garbage collection."""
+        """Returns the labels with which an image's config protects its unpacked layers from garbage collection."""
         return {f"containerd.io/gc.ref.snapshot.{self.snapshotter}": chain_ids(diff_ids)[-1]} if diff_ids else {}
 
 
 def _missing(reference: str, problem: str) -> FailedPrecondition:
+    """Returns the ImageMissing error for a reference."""
     remedy = f"run `cloudlessctl image pull {reference}`, or import an archive with `cloudlessctl image import`"
     return FailedPrecondition(f"the image {reference} {problem}", reason="ImageMissing", remedy=remedy)
 
 
 def _full(name: str) -> str:
-    """The canonical form of a name. An invalid name, which another program may have stored, is unchanged."""
+    """Returns the canonical form of a name. An invalid name, which another program may have stored, is unchanged."""
     try:
         return str(references.parse(name))
     except InvalidArgument:
@@ -471,20 +476,20 @@ def _make_durable(mounts: Sequence[types_pb2.Mount]) -> None:
 
 
 def own_folders(mounts: Iterable[types_pb2.Mount]) -> Iterator[str]:
-    """The directories that hold a snapshot's own files; none for a block device."""
+    """Yields the directories that hold a snapshot's own files; none for a block device."""
     for mount in mounts:
         upper = [option.removeprefix("upperdir=") for option in mount.options if option.startswith("upperdir=")]
         yield from filter(os.path.isdir, upper or [mount.source])
 
 
 def used_at_ms(labels: Mapping[str, str]) -> int:
-    """When an image was last used, from its labels; 0 if unknown."""
+    """Returns when an image was last used, from its labels; 0 if unknown."""
     text = labels.get(USED_AT, "")
     return int(text) if text.isascii() and text.isdigit() and len(text) < 16 else 0
 
 
 def chain_ids(diff_ids: tuple[str, ...]) -> list[str]:
-    """The names of the stacked layers (OCI image specification, "Layer ChainID")."""
+    """Returns the chain id of each of the stacked layers (OCI image specification, "Layer ChainID")."""
     chains: list[str] = []
     for diff_id in diff_ids:
         chains.append(digest_of(f"{chains[-1]} {diff_id}".encode()) if chains else diff_id)

@@ -20,7 +20,7 @@ REMOVED = Counter("cloudless_images_removed_total", "Images removed because noth
 
 
 class Pruner:
-    """Event loop only."""
+    """Removes unused images. Event loop only."""
 
     def __init__(self, client: Client, store: ImageStore) -> None:
         self._client = client
@@ -42,11 +42,11 @@ class Pruner:
         """
         await self.drop_leftovers(pulling)
         with self._store.noting_wanted() as wanted:
-            kept = {name for each in keep for name in reference_candidates(each)}
+            kept = {name for reference in keep for name in reference_candidates(reference)}
             answer = await self._client.call(self._client.images.List, images_pb2.ListImagesRequest())
             ages = {image.name: used_at_ms(image.labels) for image in answer.images if PINNED not in image.labels}
             sizes = {image.reference: image for image in await self._store.list()}
-            digests = {each.partition("@")[2] for each in keep if "@" in each}  # NAME@DIGEST may be stored under a tag
+            digests = {ref.partition("@")[2] for ref in keep if "@" in ref}  # NAME@DIGEST may be stored under a tag
             kept |= {name for name, image in sizes.items() if image.digest in digests}
             kept |= {image.name for image in answer.images if image.target.digest in digests}
             removed: list[Image] = []
@@ -59,7 +59,7 @@ class Pruner:
                 try:
                     if await self._used_since(name, ages[name]) or name in {
                         *wanted,
-                        *(each.stored_name for each in pulling()),
+                        *(pull.stored_name for pull in pulling()),
                     }:
                         continue
                     await self._client.call(
@@ -75,7 +75,7 @@ class Pruner:
         return removed
 
     async def _used_since(self, name: str, used_at: int) -> bool:
-        """Whether the image was used, pulled or pinned since it was listed. Raises NotFound."""
+        """Returns whether the image was used, pulled or pinned since it was listed. Raises NotFound."""
         answer = await self._client.call(self._client.images.Get, images_pb2.GetImageRequest(name=name))
         return PINNED in answer.image.labels or used_at_ms(answer.image.labels) != used_at
 

@@ -49,7 +49,7 @@ class _Found:
 
 
 class Puller:
-    """Event loop only. `layers_at_once` counts over all pulls."""
+    """Pulls images. Event loop only. `layers_at_once` counts over all pulls."""
 
     def __init__(self, client: Client, store: ImageStore, sources: Sources, *, layers_at_once: int) -> None:
         self._client = client
@@ -108,6 +108,7 @@ class Puller:
     async def _image(
         self, chain: tuple[Document, ...], document: Mapping[str, Any], reference: Reference, progress: Progress
     ) -> _Found:
+        """Fetches and checks the config of a manifest, and lists its layers."""
         if document.get("schemaVersion") == 1:
             raise BadArchive("its manifest uses the obsolete schema version 1: push it again")
         config_descriptor, layer_descriptors = archive.parse_manifest(document)
@@ -116,14 +117,15 @@ class Puller:
         config, parsed = Document(digest, archive.CONFIG, data), archive.parse_config(data)
         check_config(parsed.config, self._platform, name=str(reference))
         layers = tuple(
-            Blob(str(each.get("mediaType", "")) or archive.LAYER, str(each["digest"]), int(each["size"]))
-            for each in layer_descriptors
+            Blob(str(layer.get("mediaType", "")) or archive.LAYER, str(layer["digest"]), int(layer["size"]))
+            for layer in layer_descriptors
         )
         if len(layers) != len(parsed.diff_ids):
             raise BadArchive("its manifest and its config do not list the same layers")
         return _Found(tuple(map(_typed, chain)), config, layers, parsed.diff_ids)
 
     async def _fetch(self, reference: Reference, found: _Found, progress: Progress) -> None:
+        """Downloads and unpacks the layers, then stores the manifest and the indexes above it."""
         if progress.was_full:
             await self._check_space(found)
         progress.begin([layer.size for layer in found.layers])
@@ -173,6 +175,7 @@ class Puller:
                 counted = _AttemptProgress(progress, route.kind)
 
                 async def pieces(offset: int, counted: _AttemptProgress = counted) -> AsyncGenerator[bytes, None]:
+                    """Yields the layer's bytes from `offset`, and counts them as progress."""
                     counted.before(offset)
                     async with contextlib.aclosing(route.pieces(offset)) as source:
                         async for piece in source:
@@ -210,6 +213,7 @@ class _AttemptProgress:
         self.continued = False  # this attempt resumed an earlier attempt's data
 
     def before(self, offset: int) -> None:
+        """Counts the `offset` bytes that an earlier attempt has stored."""
         self.continued = offset > 0
         self._bytes += offset
         self._progress.received(offset)
@@ -228,7 +232,7 @@ class _AttemptProgress:
 
 
 def lease_name(reference: Reference) -> str:
-    """The name of a pull's lease, derived from the reference and its pull secrets."""
+    """Returns the name of a pull's lease, derived from the reference and its pull secrets."""
     secrets = reference.secrets
     who = "\n".join(("", secrets.namespace, *secrets.names)) if secrets is not None else ""
     return PULL_LEASES + hashlib.sha256(f"{reference}{who}".encode()).hexdigest()[:32]
@@ -238,7 +242,7 @@ PULL_LEASES: Final = "cloudless-pull-"
 
 
 def _typed(document: Document) -> Document:
-    """The document with its declared media type, or else a type inferred from its content (some tools send
+    """Returns the document with its declared media type, or else one inferred from its content (some tools send
     text/plain)."""
     content_of = json.loads(document.data)
     media_type = content_of.get("mediaType") or document.media_type
@@ -250,7 +254,7 @@ def _typed(document: Document) -> Document:
 
 async def _together(work: Sequence[Coroutine[object, object, None]]) -> None:
     """Runs all concurrently; the first failure cancels the rest."""
-    tasks = [asyncio.ensure_future(each) for each in work]
+    tasks = [asyncio.ensure_future(coroutine) for coroutine in work]
     try:
         await asyncio.gather(*tasks)
     finally:

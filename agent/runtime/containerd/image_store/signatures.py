@@ -24,12 +24,12 @@ class StoredSignatures:
     """Implements `images.trust.SignatureStore`. Event loop only."""
 
     def __init__(self, client: Client, blob_lock: Callable[[str], asyncio.Lock]) -> None:
-        """`blob_lock` returns the lock to hold while a blob is written."""
+        """Takes `blob_lock`, which returns the lock to hold while a blob is written."""
         self._client = client
         self._blob_lock = blob_lock
 
     async def signatures(self, digest: str) -> Sequence[Signed]:
-        """The stored signatures. Corrupt or missing data counts as no signatures."""
+        """Returns the stored signatures of an image. Corrupt or missing data counts as no signatures."""
         with contextlib.suppress(NotFound, Corrupt, BadDocument):
             answer = await self._client.call(self._client.content.Info, content_pb2.InfoRequest(digest=digest))
             if kept := answer.info.labels.get(LABEL, ""):
@@ -37,6 +37,7 @@ class StoredSignatures:
         return ()
 
     async def keep(self, digest: str, signatures: Sequence[Signed]) -> None:
+        """Stores the signatures of the image with this digest. Does nothing if the image is not on the node."""
         data = encode(signatures)
         kept = digest_of(data)
 

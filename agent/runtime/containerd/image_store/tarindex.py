@@ -44,14 +44,14 @@ class TarIndex:
         return self._resolve(name) in self._members
 
     def find(self, name: str) -> Member:
-        """The file of this name. Raises BadArchive if the archive has none."""
+        """Returns the file of this name. Raises BadArchive if the archive has none."""
         target = self._resolve(name)
         if target not in self._members:
             raise BadArchive(f"the archive has no file {name!r}")
         return self._members[target]
 
     def ending(self, suffix: str) -> list[str]:
-        """The names of the regular files with this suffix, without links."""
+        """Returns the names of the regular files with this suffix, without links."""
         return [name for name in self._members if name.endswith(suffix)]
 
     def _resolve(self, name: str) -> str:
@@ -63,7 +63,7 @@ class TarIndex:
 
 
 def read_index(file: BinaryIO, *, total_bytes: int) -> TarIndex:
-    """The index of an uncompressed tar of `total_bytes`. Raises BadArchive."""
+    """Indexes an uncompressed tar of `total_bytes`. Raises BadArchive."""
     members: dict[str, Member] = {}
     links: dict[str, str] = {}
     position = 0
@@ -81,18 +81,18 @@ def read_index(file: BinaryIO, *, total_bytes: int) -> TarIndex:
             raise BadArchive(f"the archive has more than {_MEMBERS_MAX} files")
         _verify_checksum(header)
         kind = header[156:157]
-        size = _number(header[124:136])
+        size = _parse_number(header[124:136])
         content = position + _BLOCK
         if kind in (_LONG_NAME, _LONG_LINK, _PAX, _PAX_GLOBAL):
             if size > _HEADER_BYTES_MAX:
                 raise BadArchive("a header of the archive is too long")
             data = _read(file, content, size)
             if kind == _LONG_NAME:
-                long_name = _text(data)
+                long_name = _decode_c_string(data)
             elif kind == _LONG_LINK:
-                long_link = _text(data)
+                long_link = _decode_c_string(data)
             elif kind == _PAX:
-                pax = _pax(data)
+                pax = _parse_pax_records(data)
         else:
             name = _normalise(pax.get("path") or long_name or _header_name(header))
             if "size" in pax and kind in _REGULAR:
@@ -103,7 +103,7 @@ def read_index(file: BinaryIO, *, total_bytes: int) -> TarIndex:
                 members[name] = Member(content, size)
                 links.pop(name, None)
             elif kind in (_SYMLINK, _HARDLINK):
-                target = pax.get("linkpath") or long_link or _text(header[157:257])
+                target = pax.get("linkpath") or long_link or _decode_c_string(header[157:257])
                 folder = posixpath.dirname(name) if kind == _SYMLINK else ""
                 links[name] = _normalise(posixpath.join(folder, target))
                 members.pop(name, None)
@@ -119,7 +119,7 @@ def read_index(file: BinaryIO, *, total_bytes: int) -> TarIndex:
 
 
 def read_bytes(file: BinaryIO, member: Member, *, limit: int) -> bytes:
-    """The content of a small file. Raises BadArchive if it is larger than `limit`."""
+    """Reads the content of a small file. Raises BadArchive if it is larger than `limit`."""
     if member.size > limit:
         raise BadArchive(f"a document in the archive has {member.size} bytes; the limit is {limit}")
     return _read(file, member.offset, member.size)
@@ -134,12 +134,12 @@ def _read(file: BinaryIO, offset: int, size: int) -> bytes:
 
 
 def _verify_checksum(header: bytes) -> None:
-    expected = _number(header[148:156])
+    expected = _parse_number(header[148:156])
     if expected != sum(header[:148]) + 8 * 0x20 + sum(header[156:]):
         raise BadArchive("this is not a tar archive, or it is damaged")
 
 
-def _number(field: bytes) -> int:
+def _parse_number(field: bytes) -> int:
     if field[0] & 0x80:  # GNU base 256
         value = int.from_bytes(bytes([field[0] & 0x7F]) + field[1:], "big")
     else:
@@ -152,13 +152,13 @@ def _number(field: bytes) -> int:
     return value
 
 
-def _text(data: bytes) -> str:
+def _decode_c_string(data: bytes) -> str:
     return data.split(b"\0", 1)[0].decode("utf-8", "surrogateescape")
 
 
 def _header_name(header: bytes) -> str:
-    name = _text(header[:100])
-    prefix = _text(header[345:500]) if header[257:263] == b"ustar\0" else ""
+    name = _decode_c_string(header[:100])
+    prefix = _decode_c_string(header[345:500]) if header[257:263] == b"ustar\0" else ""
     return f"{prefix}/{name}" if prefix else name
 
 
@@ -169,7 +169,7 @@ def _normalise(name: str) -> str:
     return path
 
 
-def _pax(data: bytes) -> dict[str, str]:
+def _parse_pax_records(data: bytes) -> dict[str, str]:
     records: dict[str, str] = {}
     position = 0
     while position < len(data):
@@ -181,7 +181,7 @@ def _pax(data: bytes) -> dict[str, str]:
         if end <= space or end > len(data):
             raise BadArchive("a pax header of the archive is damaged")
         key, _, value = data[space + 1 : end - 1].partition(b"=")
-        records[_text(key)] = _text(value)
+        records[_decode_c_string(key)] = _decode_c_string(value)
         position = end
     return records
 

@@ -35,7 +35,7 @@ _DENIED_DEVICES: Final = ("mem", "kmem", "port", "kmsg", "sd*", "nvme*", "vd*", 
 
 
 def why_unavailable() -> str:
-    """Why containers cannot be confined by AppArmor on this kernel; empty if they can."""
+    """Returns why containers cannot be confined by AppArmor on this kernel; empty if they can."""
     if host_network.is_rootless():
         return "a rootless node cannot load or apply AppArmor profiles"
     try:
@@ -47,7 +47,7 @@ def why_unavailable() -> str:
 
 
 def loaded_profiles() -> frozenset[str]:
-    """The names of the profiles that the kernel has loaded."""
+    """Returns the names of the profiles that the kernel has loaded."""
     with contextlib.suppress(OSError):
         lines = PROFILES.read_text(errors="replace").splitlines()
         return frozenset(line.rpartition(" (")[0] for line in lines)
@@ -55,7 +55,7 @@ def loaded_profiles() -> frozenset[str]:
 
 
 def why_not_loaded() -> str:
-    """Why the default profile is missing, as far as can be determined without trying to load it."""
+    """Returns why the default profile is missing, as far as can be determined without trying to load it."""
     return why_unavailable() or (f"the profile {APP_ARMOR_PROFILE} is not loaded" if _find_parser() else _NO_PARSER)
 
 
@@ -88,12 +88,13 @@ class DefaultProfile:
             self.failure = failure
 
     def for_devices(self, paths: Collection[str]) -> str:
-        """The name of the loaded profile that lets a container open these device files. An allow rule cannot override
-        a deny rule, so that may be a copy of the default profile. Blocks. Raises FailedPrecondition."""
-        lifted = [each for each in _DENIED_DEVICES if any(fnmatchcase(path, f"/dev/{each}") for path in paths)]
+        """Returns the name of a profile that lets a container open these device files, loading it if needed. An allow
+        rule cannot override a deny rule, so that may be a copy of the default profile. Blocks. Raises
+        FailedPrecondition."""
+        lifted = [glob for glob in _DENIED_DEVICES if any(fnmatchcase(path, f"/dev/{glob}") for path in paths)]
         if not lifted:
             return APP_ARMOR_PROFILE
-        name = DEVICE_PROFILES + "-".join(each.rstrip("-*") for each in lifted)
+        name = DEVICE_PROFILES + "-".join(glob.rstrip("-*") for glob in lifted)
         with self._lock:
             if name not in self._copies or name not in loaded_profiles():
                 failure = _load(lambda text: _copy(text, name, lifted))
@@ -105,9 +106,10 @@ class DefaultProfile:
 
 
 def _copy(profile: bytes, name: str, lifted: Collection[str]) -> bytes:
+    """Returns the profile under a new name, without the deny rules for the `lifted` device patterns."""
     text = profile.decode(errors="surrogateescape")
-    for each in lifted:
-        text = re.sub(rf"(?m)^\s*deny /dev/{re.escape(each)} rwklx,$", "", text)
+    for glob in lifted:
+        text = re.sub(rf"(?m)^\s*deny /dev/{re.escape(glob)} rwklx,$", "", text)
     # Its own processes may debug each other, as under the default profile.
     own = f"\n  signal peer={name}{{,//&*}},\n  ptrace peer={name}{{,//&*}},"
     text = re.sub(rf"(?m)^profile {APP_ARMOR_PROFILE}\b(.*{{)", rf"profile {name}\1{own}", text, count=1)

@@ -41,7 +41,7 @@ class Edits:
 
 @dataclass(frozen=True, slots=True)
 class SpecFile:
-    """`common` applies once if any of its devices is used. The edits are not checked until they are needed."""
+    """Holds a CDI file. `common` applies once if any of its devices is used. The edits are checked only when needed."""
 
     common: Any
     devices: Mapping[str, Any]  # by full name
@@ -49,7 +49,7 @@ class SpecFile:
 
 
 def definitions(directories: Sequence[Path], problems: list[str]) -> dict[str, list[tuple[Path, SpecFile]]]:
-    """The files that define each name. Appends the unreadable ones to `problems`."""
+    """Returns the files that define each device name. Appends the unreadable ones to `problems`."""
     known: dict[str, list[tuple[Path, SpecFile]]] = {}
     for directory in directories:
         here: dict[str, list[tuple[Path, SpecFile]]] = {}
@@ -61,7 +61,8 @@ def definitions(directories: Sequence[Path], problems: list[str]) -> dict[str, l
 
 
 def resolve(names: Sequence[str], directories: Sequence[Path]) -> list[Edits]:
-    """The edits for these devices, in the order in which they apply. Raises FailedPrecondition (DeviceUnavailable)."""
+    """Returns the edits for these devices, in the order in which they apply. Raises FailedPrecondition
+    (DeviceUnavailable)."""
     problems: list[str] = []
     known = definitions(directories, problems)
     found, used = [], set()
@@ -87,7 +88,7 @@ def resolve(names: Sequence[str], directories: Sequence[Path]) -> list[Edits]:
 
 
 def _files(directory: Path, problems: list[str]) -> Iterator[tuple[Path, SpecFile]]:
-    """One vendor's broken file does not hide the devices of others."""
+    """Yields the directory's parsed CDI files. A broken one goes to `problems`, and hides no other vendor's devices."""
     paths = [*directory.glob("*.json"), *directory.glob("*.yaml")] if os.path.isdir(directory) else []
     for path in sorted(paths):
         try:
@@ -100,7 +101,7 @@ def _files(directory: Path, problems: list[str]) -> Iterator[tuple[Path, SpecFil
 
 
 def parse(data: bytes, *, is_json: bool) -> SpecFile:
-    """Raises ValueError."""
+    """Parses a CDI file in JSON or YAML. Raises ValueError."""
     import yaml
 
     if len(data) > FILE_BYTES_MAX:
@@ -124,7 +125,7 @@ def parse(data: bytes, *, is_json: bool) -> SpecFile:
 
 
 def edits_of(stated: Any) -> Edits:
-    """Raises ValueError, also for an unsupported kind of edit, because the device might need that edit."""
+    """Parses `containerEdits`. Raises ValueError, also for an unsupported kind of edit, which the device might need."""
     if not isinstance(stated := stated or {}, dict):
         raise ValueError("containerEdits is not a map")
     if unknown := [key for key, value in stated.items() if key not in _EDITS and value]:
@@ -144,6 +145,7 @@ def edits_of(stated: Any) -> Edits:
 
 
 def _list(parent: Mapping[str, object], key: str, kind: type) -> list[Any]:
+    """Returns the list under `key`; empty if it is unset. Raises ValueError unless all items are of type `kind`."""
     items = parent.get(key) or []
     if not isinstance(items, list) or any(type(item) is not kind for item in items):
         raise ValueError(f"{key} is not a list of {kind.__name__} values")
@@ -153,6 +155,8 @@ def _list(parent: Mapping[str, object], key: str, kind: type) -> list[Any]:
 def _entries(
     parent: Mapping[str, Any], key: str, types: Mapping[str, type], *, required: Sequence[str]
 ) -> tuple[Mapping[str, object], ...]:
+    """Returns the maps listed under `key`, with only their known keys. Raises ValueError for a wrong or missing
+    value."""
     found = []
     for entry in _list(parent, key, dict):
         known = {name: entry[name] for name in types if entry.get(name) is not None}

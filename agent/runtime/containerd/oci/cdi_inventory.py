@@ -26,7 +26,7 @@ _TEXT_MAX: Final = 24_000  # coordinators refuse a node whose description is too
 
 
 def inventory(directories: Sequence[Path], problems: list[str]) -> tuple[CdiDevice, ...]:
-    """The usable devices. Appends to `problems` why others are left out. Blocks."""
+    """Returns the usable devices. Appends to `problems` why others are left out. Blocks."""
     known = cdi.definitions(directories, problems)
     parts: dict[str, frozenset[str]] = {}
     for name, ((path, file), *others) in list(known.items())[:_NAMES_MAX]:
@@ -38,37 +38,39 @@ def inventory(directories: Sequence[Path], problems: list[str]) -> tuple[CdiDevi
         except ValueError as error:
             problems.append(f"{path}: {name[:100]!r}: {error}")
     annotations = {name: known[name][0][1].annotations[name] for name in parts}
-    found = [each for kind in sorted(set(map(kind_of, parts))) for each in _of_kind(kind, parts, annotations)]
-    count = sum(size <= _TEXT_MAX for size in accumulate(len(ascii(each)) for each in found[:DEVICES_MAX]))
+    found = [device for kind in sorted(set(map(kind_of, parts))) for device in _of_kind(kind, parts, annotations)]
+    count = sum(size <= _TEXT_MAX for size in accumulate(len(ascii(device)) for device in found[:DEVICES_MAX]))
     if len(found) > count or len(known) > _NAMES_MAX:
         problems.append(f"only the first {count} devices and {_NAMES_MAX} names are counted")
     return tuple(found[:count])
 
 
 def _parts(edits: cdi.Edits) -> frozenset[str]:
-    """What identifies a device: its files, or else its variables and mounts."""
+    """Returns the parts that identify a device: its files, or else its variables and mounts."""
     files = [node.get("hostPath") or node["path"] for node in edits.nodes]
-    return frozenset(files or (*edits.env, *(f"mount {each['hostPath']}" for each in edits.mounts)))
+    return frozenset(files or (*edits.env, *(f"mount {mount['hostPath']}" for mount in edits.mounts)))
 
 
 def _of_kind(
     kind: str, parts: Mapping[str, frozenset[str]], annotations: Mapping[str, Mapping[str, str]]
 ) -> Iterator[CdiDevice]:
+    """Yields the distinct devices of one kind, each with its aliases, files, model and memory."""
     everything = f"{kind}=all"
     names = [name for name in parts if kind_of(name) == kind and name != everything] or [everything]
     distinct = list(dict.fromkeys(parts[name] for name in names))
-    units = [each for each in distinct if not any(other < each for other in distinct)]
+    units = [candidate for candidate in distinct if not any(other < candidate for other in distinct)]
     for unit in units:
         own_names = [name for name in names if parts[name] == unit]
         name = max(own_names, key=len)  # a UUID, unlike an index, means the same GPU after a reboot
         own = unit.difference(*(other for other in units if other is not unit)) or unit  # all of AMD's have /dev/kfd
-        aliases = (each for each in parts if each != name and (each == everything or own & parts[each]))
-        stated = {key: value for each in own_names for key, value in annotations[each].items()}
-        files = tuple(sorted(each for each in own if each.startswith("/") and each.isprintable()))
+        aliases = (alias for alias in parts if alias != name and (alias == everything or own & parts[alias]))
+        stated = {key: value for own_name in own_names for key, value in annotations[own_name].items()}
+        files = tuple(sorted(part for part in own if part.startswith("/") and part.isprintable()))
         yield CdiDevice(name, tuple(sorted(aliases)), files, model_text(stated.get(MODEL, "")), _memory_bytes(stated))
 
 
 def model_text(text: str) -> str:
+    """Returns a model name cut to the length limit, without unprintable characters."""
     return "".join(filter(str.isprintable, text[:MODEL_LENGTH_MAX])).strip()
 
 

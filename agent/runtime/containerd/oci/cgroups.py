@@ -10,17 +10,17 @@ ROOT = Path("/sys/fs/cgroup")
 
 
 def unified(root: Path = ROOT) -> bool:
-    """True: cgroup version 2 alone. False: version 1, or both (hybrid), where the OCI runtimes use version 1."""
+    """Returns whether only cgroup version 2 is mounted. With both (hybrid), the OCI runtimes use version 1."""
     return os.path.exists(root / "cgroup.controllers")
 
 
 def hybrid(root: Path = ROOT) -> bool:
-    """Whether version 2 is mounted inside version 1's directory, as older systemd does."""
+    """Returns whether version 2 is mounted inside version 1's directory, as older systemd does."""
     return not unified(root) and os.path.exists(root / "unified" / "cgroup.controllers")
 
 
 def controllers(root: Path = ROOT) -> frozenset[str]:
-    """The resources that can be limited here: cpu, memory, pids, ..."""
+    """Returns the resources that can be limited here: cpu, memory, pids, ..."""
     if unified(root):
         return frozenset((root / "cgroup.controllers").read_text().split())
     try:
@@ -30,14 +30,14 @@ def controllers(root: Path = ROOT) -> frozenset[str]:
 
 
 def swap_accounting(root: Path = ROOT) -> bool:
-    """Whether swap can be limited. If not, setting a swap limit fails."""
+    """Returns whether swap can be limited. If not, setting a swap limit fails."""
     if unified(root):
         return any(root.glob("*/memory.swap.max"))
     return os.path.exists(root / "memory" / "memory.memsw.limit_in_bytes")
 
 
 def oom_kills(path: str, root: Path = ROOT) -> int:
-    """The number of OOM kills in this cgroup; 0 if it is gone."""
+    """Returns the number of OOM kills in this cgroup; 0 if it is gone."""
     relative = path.lstrip("/")
     file = root / relative / "memory.events" if unified(root) else root / "memory" / relative / "memory.oom_control"
     try:
@@ -50,7 +50,7 @@ def oom_kills(path: str, root: Path = ROOT) -> int:
 
 
 def processes(path: str, root: Path = ROOT) -> list[int]:
-    """The process ids in this cgroup; none if it is gone."""
+    """Returns the process ids in this cgroup; none if it is gone."""
     for hierarchy in [root] if unified(root) else _directories(root):
         with contextlib.suppress(OSError):
             return [int(pid) for pid in (hierarchy / path.lstrip("/") / "cgroup.procs").read_text().split()]

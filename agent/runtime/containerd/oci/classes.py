@@ -22,7 +22,8 @@ RUNC_SHIM: Final = "io.containerd.runc.v2"
 
 @dataclass(frozen=True, slots=True)
 class RuntimeClass:
-    """`shim`: the runtime's name for containerd. `binary`: the OCI runtime behind the shim; empty: the shim's own."""
+    """Describes how containerd starts a container of one class. `shim`: the runtime's name for containerd. `binary`:
+    the OCI runtime behind the shim; empty: the shim's own."""
 
     shim: str
     binary: str = ""
@@ -53,9 +54,10 @@ _KINDS: Final = {
 
 
 def choose(name: str) -> RuntimeClass:
-    """The class of this name; empty: runc. Raises FailedPrecondition(reason="FeatureMissing") with the reason."""
+    """Returns the class of this name; empty: runc. Raises FailedPrecondition(reason="FeatureMissing") with the
+    reason."""
     kind = _KINDS.get(name or "runc")
-    missing = f"containerd has no runtime class {name!r}" if kind is None else _missing(kind) if name else ""
+    missing = f"containerd has no runtime class {name!r}" if kind is None else _why_unavailable(kind) if name else ""
     if kind is None or missing:
         raise FailedPrecondition(f"this node has no runtime class {name}: {missing}", reason="FeatureMissing")
     binary = shutil.which(kind.binary) or "" if kind.binary else ""
@@ -63,15 +65,15 @@ def choose(name: str) -> RuntimeClass:
 
 
 def features() -> list[Feature]:
-    """A feature for each class, with the reason if it is unavailable."""
+    """Returns a feature for each class, with the reason if it is unavailable."""
     found = []
     for name, kind in _KINDS.items():
-        missing = _missing(kind)
+        missing = _why_unavailable(kind)
         found.append(Feature(runtime_class_feature(name), not missing, missing or shutil.which(kind.program) or ""))
     return found
 
 
-def _missing(kind: _Kind) -> str:
+def _why_unavailable(kind: _Kind) -> str:
     if shutil.which(kind.program) is None:
         return f"{kind.program} is not installed"
     if kind.needs_kvm and not os.access("/dev/kvm", os.R_OK | os.W_OK):

@@ -30,8 +30,9 @@ def with_devices(
     cdi_dirs: Sequence[Path],
     allocated: Sequence[str] = (),
 ) -> dict[str, Any]:
-    """`allocated` names the devices for the counted requests. Blocks: call it in a thread. Raises FailedPrecondition
-    (HostAccessDenied, DeviceUnavailable), and InvalidArgument if the replica needs a new allocation."""
+    """Returns a copy of the OCI spec with the devices added. `allocated` names the devices for the counted requests.
+    Blocks: call it in a thread. Raises FailedPrecondition (HostAccessDenied, DeviceUnavailable), and InvalidArgument if
+    the replica needs a new allocation."""
     edited = copy.deepcopy(dict(spec))
     for device in devices:
         if device.host_path:
@@ -45,13 +46,14 @@ def with_devices(
 
 
 def _present(allocated: Sequence[str], cdi_dirs: Sequence[Path]) -> Iterator[CdiDevice]:
-    """The node's own description of each device: the owner's consent does not rest on a coordinator's aliases."""
+    """Yields the node's own description of each allocated device, so that the owner's consent does not rest on a
+    coordinator's aliases. Raises if one is gone."""
     devices = inventory(cdi_dirs, []) if allocated else ()
     for name in allocated:
-        found = [each for each in devices if covers(name, each)]
+        found = [device for device in devices if covers(name, device)]
         if len(found) == 1:
             yield found[0]
-        elif any(kind_of(each.name) == kind_of(name) for each in devices):
+        elif any(kind_of(device.name) == kind_of(name) for device in devices):
             raise InvalidArgument(f"the device {name} was removed or replaced", reason=cdi.UNAVAILABLE)
         else:  # after a boot, the vendor's tool may not have written its file yet
             remedy = "generate one with the vendor's tool, or delete the replica to place it again"
@@ -59,25 +61,27 @@ def _present(allocated: Sequence[str], cdi_dirs: Sequence[Path]) -> Iterator[Cdi
 
 
 def _nodes(device: Device, real: str) -> list[dict[str, object]]:
-    """The device file, or all device files below a directory such as /dev/dri."""
+    """Returns the OCI entry of a device file, or those of all device files below a directory such as /dev/dri."""
     target = device.container_path or device.host_path
     try:
-        found = list(_below(real, target)) if stat.S_ISDIR(os.lstat(real).st_mode) else [_node(real, target)]
+        found = (
+            list(_walk_device_files(real, target)) if stat.S_ISDIR(os.lstat(real).st_mode) else [_node(real, target)]
+        )
     except OSError as error:
-        raise _unavailable(device.host_path, error.strerror or str(error)) from None
+        raise _unavailable_error(device.host_path, error.strerror or str(error)) from None
     if not (nodes := [node for node in found if node.get("type") in ("b", "c")]):
-        raise _unavailable(device.host_path, "it is not a device file, or a directory that has one")
+        raise _unavailable_error(device.host_path, "it is not a device file, or a directory that has one")
     return nodes
 
 
-def _below(directory: str, target: str) -> Iterator[dict[str, object]]:
+def _walk_device_files(directory: str, target: str) -> Iterator[dict[str, object]]:
     for parent, _, names in os.walk(directory):
         for name in sorted(names):
             yield _node(f"{parent}/{name}", f"{target}{parent.removeprefix(directory)}/{name}")
 
 
 def _node(path: str, target: str) -> dict[str, object]:
-    """Empty for a file that is not a device, including a symbolic link."""
+    """Returns the OCI entry of a device file; empty for a file that is not a device, including a symbolic link."""
     status = os.lstat(path)
     if (kind := _KINDS.get(stat.S_IFMT(status.st_mode))) is None:
         return {}
@@ -94,13 +98,14 @@ def _node(path: str, target: str) -> dict[str, object]:
 
 def _add_node(spec: dict[str, Any], node: Mapping[str, Any], permissions: str) -> None:
     linux = spec["linux"]
-    linux["devices"] = [*(each for each in linux.get("devices", ()) if each["path"] != node["path"]), dict(node)]
+    linux["devices"] = [*(other for other in linux.get("devices", ()) if other["path"] != node["path"]), dict(node)]
     if node["type"] in ("b", "c") and permissions != "none":
         rule = {key: node[key] for key in ("type", "major", "minor")}
         linux["resources"]["devices"].append({"allow": True, **rule, "access": permissions or _ALL_ACCESS})
 
 
 def _apply(spec: dict[str, Any], edits: cdi.Edits) -> None:
+    """Applies CDI edits to the OCI spec in place: variables, device files, mounts, hooks and groups."""
     process = spec["process"]
     env = dict(entry.partition("=")[::2] for entry in (*process["env"], *edits.env))
     process["env"] = [f"{name}={value}" for name, value in env.items()]
@@ -109,7 +114,7 @@ def _apply(spec: dict[str, Any], edits: cdi.Edits) -> None:
     for mount in edits.mounts:
         added = {"destination": mount["containerPath"], "source": mount["hostPath"]}
         added |= {key: mount[key] for key in ("type", "options") if key in mount}
-        spec["mounts"] = [*(each for each in spec["mounts"] if each["destination"] != added["destination"]), added]
+        spec["mounts"] = [*(other for other in spec["mounts"] if other["destination"] != added["destination"]), added]
     if edits.mounts:  # parents before their submounts
         spec["mounts"].sort(key=lambda mount: len(Path(mount["destination"]).parts))
     for hook in edits.hooks:
@@ -120,7 +125,8 @@ def _apply(spec: dict[str, Any], edits: cdi.Edits) -> None:
 
 
 def _cdi_node(stated: Mapping[str, Any], user: Mapping[str, Any]) -> dict[str, object]:
-    """Fields that the CDI file omits come from the host's device. The container's user owns the node."""
+    """Returns the OCI entry of a CDI device file. Omitted fields come from the host's device; the container's user owns
+    it."""
     path = stated.get("hostPath") or stated["path"]
     try:
         on_host = _node(os.path.realpath(path), stated["path"])
@@ -130,13 +136,13 @@ def _cdi_node(stated: Mapping[str, Any], user: Mapping[str, Any]) -> dict[str, o
     if stated.get("type") and (stated.get("major") or stated["type"] == "p"):
         node |= {"type": stated["type"], "major": stated.get("major", 0), "minor": stated.get("minor", 0)}
     elif not on_host:
-        raise _unavailable(path, "a CDI file names it, and it is not a device file on this node")
+        raise _unavailable_error(path, "a CDI file names it, and it is not a device file on this node")
     elif (stated.get("type") or on_host["type"]) != on_host["type"]:
-        raise _unavailable(path, f"a CDI file gives it the type {stated['type']}, and it has {on_host['type']}")
+        raise _unavailable_error(path, f"a CDI file gives it the type {stated['type']}, and it has {on_host['type']}")
     return node | {key: stated[key] for key in ("fileMode", "uid", "gid") if key in stated}
 
 
-def _unavailable(path: str, cause: str) -> FailedPrecondition:
+def _unavailable_error(path: str, cause: str) -> FailedPrecondition:
     return FailedPrecondition(
         f"cannot use the device {path}: {cause}",
         reason=cdi.UNAVAILABLE,

@@ -15,7 +15,7 @@ _FILE_BYTES_MAX: Final = 2**20
 
 
 def with_user(own: Mapping[str, Any], context: SecurityContext, *, passwd: str, group: str) -> dict[str, object]:
-    """The process spec `own` as the context's user, with no capability beyond the container's. Raises
+    """Returns the process spec `own` as the context's user, with no capability beyond the container's. Raises
     InvalidArgument for an unknown name, and for root under `runAsNonRoot`."""
     user = users.resolve(
         "",
@@ -37,7 +37,7 @@ def with_user(own: Mapping[str, Any], context: SecurityContext, *, passwd: str, 
     return {
         **own,
         "user": {"uid": user.uid, "gid": user.gid, "additionalGids": [user.gid, *user.groups]},
-        "env": [f"HOME={user.home}" if each == f"HOME={before.home}" else each for each in own.get("env", ())],
+        "env": [f"HOME={user.home}" if entry == f"HOME={before.home}" else entry for entry in own.get("env", ())],
         "capabilities": {**sets, "effective": effective, "permitted": effective}
         | {"ambient": ambient, "inheritable": ambient},
     }

@@ -36,8 +36,8 @@ _run = functools.partial(run_command, timeout_s=_TRIAL_TIMEOUT_S)
 
 @dataclass(frozen=True, slots=True)
 class UserNamespace:
-    """`namespace`: the file that the replica's user namespace is bound to. `first_id`: the host uid of its user 0.
-    `layers`: a directory for the clones, used during a start."""
+    """Describes a replica's user namespace. `namespace`: the file that the replica's user namespace is bound to.
+    `first_id`: the host uid of its user 0. `layers`: a directory for the clones, used during a start."""
 
     namespace: Path
     first_id: int
@@ -51,11 +51,11 @@ def ensure(users: UserNamespace) -> None:
     try:
         namespaces.create_users(users.namespace, first_id=users.first_id, count=USERS_OF_A_NAMESPACE)
     except OSError as error:
-        raise _impossible(error) from None
+        raise _unsupported_error(error) from None
 
 
 def shifted(mounts: Sequence[Any], users: UserNamespace) -> Sequence[types_pb2.Mount]:
-    """A snapshot's mounts, id-mapped for the replica. Call `release` once they are mounted. Raises
+    """Returns a snapshot's mounts, id-mapped for the replica. Call `release` once they are mounted. Raises
     FailedPrecondition(reason="FeatureMissing")."""
     if len(mounts) != 1 or mounts[0].type != "overlay":
         raise FailedPrecondition("hostUsers: false requires the overlayfs snapshotter", reason="FeatureMissing")
@@ -75,12 +75,12 @@ def shifted(mounts: Sequence[Any], users: UserNamespace) -> Sequence[types_pb2.M
         os.chown(options["upperdir"], users.first_id + upper.st_uid, users.first_id + upper.st_gid)
     except OSError as error:
         release(users.layers)
-        raise _impossible(error) from None
+        raise _unsupported_error(error) from None
     return with_overlay_options(mounts[0], lowerdir=":".join(map(str, clones)))
 
 
 def with_overlay_options(overlay: types_pb2.Mount, **options: str) -> list[types_pb2.Mount]:
-    """A snapshot's mounts: a copy of its overlay, in which these options are replaced or added."""
+    """Returns a snapshot's mounts: a copy of its overlay, in which these options are replaced or added."""
     changed = copy.deepcopy(overlay)
     kept = [option for option in overlay.options if option.partition("=")[0] not in options]
     changed.options[:] = [*kept, *(f"{name}={value}" for name, value in options.items())]
@@ -104,9 +104,9 @@ def release(layers: Path) -> None:
 
 @functools.cache
 def why_not(directory: Path, *, state: Path) -> str:
-    """Why this device cannot give replicas user namespaces; empty if it can. Tries every step under `directory`, only
-    once, because the kernel does not change. `state`: containerd's state directory, which such a container's root must
-    traverse to reach its file system."""
+    """Returns why this node cannot give replicas user namespaces; empty if it can. Tries every step under `directory`,
+    only once, because the kernel does not change. `state`: containerd's state directory, which such a container's root
+    must traverse to reach its file system."""
     for folder in (state, *state.parents):
         with contextlib.suppress(OSError):
             if not folder.stat().st_mode & 0o001:
@@ -150,6 +150,6 @@ def _clone(layer: str, target: Path, namespace: int) -> None:
         os.close(tree)
 
 
-def _impossible(error: OSError) -> FailedPrecondition:
+def _unsupported_error(error: OSError) -> FailedPrecondition:
     cause = error.strerror or str(error)
     return FailedPrecondition(f"this kernel cannot give a replica a user namespace: {cause}", reason="FeatureMissing")

@@ -1,4 +1,4 @@
-"""The init process for containers with `init: true`. It forwards signals and reaps orphans."""
+"""Finds the init process for containers with `init: true`. It forwards signals and reaps orphans."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ _OUTSIDE_PATH: Final = ("/usr/libexec/podman", "/usr/libexec/catatonit", "/usr/l
 
 
 def find(programs: tuple[str, ...] = _PROGRAMS) -> str:
-    """The path of a static init on this node; empty: none is installed."""
+    """Returns the path of a static init on this node; empty if none is installed."""
     places = os.pathsep.join([*os.get_exec_path(), *_OUTSIDE_PATH])
     for name in programs:
         if found := shutil.which(name, path=places):

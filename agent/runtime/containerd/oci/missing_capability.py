@@ -42,7 +42,7 @@ _OPERATIONS: Final = tuple(
 
 
 def last_output(log: Path) -> str:
-    """The end of the latest run's output; empty if it cannot be read. Blocks."""
+    """Returns the end of the latest run's output; empty if it cannot be read. Blocks."""
     try:
         with log.open("rb") as file:
             runs = run_index.read(log)
@@ -53,8 +53,8 @@ def last_output(log: Path) -> str:
 
 
 def missing_capability(output: str, *, held: Collection[str]) -> str:
-    """The capability, without `CAP_`, that the last refusal in the output points to; empty if there is none that the
-    container lacks. `held` has the names of the OCI spec."""
+    """Returns the capability, without `CAP_`, that the last refusal in the output points to; empty if there is none
+    that the container lacks. `held` has the names of the OCI spec."""
     for line in reversed(output.splitlines()[-_TAIL_LINES:]):
         if _REFUSED.search(line):
             names = [*_NAMED.findall(line), *(name for name, pattern in _OPERATIONS if pattern.search(line))]

@@ -23,7 +23,7 @@ _SHIPPED: Final = {"RuntimeDefault": "default.json", "Strict": "strict.json"}
 
 @functools.cache
 def shipped() -> Mapping[str, Profile]:
-    """The built-in profiles, by their type in a manifest."""
+    """Returns the built-in profiles, by their type in a manifest."""
     folder = importlib.resources.files("cloudless").joinpath("profiles/seccomp")
     return {kind: parse(folder.joinpath(name).read_bytes(), name=name) for kind, name in _SHIPPED.items()}
 
@@ -43,7 +43,7 @@ def local(directory: Path, name: str) -> Profile:
 
 
 def local_names(directory: Path) -> Mapping[str, str]:
-    """The owner's profiles by name, each with its error; empty if it is valid. Blocks while reading them."""
+    """Returns the error of each of the owner's profiles, by name; empty if it is valid. Blocks while reading them."""
     try:
         names = sorted(name for name in os.listdir(directory) if is_profile_name(name))
     except OSError:

@@ -56,8 +56,8 @@ class Rule:
 
 @dataclass(frozen=True, slots=True)
 class Profile:
-    """`by_machine` gives the architectures for each machine, by its Go and OCI name. If it is empty, `architectures`
-    applies to all machines."""
+    """Holds a parsed profile. `by_machine` gives the architectures for each machine, by its Go and OCI name. If it is
+    empty, `architectures` applies to all machines."""
 
     default: Mapping[str, Any]  # defaultAction and defaultErrnoRet
     by_machine: Mapping[str, tuple[str, ...]]
@@ -70,7 +70,7 @@ def parse(text: str | bytes, *, name: str = "the profile") -> Profile:
     try:
         if len(text) > PROFILE_BYTES_MAX:
             raise _Bad(f"it is larger than {PROFILE_BYTES_MAX} bytes")
-        return _profile(_object(_json(text), _PROFILE_KEYS, "the profile"))
+        return _parse_profile(_expect_object(_load_json(text), _PROFILE_KEYS, "the profile"))
     except _Bad as error:
         raise InvalidArgument(f"{name} is not a seccomp profile: {error}", reason="BadProfile") from None
 
@@ -78,8 +78,8 @@ def parse(text: str | bytes, *, name: str = "the profile") -> Profile:
 def compiled(
     profile: Profile, *, architecture: str, capabilities: Sequence[str], kernel: tuple[int, int]
 ) -> dict[str, object]:
-    """The profile's rules that apply on this machine to a container with these capabilities, in the OCI runtime spec's
-    format. `architecture` is as in OCI (`amd64`)."""
+    """Returns the profile's rules that apply on this machine to a container with these capabilities, in the OCI runtime
+    spec's format. `architecture` is as in OCI (`amd64`)."""
     architectures = profile.by_machine.get(architecture, ()) if profile.by_machine else profile.architectures
     rules = [
         {"names": list(rule.names), **rule.settings}
@@ -106,31 +106,34 @@ class _Bad(ValueError):
     """A defect of the profile."""
 
 
-def _json(text: str | bytes) -> object:
+def _load_json(text: str | bytes) -> object:
     try:
         return json.loads(text)
     except (ValueError, RecursionError):
         raise _Bad("it is not JSON") from None
 
 
-def _profile(document: Mapping[str, object]) -> Profile:
-    default: dict[str, Any] = {"defaultAction": _word(document.get("defaultAction"), _ACTIONS, "defaultAction")}
+def _parse_profile(document: Mapping[str, object]) -> Profile:
+    default: dict[str, Any] = {
+        "defaultAction": _expect_one_of(document.get("defaultAction"), _ACTIONS, "defaultAction")
+    }
     if "defaultErrnoRet" in document:
         default["defaultErrnoRet"] = _number(document["defaultErrnoRet"], _ERRNO_MAX, "defaultErrnoRet")
     by_machine: dict[str, tuple[str, ...]] = {}
-    for entry in _list(document.get("archMap"), 64, "archMap"):
-        keys = _object(entry, {"architecture", "name", "subArchitectures"}, "archMap")
-        names = (keys.get("architecture"), *_list(keys.get("subArchitectures"), 8, "subArchitectures"))
+    for entry in _expect_list(document.get("archMap"), 64, "archMap"):
+        keys = _expect_object(entry, {"architecture", "name", "subArchitectures"}, "archMap")
+        names = (keys.get("architecture"), *_expect_list(keys.get("subArchitectures"), 8, "subArchitectures"))
         machine = keys.get("name") or _MACHINES.get(str(names[0]), "")
-        by_machine[str(machine)] = tuple(_matching(name, _ARCHITECTURE, "architecture") for name in names)
-    listed = _list(document.get("architectures"), 64, "architectures")
-    rules = _list(document.get("syscalls"), _RULES_MAX, "syscalls")
+        by_machine[str(machine)] = tuple(_expect_pattern(name, _ARCHITECTURE, "architecture") for name in names)
+    listed = _expect_list(document.get("architectures"), 64, "architectures")
+    rules = _expect_list(document.get("syscalls"), _RULES_MAX, "syscalls")
     return Profile(
         default=default,
         by_machine=by_machine,
-        architectures=tuple(_matching(name, _ARCHITECTURE, "architectures") for name in listed),
+        architectures=tuple(_expect_pattern(name, _ARCHITECTURE, "architectures") for name in listed),
         rules=tuple(
-            _rule(_object(rule, _RULE_KEYS, f"syscalls[{at}]"), f"syscalls[{at}]") for at, rule in enumerate(rules)
+            _parse_rule(_expect_object(rule, _RULE_KEYS, f"syscalls[{at}]"), f"syscalls[{at}]")
+            for at, rule in enumerate(rules)
         ),
     )
 
@@ -145,58 +148,58 @@ _MACHINES: Final = {
 }
 
 
-def _rule(rule: Mapping[str, object], where: str) -> Rule:
-    names = _list(rule.get("names"), _NAMES_MAX, f"{where}.names")
+def _parse_rule(rule: Mapping[str, object], where: str) -> Rule:
+    names = _expect_list(rule.get("names"), _NAMES_MAX, f"{where}.names")
     if rule.get("name"):
         names = [rule["name"], *names]
     if not names:
         raise _Bad(f"{where} names no system call")
-    settings: dict[str, Any] = {"action": _word(rule.get("action"), _ACTIONS, f"{where}.action")}
+    settings: dict[str, Any] = {"action": _expect_one_of(rule.get("action"), _ACTIONS, f"{where}.action")}
     if rule.get("errnoRet") is not None:
         settings["errnoRet"] = _number(rule["errnoRet"], _ERRNO_MAX, f"{where}.errnoRet")
-    if arguments := _list(rule.get("args"), _ARGUMENTS, f"{where}.args"):
-        settings["args"] = [_argument(argument, f"{where}.args") for argument in arguments]
-    excludes = _conditions(rule.get("excludes"), f"{where}.excludes")
+    if arguments := _expect_list(rule.get("args"), _ARGUMENTS, f"{where}.args"):
+        settings["args"] = [_parse_argument(argument, f"{where}.args") for argument in arguments]
+    excludes = _parse_conditions(rule.get("excludes"), f"{where}.excludes")
     if excludes.kernel is not None:
         raise _Bad(f"{where}.excludes.minKernel is not supported")
     return Rule(
-        tuple(_matching(name, _CALL, f"{where}.names") for name in names),
+        tuple(_expect_pattern(name, _CALL, f"{where}.names") for name in names),
         settings,
-        _conditions(rule.get("includes"), f"{where}.includes"),
+        _parse_conditions(rule.get("includes"), f"{where}.includes"),
         excludes,
     )
 
 
-def _conditions(value: object, where: str) -> Conditions:
+def _parse_conditions(value: object, where: str) -> Conditions:
     if value is None:
         return Conditions()
-    found = _object(value, _CONDITION_KEYS, where)
+    found = _expect_object(value, _CONDITION_KEYS, where)
     kernel = None
     if found.get("minKernel"):
-        match = _VERSION.fullmatch(_text(found["minKernel"], where))
+        match = _VERSION.fullmatch(_expect_string(found["minKernel"], where))
         if match is None:
             raise _Bad(f"{where}.minKernel is not a version such as 4.8")
         kernel = int(match[1]), int(match[2])
     return Conditions(
-        frozenset(_text(name, where) for name in _list(found.get("arches"), 64, where)),
-        frozenset(_text(name, where) for name in _list(found.get("caps"), 64, where)),
+        frozenset(_expect_string(name, where) for name in _expect_list(found.get("arches"), 64, where)),
+        frozenset(_expect_string(name, where) for name in _expect_list(found.get("caps"), 64, where)),
         kernel,
     )
 
 
-def _argument(value: object, where: str) -> dict[str, object]:
-    found = _object(value, _ARGUMENT_KEYS, where)
+def _parse_argument(value: object, where: str) -> dict[str, object]:
+    found = _expect_object(value, _ARGUMENT_KEYS, where)
     argument: dict[str, Any] = {
         "index": _number(found.get("index"), _ARGUMENTS - 1, f"{where}.index"),
         "value": _number(found.get("value", 0), 2**64 - 1, f"{where}.value"),
-        "op": _word(found.get("op"), _OPERATORS, f"{where}.op"),
+        "op": _expect_one_of(found.get("op"), _OPERATORS, f"{where}.op"),
     }
     if "valueTwo" in found:
         argument["valueTwo"] = _number(found["valueTwo"], 2**64 - 1, f"{where}.valueTwo")
     return argument
 
 
-def _object(value: object, keys: set[str], where: str) -> Mapping[str, object]:
+def _expect_object(value: object, keys: set[str], where: str) -> Mapping[str, object]:
     if not isinstance(value, dict):
         raise _Bad(f"{where} is not an object")
     if unknown := sorted(set(value) - keys):
@@ -204,7 +207,7 @@ def _object(value: object, keys: set[str], where: str) -> Mapping[str, object]:
     return value
 
 
-def _list(value: object, most: int, where: str) -> list[object]:
+def _expect_list(value: object, most: int, where: str) -> list[object]:
     if value is None:
         return []
     if not isinstance(value, list) or len(value) > most:
@@ -212,27 +215,28 @@ def _list(value: object, most: int, where: str) -> list[object]:
     return value
 
 
-def _text(value: object, where: str) -> str:
+def _expect_string(value: object, where: str) -> str:
     if not isinstance(value, str):
         raise _Bad(f"{where} is not a string")
     return value
 
 
-def _matching(value: object, pattern: re.Pattern[str], where: str) -> str:
-    text = _text(value, where)
+def _expect_pattern(value: object, pattern: re.Pattern[str], where: str) -> str:
+    text = _expect_string(value, where)
     if pattern.fullmatch(text) is None:
         raise _Bad(f"{where}: {text!r:.80} is not a name")
     return text
 
 
-def _word(value: object, words: frozenset[str], where: str) -> str:
-    text = _text(value, where)
+def _expect_one_of(value: object, words: frozenset[str], where: str) -> str:
+    text = _expect_string(value, where)
     if text not in words:
         raise _Bad(f"{where}: {text!r:.80} is not supported")
     return text
 
 
 def _number(value: object, highest: int, where: str) -> int:
+    """Returns the value if it is an integer from 0 to `highest`. Raises `_Bad` otherwise."""
     if not isinstance(value, int) or isinstance(value, bool) or not 0 <= value <= highest:
         raise _Bad(f"{where} is not a number from 0 to {highest}")
     return value

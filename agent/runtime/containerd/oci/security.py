@@ -42,8 +42,9 @@ class CapabilitySet:
 def effective_capabilities(
     wanted: Capabilities | None, *, host: Iterable[str], privileged: bool, more: Sequence[str] = ()
 ) -> CapabilitySet:
-    """Default list and `more`, minus `drop`, plus `add`; ALL is understood in both. Raises InvalidArgument for a name
-    that does not exist, or that this host cannot grant (the OCI runtimes ignore both silently)."""
+    """Returns the default capabilities and `more`, minus `drop`, plus `add`; ALL is understood in both. Raises
+    InvalidArgument for a name that does not exist, or that this host cannot grant (the OCI runtimes ignore both
+    silently)."""
     available = frozenset(host)
     if privileged:
         return CapabilitySet(tuple(name for name in ALL_CAPABILITIES if name in available), ())
@@ -67,11 +68,12 @@ def effective_capabilities(
 
 
 def host_capabilities(mask: int) -> tuple[str, ...]:
-    """The names in a capability mask, as /proc/PID/status shows it."""
+    """Returns the names in a capability mask, as /proc/PID/status shows it."""
     return tuple(name for number, name in enumerate(ALL_CAPABILITIES) if mask >> number & 1)
 
 
 def _canonical(name: str) -> str:
+    """Returns the name in upper case with `CAP_`, or ALL. Raises InvalidArgument for an unknown one."""
     upper = name.upper()
     full = upper if upper in ("ALL",) or upper.startswith("CAP_") else f"CAP_{upper}"
     if full != "ALL" and full not in ALL_CAPABILITIES:

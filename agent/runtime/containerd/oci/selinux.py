@@ -20,13 +20,14 @@ _ATTRIBUTE: Final = "security.selinux"
 
 
 def process_label() -> str:
-    """Empty unless the module is loaded. Its first version had no type for volumes, and no container could start."""
+    """Returns the containers' process label; empty unless the module is loaded. Its first version had no type for
+    volumes, and no container could start."""
     return PROCESS_LABEL if _accepts(PROCESS_LABEL) and _accepts(VOLUME_LABEL) else ""
 
 
 def features(label: str) -> list[Feature]:
-    """`label`: the result of `process_label`. `containerd.selinux-module` is reported only if SELinux is enabled. The
-    doctor commands warn when it is unavailable, and other kernels need no warning."""
+    """Returns the SELinux features. `label`: the result of `process_label`. `containerd.selinux-module` is reported
+    only if SELinux is enabled. The doctor commands warn when it is unavailable, and other kernels need no warning."""
     try:
         enforcing = (FILE_SYSTEM / "enforce").read_text().strip() == "1"
     except OSError:
@@ -47,7 +48,7 @@ def label_trees(roots: Iterable[Path], label: str) -> None:
         try:
             if root.is_dir():
                 _label_entries(root, value)
-            _set(root, value)
+            _write_label(root, value)
         except (OSError, RecursionError) as error:
             cause = getattr(error, "strerror", "its directories are nested too deeply")
             raise FailedPrecondition(f"cannot label {root} for SELinux: {cause}", reason="FeatureMissing") from None
@@ -56,29 +57,29 @@ def label_trees(roots: Iterable[Path], label: str) -> None:
 def _label_entries(root: Path, value: bytes) -> None:
     for entry in root.iterdir():
         with contextlib.suppress(FileNotFoundError):  # a running container has removed it
-            if _get(entry) == value:
+            if _read_label(entry) == value:
                 continue
             if entry.is_dir() and not entry.is_symlink():
                 # By descriptor, because a running container could replace a directory with a link to the host's files.
                 for _, directories, files, descriptor in os.fwalk(entry, topdown=False):
                     for name in (*directories, *files):
                         with contextlib.suppress(FileNotFoundError):
-                            _set(Path(f"/proc/self/fd/{descriptor}", name), value)
-            _set(entry, value)
+                            _write_label(Path(f"/proc/self/fd/{descriptor}", name), value)
+            _write_label(entry, value)
 
 
-def _get(path: Path) -> bytes:
+def _read_label(path: Path) -> bytes:
     with contextlib.suppress(OSError):
         return os.getxattr(path, _ATTRIBUTE, follow_symlinks=False)
     return b""
 
 
-def _set(path: Path, value: bytes) -> None:
+def _write_label(path: Path, value: bytes) -> None:
     os.setxattr(path, _ATTRIBUTE, value, follow_symlinks=False)
 
 
 def _accepts(label: str) -> bool:
-    """Whether the loaded policy knows a label. The kernel is queried by writing the label."""
+    """Returns whether the loaded policy knows a label. The kernel is queried by writing the label."""
     with contextlib.suppress(OSError), (FILE_SYSTEM / "context").open("r+b", buffering=0) as file:
         file.write(label.encode() + b"\0")
         return True

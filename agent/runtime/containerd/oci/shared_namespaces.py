@@ -22,7 +22,8 @@ _MS_NOSUID, _MS_NODEV, _MS_NOEXEC = 2, 4, 8
 
 @dataclass(frozen=True, slots=True)
 class SharedNamespaces:
-    """`ipc`, `uts`: the files that the namespaces are bound to. `shm`: the mount point of the tmpfs."""
+    """Locates a replica's shared namespaces. `ipc`, `uts`: the files that the namespaces are bound to. `shm`: the mount
+    point of the tmpfs."""
 
     ipc: Path
     uts: Path
@@ -47,7 +48,8 @@ def ensure(shared: SharedNamespaces, *, shm_size_bytes: int, users: UserNamespac
 
 
 def remove(shared: SharedNamespaces) -> None:
-    """Idempotent. The kernel frees the memory when the last container has exited."""
+    """Unmounts the namespaces and /dev/shm. Idempotent. The kernel frees the memory when the last container has
+    exited."""
     namespaces.remove(shared.ipc)
     namespaces.remove(shared.uts)
     linux.detach_mounts(shared.shm)

@@ -104,7 +104,7 @@ def build(
     host: Host,
     provided: SandboxResources,
 ) -> dict[str, Any]:
-    """The spec of one container. Raises InvalidArgument if it can never start, FailedPrecondition if another
+    """Builds the OCI spec of one container. Raises InvalidArgument if it can never start, FailedPrecondition if another
     node could start it."""
     context = security_rules.merged(sandbox.spec.security_context, container.security_context)
     privileged = bool(context.privileged)
@@ -141,7 +141,7 @@ def build(
     }
     if not host.has_cgroups:  # runc tolerates that only if it is asked for nothing
         del linux["cgroupsPath"], linux["resources"]
-        mounts = [each for each in mounts if each["type"] != "cgroup"]
+        mounts = [mount for mount in mounts if mount["type"] != "cgroup"]
     if host.rootless:
         _check_rootless(user, provided)
     if provided.users is not None:
@@ -221,8 +221,8 @@ def resources(
     default_pids: int = PIDS_WITHOUT_PARENT,
     cpu_millis_max: int = 0,
 ) -> dict[str, Any]:
-    """Requests become CPU shares, limits become quota, memory and pids. A limit whose controller is not among
-    `controllers` is left out, because runc would refuse to start the container."""
+    """Returns the OCI cgroup settings: requests become CPU shares, limits become quota, memory and pids. A limit whose
+    controller is not among `controllers` is left out, because runc would refuse to start the container."""
     cpu: dict[str, int] = {"shares": _shares(wanted.requests, wanted.limits)}
     if limit := Bounds(cpu_millis=cpu_millis_max).cpu_limit(wanted.limits.cpu_millis):
         # 10 milli-CPUs is the lowest limit that a period of 100 ms can express.
@@ -241,8 +241,8 @@ def resources(
 def exec_process(
     own: Mapping[str, Any], *, command: Sequence[str], env: Mapping[str, str], terminal: bool
 ) -> dict[str, object]:
-    """The process spec of an exec: the container's spec (`own`) with another command. Otherwise an exec would not
-    inherit the container's restrictions. Raises InvalidArgument for an empty command."""
+    """Returns the process spec of an exec: the container's spec (`own`) with another command. Otherwise an exec would
+    not inherit the container's restrictions. Raises InvalidArgument for an empty command."""
     if not command or not command[0]:
         raise InvalidArgument("the command is empty", reason="NoCommand")
     process = dict(own)
@@ -256,6 +256,7 @@ def exec_process(
 
 
 def _shares(requests: ResourceAmounts, limits: ResourceAmounts) -> int:
+    """Returns the CPU shares for the request, or else for the limit, clamped to the kernel's range."""
     millis = requests.cpu_millis or limits.cpu_millis
     if not millis:
         return _SHARES_MIN
@@ -269,6 +270,7 @@ def _process(
     capabilities: security.CapabilitySet,
     provided: SandboxResources,
 ) -> dict[str, Any]:
+    """Builds the OCI process: arguments, environment, working directory, user and capabilities."""
     env = dict(entry.partition("=")[::2] for entry in _strings(image_config, "Env"))
     env.setdefault("PATH", DEFAULT_PATH)
     env.setdefault("HOME", user.home)
@@ -313,7 +315,8 @@ def checked_directory(cwd: str) -> str:
 
 
 def arguments(container: Container, image_config: Mapping[str, object]) -> list[str]:
-    """`command` replaces the image's entrypoint and arguments; `args` replaces only the arguments."""
+    """Returns the container's argv. `command` replaces the image's entrypoint and arguments; `args` only the
+    arguments."""
     if container.command:
         found = [*container.command, *container.args]
     else:
@@ -328,13 +331,15 @@ def arguments(container: Container, image_config: Mapping[str, object]) -> list[
 
 
 def _strings(document: Mapping[str, object], key: str) -> list[str]:
+    """Returns the strings in the list under `key`; empty if there is no list."""
     value = document.get(key)
     return [entry for entry in value if isinstance(entry, str)] if isinstance(value, list) else []
 
 
 def _app_armor(context: SecurityContext, host: Host) -> str:
-    """The profile's name; empty: none. A profile requested by name must be loaded. The default is omitted if the kernel
-    has no AppArmor, because it would fail the start; the node reports the missing feature."""
+    """Returns the name of the AppArmor profile to apply; empty for none. A profile requested by name must be loaded.
+    The default is omitted if the kernel has no AppArmor, because it would fail the start; the node reports the missing
+    feature."""
     profile = context.app_armor_profile
     kind = profile.type if profile else ""
     if kind == "Unconfined" or (context.privileged and not kind):
@@ -348,8 +353,8 @@ def _app_armor(context: SecurityContext, host: Host) -> str:
 
 
 def _selinux(context: SecurityContext, host: Host, replica_id: str) -> str:
-    """The process's label: our policy module's label, overridden by the stated parts. Without a stated level each
-    replica gets its own categories, so that replicas cannot reach each other's files."""
+    """Returns the process's SELinux label: our policy module's label, overridden by the stated parts. Without a stated
+    level each replica gets its own categories, so that replicas cannot reach each other's files."""
     wanted = context.se_linux_options
     if not host.selinux_label:
         if wanted is not None:
@@ -364,13 +369,13 @@ def _selinux(context: SecurityContext, host: Host, replica_id: str) -> str:
 
 
 def _file_label(process_label: str) -> str:
-    """The file label with the same categories as this process label."""
+    """Returns the file label with the same categories as this process label."""
     level = process_label.split(":", 3)[3]
     return f"system_u:object_r:{SELINUX_FILE_TYPE}:{level}"
 
 
 def _categories(replica_id: str) -> str:
-    """Two distinct MCS categories of the policy's 1024, derived from the replica id."""
+    """Returns two distinct MCS categories of the policy's 1024, derived from the replica id."""
     digest = hashlib.sha256(replica_id.encode()).digest()
     first = int.from_bytes(digest[:2]) % _CATEGORIES
     second = (first + 1 + int.from_bytes(digest[2:4]) % (_CATEGORIES - 1)) % _CATEGORIES
@@ -380,7 +385,8 @@ def _categories(replica_id: str) -> str:
 def _seccomp(
     context: SecurityContext, host: Host, capabilities: Sequence[str], provided: SandboxResources
 ) -> dict[str, Any] | None:
-    """The filter; None: unconfined. The default is RuntimeDefault, if the kernel supports seccomp."""
+    """Returns the seccomp filter; None for unconfined. The default is RuntimeDefault, if the kernel supports
+    seccomp."""
     wanted = context.seccomp_profile
     kind = (wanted.type if wanted else "") or "RuntimeDefault"
     if kind == "Unconfined":
@@ -464,7 +470,7 @@ def _mounts(
     persistent = {volume.name for volume in sandbox.spec.volumes if volume.persistent is not None}
     if (root := root_mount(container)) is not None and root.name in persistent:
         del targets["/"]  # see `volumes.root_volume`
-    mounts = [each for each in mounts if each["destination"] not in targets]
+    mounts = [entry for entry in mounts if entry["destination"] not in targets]
     for target, wanted in sorted(targets.items()):  # parents before their submounts
         if why := volume_mount_problem(wanted.mount_path, is_host_path=wanted.name in of_host):
             raise InvalidArgument(f"the mount path {wanted.mount_path!r} {why}", reason="BadMountPath")

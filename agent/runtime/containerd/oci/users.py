@@ -34,8 +34,8 @@ def resolve(
     group_name: str = "",
     additional: Sequence[str] = (),
 ) -> User:
-    """The user to run as. A security context's numbers and names override the image's. Raises InvalidArgument for a
-    name that the image does not have, and for root if root is not allowed."""
+    """Returns the user to run as. A security context's numbers and names override the image's. Raises InvalidArgument
+    for a name that the image does not have, and for root if root is not allowed."""
     name, _, image_group = image_user.partition(":")
     if run_as_user is not None or user_name:
         name, image_group = user_name or str(run_as_user), ""
@@ -46,8 +46,8 @@ def resolve(
             what = f"the user {name!r} is not in the image's /etc/passwd"
             raise InvalidArgument(what, reason="UnknownUser", remedy="use a name from that file, or a number")
         raise InvalidArgument(f"the image's user {name!r} is not in its /etc/passwd", reason="UnknownUser")
-    uid = _id(name) if name.isdecimal() else _id(entry[2]) if entry else 0
-    gid = _id(entry[3]) if entry else 0
+    uid = _parse_id(name) if name.isdecimal() else _parse_id(entry[2]) if entry else 0
+    gid = _parse_id(entry[3]) if entry else 0
     if group_name:
         gid = _group_id(group, group_name)
     if run_as_group is not None:
@@ -60,7 +60,7 @@ def resolve(
         )
     login = entry[0] if entry else ""
     groups = () if group_name or not login else _memberships(group, login)
-    groups += tuple(_group_id(group, each) for each in additional)
+    groups += tuple(_group_id(group, extra) for extra in additional)
     home = entry[5] if entry and len(entry) > 5 and entry[5].startswith("/") else "/"
     return User(uid, gid, tuple(sorted(set(groups) - {gid})), home)
 
@@ -79,7 +79,7 @@ def read_from_mounts(mounts: Sequence[Any], path: str) -> str:
 
 
 def _entry(text: str, name: str) -> list[str] | None:
-    """The line of passwd or group for a name or number."""
+    """Returns the fields of the passwd or group line for a name or number; None if there is none."""
     column = 2 if name.isdecimal() else 0
     for line in text.splitlines():
         fields = line.split(":")
@@ -90,11 +90,11 @@ def _entry(text: str, name: str) -> list[str] | None:
 
 def _group_id(group: str, name: str) -> int:
     if name.isdecimal():
-        return _id(name)
+        return _parse_id(name)
     if (found := _entry(group, name)) is None:
         what = f"the group {name!r} is not in the image's /etc/group"
         raise InvalidArgument(what, reason="UnknownUser", remedy="use a name from that file, or a number")
-    return _id(found[2])
+    return _parse_id(found[2])
 
 
 def _memberships(group: str, login: str) -> tuple[int, ...]:
@@ -102,11 +102,11 @@ def _memberships(group: str, login: str) -> tuple[int, ...]:
     for line in group.splitlines():
         fields = line.split(":")
         if len(fields) >= 4 and fields[2].isdecimal() and login in fields[3].split(","):
-            found.append(_id(fields[2]))
+            found.append(_parse_id(fields[2]))
     return tuple(found)
 
 
-def _id(text: str) -> int:
+def _parse_id(text: str) -> int:
     number = int(text) if text.isdecimal() and len(text) <= 10 else -1
     if not 0 <= number <= _ID_MAX:
         raise InvalidArgument(f"{text!r} is not a user or group number", reason="UnknownUser")

@@ -24,7 +24,8 @@ _USER: Final = User(65535, 65535)  # that of Kubernetes
 
 
 async def ensure(tasks: Tasks, sandbox: Sandbox, host: spec.Host, *, network: Path | None, log: Path) -> Path:
-    """Returns the PID namespace. Requires the replica's lock. Raises FailedPrecondition."""
+    """Starts the pause container unless it runs, and returns its PID namespace. Requires the replica's lock. Raises
+    FailedPrecondition."""
     container_id = labels.container_id(sandbox.replica_id, NAME)
     task = await tasks.process(container_id)
     if task is not None and task.status == process_pb2.RUNNING:
@@ -50,5 +51,5 @@ async def ensure(tasks: Tasks, sandbox: Sandbox, host: spec.Host, *, network: Pa
 
 
 async def remove(tasks: Tasks, replica_id: str) -> None:
-    """Idempotent."""
+    """Removes the replica's pause container. Idempotent."""
     await tasks.remove(labels.container_id(replica_id, NAME))

@@ -21,7 +21,7 @@ _SEARCHED_MAX = 6  # older resolvers read only this many search domains
 
 
 class Directories:
-    """The replicas' files, all below one directory that other users cannot enter."""
+    """Locates and manages the replicas' files, all below one directory that other users cannot enter."""
 
     def __init__(self, root: Path) -> None:
         # Mounts and URIs need the canonical path.
@@ -43,11 +43,11 @@ class Directories:
         return self._logs / replica_id / f"{container}.log"
 
     def names(self, replica_id: str) -> Path:
-        """The file of `sandbox_names.save`."""
+        """Returns the path of the file in which `sandbox_names.save` stores the replica's naming fields."""
         return self._replicas / replica_id / "names"
 
     def nameservers(self, replica_id: str) -> tuple[str, ...]:
-        """The replica's own upstream DNS servers; empty: the node's."""
+        """Returns the replica's own upstream DNS servers; empty if it uses the node's."""
         dns = sandbox_names.load(self.names(replica_id)).dns
         return dns.nameservers if dns is not None else ()
 
@@ -73,22 +73,22 @@ class Directories:
         return names.dns.nameservers if names.dns is not None else ()
 
     def mounted_files(self, replica_id: str) -> Mapping[str, Path]:
-        """The files to mount, by path in the container."""
+        """Returns the generated files to mount, by path in the container."""
         own = self._replicas / replica_id
         return {path: own / os.path.basename(path) for path in MOUNTED_FILES}
 
     def users(self, replica_id: str, first_id: int) -> idmap.UserNamespace:
-        """The location of a replica's user namespace."""
+        """Returns the location of a replica's user namespace."""
         own = self._replicas / replica_id
         return idmap.UserNamespace(own / "users", first_id, own / "layers")
 
     def shared(self, replica_id: str) -> shared_namespaces.SharedNamespaces:
-        """Where the namespaces and /dev/shm of a replica with several containers are mounted."""
+        """Returns where the namespaces and /dev/shm of a replica with several containers are mounted."""
         own = self._replicas / replica_id
         return shared_namespaces.SharedNamespaces(own / "ipc", own / "uts", own / "shm")
 
     def known(self) -> set[str]:
-        """Replicas that have a directory."""
+        """Returns the ids of the replicas that have a directory."""
         found: set[str] = set()
         for directory in (self._logs, self._replicas):
             if directory.is_dir():
@@ -96,7 +96,7 @@ class Directories:
         return found
 
     def remove(self, replica_id: str) -> None:
-        """Idempotent."""
+        """Unmounts the replica's namespaces, and deletes its files and logs. Idempotent."""
         users = self.users(replica_id, 0)
         idmap.release(users.layers)
         shared_namespaces.remove(self.shared(replica_id))
@@ -112,7 +112,8 @@ class Directories:
 
 
 def resolver_configuration(*, keep_loopback: bool) -> str:
-    """The host's resolv.conf without servers on loopback, which a replica's own network does not reach."""
+    """Returns the host's resolv.conf; unless `keep_loopback`, without loopback servers, which a replica cannot
+    reach."""
     for path in _RESOLV_CONF:
         try:
             lines = path.read_text(errors="replace").splitlines()
@@ -125,8 +126,8 @@ def resolver_configuration(*, keep_loopback: bool) -> str:
 
 
 def own_configuration(host: str, *, resolver: str, namespace: str) -> str:
-    """A resolv.conf that uses `resolver`. The search list is the namespace, then the fabric's domain, then the host's
-    search domains. `host` is the text of the host's resolv.conf.
+    """Returns a resolv.conf that uses `resolver`. The search list is the namespace, then the fabric's domain, then the
+    host's search domains. `host` is the text of the host's resolv.conf.
 
     With ndots:2, `web.shop` is tried as a service of another namespace before it is tried as a public name.
     """

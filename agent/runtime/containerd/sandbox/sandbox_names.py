@@ -22,7 +22,7 @@ _LOCALHOST: Final = "127.0.0.1\tlocalhost\n::1\tlocalhost ip6-localhost ip6-loop
 
 @dataclass(frozen=True, slots=True)
 class Addresses:
-    """The values of `self` and `host-gateway`."""
+    """Holds the addresses that `self` and `host-gateway` stand for."""
 
     own: str
     gateway: str
@@ -53,7 +53,7 @@ def save(path: Path, sandbox: Sandbox) -> None:
 
 
 def load(path: Path) -> WorkloadSpec:
-    """A spec with only the fields that `save` stored."""
+    """Returns a spec with only the fields that `save` stored; an empty one if the file is missing or damaged."""
     try:
         return from_proto(spec_pb2.WorkloadSpec.FromString(path.read_bytes()), WorkloadSpec)
     except (FileNotFoundError, DecodeError):
@@ -61,7 +61,7 @@ def load(path: Path) -> WorkloadSpec:
 
 
 def hosts_file(name: str, names: WorkloadSpec, *, namespace: str, addresses: Addresses) -> str:
-    """The replica's own line comes first and begins with its full name, which `hostname -f` prints."""
+    """Returns the text of /etc/hosts. The replica's own line begins with its full name, which `hostname -f` prints."""
     own = [name, name.partition(".")[0]]
     if names.subdomain:
         own.insert(0, f"{name}.{names.subdomain}.{namespace}.{KUBERNETES_DOMAIN}")
@@ -69,13 +69,13 @@ def hosts_file(name: str, names: WorkloadSpec, *, namespace: str, addresses: Add
         own.insert(0, f"{name}.{names.domainname}")
     special = {SELF: addresses.own, HOST_GATEWAY: addresses.gateway}
     lines = [(addresses.own, tuple(dict.fromkeys(own)))]
-    lines += [(special.get(alias.ip, alias.ip), (each,)) for alias in names.host_aliases for each in alias.hostnames]
+    lines += [(special.get(alias.ip, alias.ip), (host,)) for alias in names.host_aliases for host in alias.hostnames]
     return _LOCALHOST + "".join(f"{address}\t{' '.join(hosts)}\n" for address, hosts in lines)
 
 
 def with_dns(text: str, dns: DnsConfig, *, forwarded: bool) -> str:
-    """A resolv.conf with a workload's settings. `forwarded`: its server is the node's resolver, which asks
-    `dns.nameservers` for the replica."""
+    """Returns a resolv.conf with a workload's settings applied. `forwarded`: its server is the node's resolver, which
+    asks `dns.nameservers` for the replica."""
     servers: list[str] = []
     searches: list[str] = []
     options: list[str] = []
@@ -87,9 +87,9 @@ def with_dns(text: str, dns: DnsConfig, *, forwarded: bool) -> str:
         elif key == "options":
             options += values
     if dns.replace or not forwarded:
-        servers = [each for each in dns.nameservers if forwarded or each != DOCKER_RESOLVER] or servers
-    searches = [each for each in dict.fromkeys([*searches, *dns.searches]) if each != "."]
-    options = list({each.partition(":")[0]: each for each in (*options, *dns.options)}.values())
+        servers = [server for server in dns.nameservers if forwarded or server != DOCKER_RESOLVER] or servers
+    searches = [domain for domain in dict.fromkeys([*searches, *dns.searches]) if domain != "."]
+    options = list({option.partition(":")[0]: option for option in (*options, *dns.options)}.values())
     lines = [f"nameserver {server}" for server in servers]
     lines += [f"{key} {' '.join(values)}" for key, values in (("search", searches), ("options", options)) if values]
     return "".join(f"{line}\n" for line in lines)

@@ -40,7 +40,7 @@ log = structlog.get_logger(__name__)
 
 @dataclass(eq=False)
 class Sandboxes(Mapping[str, labels.SandboxRecord]):
-    """This device's sandboxes, by replica. Changes require the replica's lock. Event loop only."""
+    """Maps replica ids to this node's sandboxes. Changes require the replica's lock. Event loop only."""
 
     config: RuntimeConfig
     folders: Directories
@@ -66,7 +66,7 @@ class Sandboxes(Mapping[str, labels.SandboxRecord]):
 
     async def adopt(self, records: Sequence[containers_pb2.Container]) -> None:
         """Adopts the sandboxes that containerd has records of, with their networks."""
-        found = [labels.read_sandbox(r.labels) for r in records if labels.CONTAINER not in r.labels]
+        found = [labels.read_sandbox(record.labels) for record in records if labels.CONTAINER not in record.labels]
         self._records = {sandbox.replica_id: sandbox for sandbox in found}
         self._ids.restore({sandbox.replica_id: sandbox.first_user for sandbox in found if sandbox.first_user})
         networks: dict[str, tuple[IPv4Address, Sequence[PortBinding]]] = {
@@ -78,7 +78,9 @@ class Sandboxes(Mapping[str, labels.SandboxRecord]):
             networks,
             owners={sandbox.replica_id: _owner(sandbox) for sandbox in found},
             egress={sandbox.replica_id: sandbox.egress for sandbox in found},
-            nameservers=await asyncio.to_thread(lambda: {each: self.folders.nameservers(each) for each in networks}),
+            nameservers=await asyncio.to_thread(
+                lambda: {replica: self.folders.nameservers(replica) for replica in networks}
+            ),
         )
 
     async def remove_strays(self) -> None:
@@ -91,7 +93,7 @@ class Sandboxes(Mapping[str, labels.SandboxRecord]):
                     log.warning("sandbox.stray_kept", replica=replica, cause=str(error))
 
     async def close(self) -> None:
-        """Running replicas keep their networks."""
+        """Stops managing the networks. Running replicas keep theirs."""
         await self._networks.close()
         self._networks = self._new_networks()
 
@@ -181,8 +183,8 @@ class Sandboxes(Mapping[str, labels.SandboxRecord]):
             await self.repair(known)
 
     async def share(self, sandbox: Sandbox) -> shared_namespaces.SharedNamespaces | None:
-        """The namespaces that the replica's containers share, created if missing. None: there is only one container,
-        whose shared memory is then freed whenever it exits. Raises FailedPrecondition."""
+        """Returns the namespaces that the replica's containers share, creating them if missing. Returns None if there
+        is only one container, whose shared memory is then freed whenever it exits. Raises FailedPrecondition."""
         if len(all_containers(sandbox.spec)) < 2:
             return None
         shared, users = self.folders.shared(sandbox.replica_id), self.users(sandbox.replica_id)
@@ -192,7 +194,8 @@ class Sandboxes(Mapping[str, labels.SandboxRecord]):
         return shared
 
     async def pause(self, tasks: Tasks, sandbox: Sandbox, host: spec.Host) -> Path:
-        """The PID namespace that the replica's containers share, created if missing. Raises FailedPrecondition."""
+        """Returns the PID namespace that the replica's containers share, creating it if missing. Raises
+        FailedPrecondition."""
         network, file = self.network_namespace(sandbox.replica_id), self.folders.log(sandbox.replica_id, pause.NAME)
         return await pause.ensure(tasks, sandbox, host, network=network, log=file)
 
@@ -210,18 +213,18 @@ class Sandboxes(Mapping[str, labels.SandboxRecord]):
         log.info("sandbox.removed", replica=replica_id)
 
     def users(self, replica_id: str) -> UserNamespace | None:
-        """The replica's user namespace; None: the host's."""
+        """Returns the replica's user namespace; None if it uses the host's."""
         return self._users(self._records[replica_id])
 
     def _users(self, known: labels.SandboxRecord) -> UserNamespace | None:
         return self.folders.users(known.replica_id, known.first_user) if known.first_user else None
 
     def network_namespace(self, replica_id: str) -> Path | None:
-        """The replica's network namespace; None: the host's."""
+        """Returns the path of the replica's network namespace; None if it uses the host's."""
         return None if self._records[replica_id].host_network else self._networks.namespace_path(replica_id)
 
     def resolves(self) -> bool:
-        """Whether replicas use the agent's resolver, as far as is known before the node has a subnet."""
+        """Returns whether replicas use the agent's resolver, as far as is known before the node has a subnet."""
         if self.resolver is None:
             return False
         return not self.subnets.own or any(self.resolver(subnet[1]) for subnet in self.subnets.own)
@@ -235,5 +238,5 @@ class Sandboxes(Mapping[str, labels.SandboxRecord]):
 
 
 def _owner(sandbox: labels.SandboxRecord) -> str:
-    """The key under which replicas share a host port: their workload."""
+    """Returns the key under which replicas share a host port: their workload."""
     return f"{sandbox.namespace}/{sandbox.workload}"

@@ -1,1 +1,1 @@
-"""The files and directories on the node that back a container's mounts."""
+"""Manages the files and directories on the node that back a container's mounts."""

@@ -34,6 +34,7 @@ class Ownership:
     fs_group: int | None = None
 
     def apply(self, path: Path, mode: int) -> None:
+        """Sets the owner, group and mode of a path."""
         group = self.root if self.fs_group is None else self.fs_group
         if self.root or group:
             os.chown(path, self.root, group)
@@ -63,7 +64,9 @@ def create(folder: Path, files: Files, owner: Ownership, *, mountpoints: Mapping
         owner.make_directories(root, ())
         _publish(root, files, owner, mountpoints)
     else:
-        _write(root, {parts: file for parts, file in files.items() if not _is_covered(parts, mountpoints)}, owner)
+        _write(
+            root, {parts: file for parts, file in files.items() if not _is_under_mountpoint(parts, mountpoints)}, owner
+        )
     for parts, is_directory in sorted(mountpoints.items()):
         if is_directory:
             owner.make_directories(root, parts)
@@ -73,13 +76,15 @@ def create(folder: Path, files: Files, owner: Ownership, *, mountpoints: Mapping
 
 
 def update(folder: Path, files: Files, owner: Ownership, *, mountpoints: Collection[Parts]) -> bool:
-    """Whether the tree in `folder` changed. Always False if it does not exist or does not follow its sources."""
+    """Updates the tree in `folder`, and returns whether it changed; False if it is missing or does not follow its
+    sources."""
     root = next(folder.glob(f"{_ROOT}*"), None)
     return root is not None and (root / _DATA).is_symlink() and _publish(root, files, owner, mountpoints)
 
 
 def _publish(root: Path, files: Files, owner: Ownership, mountpoints: Collection[Parts]) -> bool:
-    """Idempotent, also after an interruption at any point."""
+    """Writes the files as a new version if they differ, switches `..data` to it, and returns whether they did.
+    Idempotent, also after an interruption at any point."""
     if any(parts[0].startswith("..") for parts in files):
         raise OSError(errno.EINVAL, "a file name that begins with .. cannot be in a volume that follows changes")
     version, link = _version(files), root / _DATA
@@ -99,12 +104,13 @@ def _publish(root: Path, files: Files, owner: Ownership, mountpoints: Collection
 
 
 def _link(root: Path, files: Files, owner: Ownership, mountpoints: Collection[Parts]) -> None:
-    """A mount point must outlive the versions, so its parents are real directories that contain links."""
+    """Links each name into `..data`, and removes stale links. A mount point must outlive the versions, so its parents
+    are real directories that contain links."""
     real = {parts[:depth] for parts in mountpoints for depth in range(len(parts))} | {()}
     wanted = set()
     for parts in files:
         depth = next((depth for depth in range(1, len(parts) + 1) if parts[:depth] not in real), 0)
-        if depth and not _is_covered(parts[:depth], mountpoints):
+        if depth and not _is_under_mountpoint(parts[:depth], mountpoints):
             wanted.add(parts[:depth])
     for parts in wanted:
         path = owner.make_directories(root, parts[:-1]) / parts[-1]
@@ -124,11 +130,12 @@ def _write(root: Path, files: Files, owner: Ownership) -> None:
         owner.apply(path, file.mode)
 
 
-def _is_covered(parts: Parts, mountpoints: Collection[Parts]) -> bool:
+def _is_under_mountpoint(parts: Parts, mountpoints: Collection[Parts]) -> bool:
     return any(parts[:depth] in mountpoints for depth in range(1, len(parts) + 1))
 
 
 def _version(files: Files) -> str:
+    """Returns the name of the version directory: `..` and a digest of the files."""
     digest = hashlib.sha256()
     for parts, file in sorted(files.items()):
         digest.update(repr((parts, file.mode, len(file.data))).encode() + file.data)

@@ -28,7 +28,8 @@ _DIRECTORY: Final = os.O_PATH | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC
 
 
 def pin(sandbox: Sandbox, container: Container, access: HostAccess, pins: SubPaths) -> dict[str, Path]:
-    """By volume name, a path pinned to the checked file until `pins` is released. Raises FailedPrecondition."""
+    """Checks and bind-mounts the container's host paths. Returns, by volume name, a path that stays pinned to the
+    checked file until `pins` is released. Raises FailedPrecondition."""
     mounted = {mount.name for mount in container.volume_mounts}
     found = {}
     for volume in sandbox.spec.volumes:
@@ -68,6 +69,7 @@ def _create(path: str, *, is_file: bool) -> None:
 
 
 def _make_directory(name: str, parent: int) -> bool:
+    """Creates a directory, and returns False if the name already exists."""
     try:
         os.mkdir(name, 0o700, dir_fd=parent)
     except FileExistsError:

@@ -27,7 +27,7 @@ _REQUESTED_MAX: Final = 8  # limits the status size; the replica's successor req
 
 @dataclass(frozen=True, slots=True)
 class Seed:
-    """The directory `path` of the image is to be copied to `volume`. `marker` exists once the copy is complete."""
+    """Describes a copy of the image's directory `path` to `volume`. `marker` exists once the copy is complete."""
 
     path: str
     volume: Path
@@ -36,9 +36,9 @@ class Seed:
 
 
 def declared(image_config: Mapping[str, object], container: Container) -> list[str]:
-    """The image's `VOLUME`s that need a volume of their own, parents first. Skips paths at or below a mount of the
-    manifest, and paths where nothing can be mounted (systemd images declare /sys/fs/cgroup). Raises InvalidArgument for
-    too many."""
+    """Returns the image's `VOLUME`s that need a volume of their own, parents first. Skips paths at or below a mount of
+    the manifest, and paths where nothing can be mounted (systemd images declare /sys/fs/cgroup). Raises InvalidArgument
+    for too many."""
     volumes = image_config.get("Volumes")
     if not isinstance(volumes, Mapping):
         return []
@@ -101,7 +101,8 @@ def fill(seed: Seed, image: RootFilesystem, *, first_id: int) -> None:
 
 
 def copy_tree(image: RootFilesystem, source: Entry, target: Path, first_id: int) -> None:
-    """Symbolic links are copied as links, never followed. Devices and sockets are left out."""
+    """Copies a directory of the image to `target`. Symbolic links are copied as links; devices and sockets are left
+    out."""
     directories = [(source, target)]
     copies: dict[tuple[int, int], Path] = {}  # by device and inode, so that hard links stay links
     for directory, destination in directories:  # the list grows in the loop; recursion would limit the depth

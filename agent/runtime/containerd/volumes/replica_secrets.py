@@ -34,7 +34,7 @@ class ReplicaSecrets:
             if wanted and await asyncio.to_thread(self._storage.secret, replica, volume.name) is None:
                 data = await read_all(self._read_secret, sandbox, wanted)
                 fetched[VOLUMES, volume.name] = volume_files.secret_values(namespace, volume, data)
-        references = [(each.name, each.optional) for each in environment_secrets(container)]
+        references = [(ref.name, ref.optional) for ref in environment_secrets(container)]
         if (
             references
             and await asyncio.to_thread(self._storage.secret, replica, container.name, kind=VARIABLES) is None
@@ -48,7 +48,8 @@ class ReplicaSecrets:
             await asyncio.to_thread(self._storage.keep_secret, replica_id, name, values, kind=kind)
 
     async def variables(self, replica_id: str, container: Container) -> Mapping[str, bytes]:
-        """The secret values for `environment.resolve`. Raises FailedPrecondition (SecretUnavailable) before `keep`."""
+        """Returns the secret values for `environment.resolve`. Raises FailedPrecondition (SecretUnavailable) before
+        `keep`."""
         if not any(environment_secrets(container)):
             return {}
         values = await asyncio.to_thread(self._storage.secret_values, replica_id, container.name, kind=VARIABLES)

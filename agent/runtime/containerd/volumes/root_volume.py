@@ -28,7 +28,7 @@ _IMAGE_ROOT: Final = "rootfs"  # where containerd mounts the image, relative to 
 
 @dataclass(slots=True)
 class Layout:
-    """Where a container finds the files of its image. All paths are those in the container."""
+    """Records where a container finds the files of its image. All paths are those in the container."""
 
     directories: list[str] = field(default_factory=list)  # are in the volume
     of_image: dict[str, str] = field(default_factory=dict)  # are read-only; the values have no symbolic links
@@ -45,6 +45,7 @@ def layout_of(image: RootFilesystem, *, own: Collection[str], others: Collection
     layout, links = Layout(), dict[str, Entry]()
 
     def visit(directory: str, children: Mapping[str, Entry]) -> None:
+        """Sorts a directory's entries into the layout, recursively, and collects its symbolic links."""
         for name, entry in children.items():
             path = posixpath.join(directory, name)
             is_writable = path in _WRITABLE or directory == "/home"

@@ -48,7 +48,7 @@ class RootFilesystem:
                 self._opaque = "user.overlay.opaque"
 
     def resolve(self, path: str) -> Entry | None:
-        """The file that a container opens at `path`; None: there is none, or its links form a loop."""
+        """Returns the file that a container opens at `path`; None if there is none, or its links form a loop."""
         if not self._layers:
             return None
         trail = [Entry(tuple(self._layers), self._layers[0].stat())]
@@ -81,7 +81,7 @@ class RootFilesystem:
         return str("/" / entry.paths[0].relative_to(layer))
 
     def children(self, directory: Entry) -> dict[str, Entry]:
-        """The entries of a directory, by name."""
+        """Returns the entries of a directory, by name."""
         names = sorted({name for path in directory.paths for name in os.listdir(path)})
         return {name: entry for name in names if (entry := self._child(directory, name)) is not None}
 

@@ -40,7 +40,7 @@ _run = functools.partial(run_command, timeout_s=_TIMEOUT_S)
 
 
 def why_no_limits() -> str:
-    """Why this device's kernel cannot enforce storage limits; empty if it can."""
+    """Returns why this machine's kernel cannot enforce storage limits; empty if it can."""
     if host_network.is_rootless():
         return "a rootless node cannot use loop devices"
     for program in (_MAKE[0], "mount"):
@@ -61,8 +61,8 @@ _ACCOUNT: Final = "account"
 
 
 class Storage:
-    """All replica storage, under `root`. Blocks on the disk: call it in a thread. Calls for one replica must not
-    overlap."""
+    """Manages all replica storage, under `root`. Blocks on the disk: call it in a thread. Calls for one replica must
+    not overlap."""
 
     def __init__(self, root: Path) -> None:
         self._root = Path(os.path.realpath(root))
@@ -71,9 +71,9 @@ class Storage:
     def volume(
         self, replica_id: str, name: str, *, size_bytes: int, owner: int = 0, mode: int = 0, memory: bool = False
     ) -> Path:
-        """A volume's directory; created empty with this mode if it does not exist. `size_bytes` 0: no limit. `owner`:
-        its initial user and group. `mode` 0: world-writable. `memory`: it is a tmpfs. Idempotent. Raises
-        InvalidArgument for an invalid name, FailedPrecondition (StorageUnavailable)."""
+        """Returns a volume's directory, creating it empty with this mode if it does not exist. `size_bytes` 0: no
+        limit. `owner`: its initial user and group. `mode` 0: world-writable. `memory`: it is a tmpfs. Idempotent.
+        Raises InvalidArgument for an invalid name, FailedPrecondition (StorageUnavailable)."""
         folder, marker = self._named(replica_id, "volumes", name), self.seed_marker(replica_id, name)
         new = not os.path.ismount(folder) if memory else not folder.exists()
         self._folder(folder, 0 if memory else size_bytes)
@@ -91,8 +91,9 @@ class Storage:
         return folder
 
     def image_volume(self, replica_id: str, container: str, path: str, *, owner: int) -> tuple[Path, Path]:
-        """The directory for the image's VOLUME at `path`, and its seed marker. It is inside the container's `layer`, so
-        that one limit covers both; call `layer` first. Idempotent. Raises as `volume` does."""
+        """Creates and returns the directory for the image's VOLUME at `path`, with the path of its seed marker. It is
+        inside the container's `layer`, so that one limit covers both; call `layer` first. Idempotent. Raises as
+        `volume` does."""
         name = hashlib.sha256(path.encode(errors="surrogatepass")).hexdigest()[:32]
         folder = self._root / replica_id / "layers" / container / "volumes" / name
         marker = self.seed_marker(replica_id, f"{container}.{name}")
@@ -104,12 +105,13 @@ class Storage:
         return folder, marker
 
     def seed_marker(self, replica_id: str, name: str) -> Path:
-        """The file that exists once a volume has been filled from an image. No container can reach it."""
+        """Returns the path of the file that exists once a volume has been filled from an image. No container can reach
+        it."""
         return self._root / replica_id / "seeded" / name
 
     def tree(self, replica_id: str, volume: Volume, use: str) -> Path:
-        """The directory for one use of a file volume; its parent exists. For a volume with secrets it is on the tmpfs
-        of `keep_secret`, which must be called first. Raises as `volume` does."""
+        """Returns the directory for one use of a file volume; its parent exists. For a volume with secrets it is on the
+        tmpfs of `keep_secret`, which must be called first. Raises as `volume` does."""
         if secret_sources(volume):
             folder = self._named(replica_id, VOLUMES, volume.name)
             if not os.path.ismount(folder):
@@ -122,12 +124,12 @@ class Storage:
         return folder / f"mount-{use}"
 
     def secret(self, replica_id: str, name: str, *, kind: str = VOLUMES) -> Path | None:
-        """The directory with the files given to `keep_secret` for a volume or for a container's variables; None if it
-        does not exist."""
-        return _content(self._named(replica_id, kind, name))
+        """Returns the directory with the files given to `keep_secret` for a volume or for a container's variables; None
+        if it does not exist."""
+        return _find_content_directory(self._named(replica_id, kind, name))
 
     def secret_values(self, replica_id: str, name: str, *, kind: str = VOLUMES) -> dict[str, bytes] | None:
-        """The values given to `keep_secret`; None if they are not stored."""
+        """Returns the values given to `keep_secret`; None if they are not stored."""
         content = self.secret(replica_id, name, kind=kind)
         return None if content is None else _read(content)
 
@@ -135,7 +137,7 @@ class Storage:
         """Stores these files in memory atomically, until the replica is removed or the device reboots. Files already
         stored for another container of the replica are kept. Raises as `volume` does."""
         folder = self._named(replica_id, kind, name)
-        if _content(folder) is not None:
+        if _find_content_directory(folder) is not None:
             return
         self._folder(folder, 0)
         try:
@@ -147,7 +149,8 @@ class Storage:
         self._redact_secrets(replica_id)
 
     def account(self, replica_id: str) -> Path:
-        """The directory in memory for the files of the service account. Idempotent. Raises as `volume` does."""
+        """Creates and returns the in-memory directory for the service account's files. Idempotent. Raises as `volume`
+        does."""
         self.keep_secret(replica_id, _ACCOUNT, {}, kind=_ACCOUNT)
         directory = self.secret(replica_id, _ACCOUNT, kind=_ACCOUNT)
         assert directory is not None
@@ -166,8 +169,9 @@ class Storage:
             self._redacted[replica_id] = SecretValues(values, replica=replica_id)
 
     def layer(self, replica_id: str, container: str, *, size_bytes: int) -> Path:
-        """The writable directory of a container's next attempt. It is empty, except for the image's volumes. The
-        previous attempt must have ended. Raises FailedPrecondition(reason="StorageUnavailable")."""
+        """Prepares and returns the writable directory of a container's next attempt. It is empty, except for the
+        image's volumes. The previous attempt must have ended. Raises
+        FailedPrecondition(reason="StorageUnavailable")."""
         folder = self._root / replica_id / "layers" / container
         markers = self.seed_marker(replica_id, f"{container}.*")
         if not any(markers.parent.glob(markers.name)):
@@ -200,7 +204,7 @@ class Storage:
         return self._root / replica_id
 
     def known(self) -> set[str]:
-        """The replicas that have any storage here."""
+        """Returns the ids of the replicas that have any storage here."""
         return set(os.listdir(self._root)) if self._root.is_dir() else set()
 
     def remove(self, replica_id: str) -> None:
@@ -220,15 +224,18 @@ class Storage:
             self._root.rmdir()
 
     def _folder(self, folder: Path, size_bytes: int) -> None:
+        """Creates the directory and, if it has a size and the kernel allows, mounts a file system of that size
+        there."""
         try:
-            for each in (self._root, folder.parent.parent, folder.parent, folder):
-                each.mkdir(parents=True, exist_ok=True, mode=0o711)
+            for directory in (self._root, folder.parent.parent, folder.parent, folder):
+                directory.mkdir(parents=True, exist_ok=True, mode=0o711)
             if size_bytes and not os.path.ismount(folder) and not why_no_limits():
                 _mount(folder, size_bytes)
         except OSError as error:
             raise _unavailable(folder, error) from None
 
     def _named(self, replica_id: str, kind: str, name: str) -> Path:
+        """Returns the path of a replica's named volume. Raises InvalidArgument unless the name is a DNS label."""
         if not is_dns_label(name):
             raise InvalidArgument(f"{name!r:.80} is not a valid volume name", reason="UnknownVolume")
         return self._root / replica_id / kind / name
@@ -261,7 +268,7 @@ def _unavailable(folder: Path, error: OSError) -> FailedPrecondition:
     return FailedPrecondition(f"cannot allocate storage at {folder}: {error.strerror}", reason="StorageUnavailable")
 
 
-def _content(folder: Path) -> Path | None:
+def _find_content_directory(folder: Path) -> Path | None:
     return next(folder.glob(f"{_CONTENT}*"), None)
 
 
@@ -299,6 +306,7 @@ def _mount_memory(folder: Path) -> None:
 
 
 def _mount(folder: Path, size_bytes: int) -> None:
+    """Mounts an ext4 image of this size at `folder`, creating the sparse image file first if needed."""
     image = folder.with_name(folder.name + _SUFFIX)
     if not image.exists():
         # Renamed only when complete, as the agent may be killed at any time.
@@ -313,8 +321,8 @@ def _mount(folder: Path, size_bytes: int) -> None:
 
 
 def _used_bytes(folder: Path) -> int:
-    """A directory's disk usage; 0 if unknown. Uses du, because a container's files cannot confuse it or lead it outside
-    the directory."""
+    """Returns a directory's disk usage; 0 if unknown. Uses du, because a container's files cannot confuse it or lead it
+    outside the directory."""
     command = ("du", "-skx", "--", str(folder))
     try:
         done = subprocess.run(command, capture_output=True, text=True, check=False, timeout=_TIMEOUT_S)

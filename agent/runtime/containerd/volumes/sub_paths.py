@@ -28,7 +28,7 @@ _ROOT: Final = "root."
 
 
 class SubPaths:
-    """Blocks: call it in a thread. Calls for one replica must not overlap."""
+    """Pins subPaths with bind mounts. Blocks: call it in a thread. Calls for one replica must not overlap."""
 
     def __init__(self, folder: Path) -> None:
         self._folder = folder
@@ -66,7 +66,7 @@ class SubPaths:
             os.close(descriptor)
 
     def release(self, replica_id: str, *, keep_roots: bool = False) -> None:
-        """Idempotent. Containers keep their existing mounts. Raises OSError."""
+        """Removes the replica's binds. Idempotent. Containers keep their existing mounts. Raises OSError."""
         own = self._folder / replica_id
         if not own.is_dir():
             return
@@ -86,6 +86,7 @@ class SubPaths:
                 self._folder.rmdir()
 
     def _bind(self, replica_id: str, descriptor: int, prefix: str = "") -> Path:
+        """Bind-mounts an open file at a new, random path of the replica, and returns that path."""
         own = self._folder / replica_id
         for folder in (self._folder, own):
             folder.mkdir(mode=0o711, exist_ok=True)

@@ -29,8 +29,9 @@ Files: TypeAlias = Mapping[Parts, File]
 
 
 def secret_values(namespace: str, volume: Volume, data: Mapping[str, Mapping[str, bytes]]) -> dict[str, bytes]:
-    """The values that the volume takes from secrets, keyed by a relative storage path for `files_of`. `data` has each
-    of the volume's secrets; a missing optional secret is empty. Raises FailedPrecondition (SecretKeyMissing)."""
+    """Returns the values that the volume takes from secrets, keyed by a relative storage path for `files_of`. `data`
+    has each of the volume's secrets; a missing optional secret is empty. Raises FailedPrecondition
+    (SecretKeyMissing)."""
     stored: dict[str, bytes] = {}
     for index, source in enumerate(secret_sources(volume)):
         values, name = data[source.name], f"secret {namespace}/{source.name}"
@@ -41,8 +42,8 @@ def secret_values(namespace: str, volume: Volume, data: Mapping[str, Mapping[str
 
 
 def files_of(volume: Volume, sandbox: Sandbox, facts: ReplicaFacts, secrets: Mapping[str, bytes]) -> Files:
-    """`secrets`: as `secret_values` returned them. Raises FailedPrecondition (ConfigMapMissing, ConfigMapKeyMissing,
-    BadFileName)."""
+    """Returns the volume's files by path. `secrets`: as `secret_values` returned them. Raises FailedPrecondition
+    (ConfigMapMissing, ConfigMapKeyMissing, BadFileName)."""
     files = {path_parts(path): file for path, file in _files(volume, sandbox, facts, secrets)}
     for first, second in pairwise(sorted(files)):
         if second[: len(first)] == first:
@@ -52,12 +53,12 @@ def files_of(volume: Volume, sandbox: Sandbox, facts: ReplicaFacts, secrets: Map
 
 
 def below(files: Files, volume: Volume, sub_path: str) -> Files:
-    """The files at or below a subPath, relative to it. Raises FailedPrecondition (BadSubPath) if there are none, unless
-    a source is optional."""
+    """Returns the files at or below a subPath, relative to it. Raises FailedPrecondition (BadSubPath) if there are
+    none, unless a source is optional."""
     prefix = path_parts(sub_path)
     found = {parts[len(prefix) :]: file for parts, file in files.items() if parts[: len(prefix)] == prefix}
-    optional = any(each.optional for each in config_map_sources(volume)) or any(
-        each.optional for each in secret_sources(volume)
+    optional = any(source.optional for source in config_map_sources(volume)) or any(
+        source.optional for source in secret_sources(volume)
     )
     if prefix and not found and not optional:
         raise FailedPrecondition(f"volume {volume.name} has no file {sub_path!r:.80} to mount", reason="BadSubPath")
@@ -65,19 +66,20 @@ def below(files: Files, volume: Volume, sub_path: str) -> Files:
 
 
 def may_change(volume: Volume, sandbox: Sandbox) -> bool:
-    """Whether the files can change while a container runs. A replica's secrets never change."""
-    fixed = {each.name for each in sandbox.config_maps if each.immutable}
+    """Returns whether the files can change while a container runs. A replica's secrets never change."""
+    fixed = {data.name for data in sandbox.config_maps if data.immutable}
     return shows_labels(volume) or any(source.name not in fixed for source in config_map_sources(volume))
 
 
 def _prefix(volume: Volume, index: int) -> str:
+    """Returns the prefix under which the values of the volume's secret number `index` are stored."""
     return "" if volume.secret is not None else f"{index}/"
 
 
 def _files(
     volume: Volume, sandbox: Sandbox, facts: ReplicaFacts, secrets: Mapping[str, bytes]
 ) -> Iterator[tuple[str, File]]:
-    """If two files have the same path, the later file wins."""
+    """Yields the path and content of each file of every source. If two have the same path, the later one wins."""
     if volume.config is not None:
         mode = volume.config.default_mode or DEFAULT_MODE
         yield from ((name, File(text.encode(), mode)) for name, text in volume.config.files.items())
@@ -99,6 +101,7 @@ def _files(
 def _items(
     source: ConfigMapVolume | SecretVolume, values: Mapping[str, bytes], default: int
 ) -> Iterator[tuple[str, File]]:
+    """Yields the files of one config map or secret: the listed items, or else one for each key."""
     mode = source.default_mode or default
     if not source.items:
         yield from ((key, File(value, mode)) for key, value in values.items())

@@ -1,4 +1,4 @@
-"""The two ACLs of a bucket or an object. Its namespace has full control; with public-read, everyone may also read."""
+"""Gets and sets the ACL of a bucket or an object. Its namespace has full control; public-read lets everyone read."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ async def get(call: Call) -> None:
 
 
 async def put(call: Call) -> None:
-    """The router has refused the other canned ACLs."""
+    """Makes the bucket or object private or public-read. The router has refused the other canned ACLs."""
     before, canned = await _is_public(call), call.request.headers.get("x-amz-acl")
     stated = await call.parse_body(lambda data: _parse(data, call.namespace) if data else None)
     if stated is None and not canned:
@@ -34,7 +34,7 @@ async def put(call: Call) -> None:
     if stated not in (None, wanted):
         raise S3Error("InvalidRequest", "the header x-amz-acl and the body state different ACLs")
     if wanted:
-        await _check_allowed(call)
+        await _check_public_allowed(call)
     # Only a change is sent: an older coordinator, whose buckets are all private, would take it for empty tags.
     if wanted != before and call.request.key:
         access, key = (await call.bucket()).access, call.request.key
@@ -46,13 +46,13 @@ async def put(call: Call) -> None:
 
 
 async def of_new_object(call: Call) -> bool:
-    """Whether the request makes its object public. Raises PermissionDenied if the bucket does not allow that."""
+    """Returns whether the request makes its object public. Raises PermissionDenied if the bucket forbids that."""
     if wanted := call.request.headers.get("x-amz-acl") == buckets.PUBLIC_READ:
-        await _check_allowed(call)
+        await _check_public_allowed(call)
     return wanted
 
 
-async def _check_allowed(call: Call) -> None:
+async def _check_public_allowed(call: Call) -> None:
     if not public.is_open((await buckets.spec_of(call)).public_access):
         raise public.blocked(call.request.bucket)
 

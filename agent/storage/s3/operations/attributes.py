@@ -29,17 +29,19 @@ _UNSAFE: Final = re.compile("[\x00-\x08\x0a-\x1f\x7f\ud800-\udfff]")
 
 
 def from_headers(headers: Mapping[str, str]) -> ObjectAttributes:
-    """Raises S3Error."""
+    """Returns the headers, metadata and tags that a request stores with its object. Raises S3Error."""
     kept = {
         name: value for name, value in headers.items() if name in STANDARD_HEADERS or name.startswith(METADATA_PREFIX)
     }
     if "aws-chunked" in (encoding := kept.get("content-encoding", "")):
-        kept["content-encoding"] = ",".join(e for e in encoding.split(",") if e.strip() != "aws-chunked").strip()
+        kept["content-encoding"] = ",".join(
+            coding for coding in encoding.split(",") if coding.strip() != "aws-chunked"
+        ).strip()
         if not kept["content-encoding"]:
             del kept["content-encoding"]
     total = metadata = 0
     for name, value in kept.items():
-        if not _is_safe(name, value):
+        if not _is_safe_header(name, value):
             raise S3Error("InvalidArgument", f"the header {name!r} must be UTF-8 without control characters")
         total += (size := len(name) + len(value.encode()))
         metadata += size - len(METADATA_PREFIX) if name.startswith(METADATA_PREFIX) else 0
@@ -50,12 +52,12 @@ def from_headers(headers: Mapping[str, str]) -> ObjectAttributes:
 
 
 def to_headers(attributes: ObjectAttributes, query: Mapping[str, str]) -> dict[str, str]:
-    """The stored headers, with the overrides of the query. Another gateway wrote them, so they are checked again."""
+    """Returns the stored headers, with the query's overrides. Another gateway wrote them, so they are rechecked."""
     headers = {"content-type": "binary/octet-stream"}
-    headers.update(sorted(item for item in attributes.headers.items() if _is_safe(*item)))
+    headers.update(sorted(item for item in attributes.headers.items() if _is_safe_header(*item)))
     for parameter, value in query.items():
         if parameter.startswith("response-"):
-            if not _is_safe(name := parameter.removeprefix("response-"), value):
+            if not _is_safe_header(name := parameter.removeprefix("response-"), value):
                 raise S3Error("InvalidArgument", f"{parameter} must not contain control characters")
             headers[name] = value
     if attributes.tags:
@@ -94,9 +96,9 @@ def version_header(version_id: str, name: str = "x-amz-version-id") -> dict[str,
 
 
 def new_version_header(version_id: str) -> dict[str, str]:
-    """S3 does not report the version that a write makes while versioning is suspended."""
+    """Returns the header with a write's version id. As in S3, there is none while versioning is suspended."""
     return {} if version_id == "null" else version_header(version_id)
 
 
-def _is_safe(name: str, value: str) -> bool:
+def _is_safe_header(name: str, value: str) -> bool:
     return bool(name in STANDARD_HEADERS or _METADATA_NAME.fullmatch(name)) and not _UNSAFE.search(value)

@@ -42,7 +42,7 @@ async def list_all(call: Call) -> None:
 
 
 async def create(call: Call) -> None:
-    """As in us-east-1, creating an existing bucket that the key may use succeeds and changes nothing."""
+    """Creates a bucket. As in us-east-1, if it exists and the key may use it, succeeds and changes nothing."""
     if data := await call.body.read(INLINE_XML_BYTES):  # no bucket exists yet to authorize a larger body
         # Clients name the region that they are configured with, and every name stands for the fabric.
         documents.parse(data, "CreateBucketConfiguration", "LocationConstraint")
@@ -107,6 +107,7 @@ async def permit(call: Call, field: str, value: Any) -> None:
 async def _change(
     call: Call, method: str, request: pb.ConfigureS3BucketRequest | pb.CreateS3BucketRequest | pb.DeleteS3BucketRequest
 ) -> Any:
+    """Calls an S3GatewayService method on the request's bucket, and drops the bucket from the cache."""
     request.access.access_key_id, request.access.bucket = call.key_id, call.request.bucket
     response = await call.buckets(method, request)
     call.backend.access.forget_bucket(key_id=call.key_id, name=call.request.bucket)

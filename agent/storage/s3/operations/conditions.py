@@ -1,4 +1,4 @@
-"""Conditional requests and byte ranges (RFC 9110, sections 13 and 14)."""
+"""Evaluates conditional requests and byte ranges (RFC 9110, sections 13 and 14)."""
 
 from __future__ import annotations
 
@@ -15,16 +15,17 @@ _OFFSET_MAX: Final = 1 << 62
 
 
 def is_modified(headers: Mapping[str, str], record: ObjectRecord, prefix: str = "") -> bool:
-    """False if the client's copy is current. Raises PreconditionFailed. An ETag condition overrides its date."""
+    """Returns False if the client's copy is current. Raises PreconditionFailed. An ETag condition overrides its
+    date."""
     modified_s = record.modified_at_ms // 1000
     if (etags := headers.get(f"{prefix}if-match")) is not None:
         if not _matches(etags, record.etag):
             raise failed(f"{prefix}if-match")
-    elif (since_s := _date(headers, f"{prefix}if-unmodified-since")) is not None and modified_s > since_s:
+    elif (since_s := _date_header_s(headers, f"{prefix}if-unmodified-since")) is not None and modified_s > since_s:
         raise failed(f"{prefix}if-unmodified-since")
     if (etags := headers.get(f"{prefix}if-none-match")) is not None:
         return not _matches(etags.replace('W/"', '"'), record.etag)
-    return (since_s := _date(headers, f"{prefix}if-modified-since")) is None or modified_s > since_s
+    return (since_s := _date_header_s(headers, f"{prefix}if-modified-since")) is None or modified_s > since_s
 
 
 def failed(header: str) -> S3Error:
@@ -32,7 +33,7 @@ def failed(header: str) -> S3Error:
 
 
 def of_write(headers: Mapping[str, str]) -> WriteCondition | None:
-    """The condition of a write, which the coordinator evaluates at commit."""
+    """Returns the condition of a write, if any, which the coordinator evaluates at commit."""
     if "if-unmodified-since" in headers:
         raise not_implemented("If-Unmodified-Since on a write")
     if "if-match" not in headers and "if-none-match" not in headers:
@@ -41,6 +42,7 @@ def of_write(headers: Mapping[str, str]) -> WriteCondition | None:
 
 
 def one_etag(headers: Mapping[str, str], name: str) -> str:
+    """Returns the unquoted ETag in a header, or "" if it is absent. Raises S3Error if it has several."""
     if name not in headers:
         return ""
     if "," in headers[name]:
@@ -51,8 +53,8 @@ def one_etag(headers: Mapping[str, str], name: str) -> str:
 
 
 def parse_range(text: str) -> tuple[int, int] | None:
-    """(start, stop) as GetObjectRequest has them: a negative start counts from the end, and a stop of 0 is the end.
-    None unless the header has one valid range; S3 then sends the whole object."""
+    """Parses a Range header into (start, stop) for GetObjectRequest: a negative start counts from the end, and a stop
+    of 0 is the end. Returns None unless it has one valid range; S3 then sends the whole object."""
     match = _RANGE.fullmatch(text)
     if not match or not (match[1] or match[2]):
         return None
@@ -74,13 +76,16 @@ def resolve_range(wanted: tuple[int, int], size: int) -> tuple[int, int]:
 
 
 def range_applies(headers: Mapping[str, str], record: ObjectRecord) -> bool:
+    """Returns whether If-Range is absent or matches the object."""
     validator = headers.get("if-range")
-    return validator in (None, f'"{record.etag}"') or _date(headers, "if-range") == record.modified_at_ms // 1000
+    return (
+        validator in (None, f'"{record.etag}"') or _date_header_s(headers, "if-range") == record.modified_at_ms // 1000
+    )
 
 
 def _matches(etags: str, etag: str) -> bool:
-    return any(each.strip().strip('"') in ("*", etag) for each in etags.split(","))
+    return any(listed.strip().strip('"') in ("*", etag) for listed in etags.split(","))
 
 
-def _date(headers: Mapping[str, str], name: str) -> int | None:
+def _date_header_s(headers: Mapping[str, str], name: str) -> int | None:
     return http_date_s(headers[name]) if name in headers else None

@@ -1,4 +1,4 @@
-"""CopyObject and UploadPartCopy. Within a bucket, whole chunks are shared instead of being stored again."""
+"""Implements CopyObject and UploadPartCopy. Within a bucket, whole chunks are shared instead of stored again."""
 
 from __future__ import annotations
 
@@ -46,6 +46,7 @@ async def copy_object(call: Call) -> None:
     algorithm = algorithm or ("" if old.checksum.composite else checksums.algorithm_named(old.checksum.algorithm))
 
     async def work() -> tuple[pb.ObjectRecord, write.Stored]:
+        """Copies the data and commits the new object."""
         stored = await _copy_range(source, bucket, 0, source.record.size, algorithm)
         return await write.commit_object(call, bucket, stored, described, condition), stored
 
@@ -63,6 +64,7 @@ async def copy_part(call: Call) -> None:
     start, stop = _source_range(call.request.headers.get("x-amz-copy-source-range"), source.record.size)
 
     async def work() -> tuple[pb.PartRecord, write.Stored]:
+        """Copies the range and commits it as a part."""
         stored = await _copy_range(source, bucket, start, stop, algorithm)
         return await write.commit_part(call, bucket, stored, number), stored
 
@@ -72,7 +74,7 @@ async def copy_part(call: Call) -> None:
 
 
 def parse_source(text: str) -> tuple[str, str, str]:
-    """The bucket, key and version id in x-amz-copy-source. Raises S3Error."""
+    """Returns the bucket, key and version id in x-amz-copy-source. Raises S3Error."""
     path, _, raw_query = text.partition("?")
     bucket, _, key = decode(path).removeprefix("/").partition("/")
     query = parse_query(raw_query)
@@ -85,6 +87,7 @@ def parse_source(text: str) -> tuple[str, str, str]:
 
 
 async def _source(call: Call) -> read.Found:
+    """Finds the source object of the copy, and checks the request's conditions on it."""
     name, key, version_id = parse_source(call.request.headers["x-amz-copy-source"])
     try:
         source = await read.find(call, await call.bucket(name), key=key, version_id=version_id, with_extents=True)
@@ -109,6 +112,7 @@ def _source_range(text: str | None, size: int) -> tuple[int, int]:
 
 
 def _replaces(headers: Mapping[str, str], subject: str) -> bool:
+    """Returns whether the request's directive for `subject` (metadata or tagging) is REPLACE."""
     directive = headers.get(f"x-amz-{subject}-directive", "COPY")
     if directive not in ("COPY", "REPLACE"):
         raise S3Error("InvalidArgument", f"x-amz-{subject}-directive must be COPY or REPLACE")
@@ -123,6 +127,7 @@ async def _copy_range(source: read.Found, bucket: OpenBucket, start: int, stop: 
         await call.hold(call.backend.transfers)
 
     async def hashed() -> AsyncGenerator[bytes, None]:
+        """Yields the pieces of the source range, and adds each to the digests."""
         async with aclosing(source.read(start, stop)) as pieces:
             async for piece in pieces:
                 await compute(len(piece), digests.update, piece)
@@ -142,7 +147,7 @@ async def _copy_range(source: read.Found, bucket: OpenBucket, start: int, stop: 
 
 
 async def _whole_chunks(source: read.Found, start: int, stop: int) -> list[pb.Extent] | None:
-    """The extents of the range, unless the range cuts through an extent or includes an inline extent."""
+    """Returns the extents of the range, or None if it cuts through an extent or includes an inline one."""
     extents: list[pb.Extent] = []
     while start < stop:
         for extent in (start == 0 and source.first_extents) or await source.extents(start, stop):
@@ -156,6 +161,7 @@ async def _whole_chunks(source: read.Found, start: int, stop: int) -> list[pb.Ex
 
 
 async def _keeping_alive(call: Call, source: read.Found, work: Coroutine[Any, Any, T]) -> T:
+    """Awaits `work`, padding the response so that the client keeps waiting. Also sets the source's version header."""
     call.exchange.headers |= attributes.version_header(source.record.version_id, _SOURCE_VERSION)
     task = asyncio.create_task(work)
     try:
@@ -167,4 +173,5 @@ async def _keeping_alive(call: Call, source: read.Found, work: Coroutine[Any, An
 
 
 def _result(stored: write.Stored, modified_at_ms: int) -> dict[str, str]:
+    """Returns the ETag and LastModified fields of a copy's response."""
     return {"ETag": attributes.quoted(stored.etag), "LastModified": documents.timestamp(modified_at_ms)}

@@ -1,4 +1,4 @@
-"""A bucket's CORS rules: their configuration, preflight requests, and the headers of other responses."""
+"""Configures a bucket's CORS rules, and applies them to preflight requests and other responses."""
 
 from __future__ import annotations
 
@@ -53,7 +53,7 @@ async def delete(call: Call) -> None:
 
 
 def parse_rules(data: bytes) -> list[CorsRule]:
-    """Raises S3Error."""
+    """Parses and validates a CORSConfiguration document. Raises S3Error."""
     nodes = documents.parse(data, "CORSConfiguration", "CORSRule").nodes("CORSRule", "ID", "MaxAgeSeconds", *_LISTS)
     if not 1 <= len(nodes) <= _RULES_MAX:
         raise documents.malformed(f"it must have 1 to {_RULES_MAX} rules")
@@ -77,7 +77,8 @@ def parse_rules(data: bytes) -> list[CorsRule]:
 
 
 async def preflight(access: AccessCache, exchange: Exchange, request: Request) -> None:
-    """Browsers send preflights without credentials. A missing bucket is treated as a bucket without rules."""
+    """Answers a preflight request. Browsers send preflights without credentials. A missing bucket is treated as a
+    bucket without rules."""
     origin, method = request.headers.get("origin"), request.headers.get("access-control-request-method")
     names = request.headers.get("access-control-request-headers", "").lower().replace(",", " ").split()
     if not origin or not method or not request.bucket or len(names) > _REQUESTED_HEADERS_MAX:
@@ -89,7 +90,7 @@ async def preflight(access: AccessCache, exchange: Exchange, request: Request) -
 
 
 async def add_headers(access: AccessCache, exchange: Exchange, request: Request) -> None:
-    """Also applies to error responses, so that the page can read them."""
+    """Adds CORS headers to the response, even to an error, so that the page can read it."""
     exchange.headers |= _VARY
     if request.bucket:
         with contextlib.suppress(S3Error, CloudlessError):  # the request itself may still succeed
@@ -98,13 +99,14 @@ async def add_headers(access: AccessCache, exchange: Exchange, request: Request)
 
 
 def vary(exchange: Exchange, rules: Sequence[CorsRule]) -> None:
-    """Otherwise a browser would answer a script's request from the cached response to an <img>, which has no Origin."""
+    """Adds the Vary header if there are rules. Otherwise a browser would answer a script's request from the cached
+    response to an <img>, which has no Origin."""
     if rules:
         exchange.headers |= _VARY
 
 
 def allowed(rules: Iterable[CorsRule], *, origin: str, method: str, names: Sequence[str]) -> dict[str, str]:
-    """The response headers of the first rule that allows the request; empty if none does."""
+    """Returns the response headers of the first rule that allows the request; empty if none does."""
     for rule in rules:
         if method not in rule.methods or not _any_matches(rule.origins, origin):
             continue

@@ -1,4 +1,4 @@
-"""DeleteObject and DeleteObjects."""
+"""Implements DeleteObject and DeleteObjects."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ async def one(call: Call) -> None:
         deletion.if_modified_at_s = _seconds(modified)
     [result] = await _delete(call, [deletion])
     if result.error:
-        raise S3Error(result.error if result.error in STATUS else "InternalError", _message(result.error))
+        raise S3Error(result.error if result.error in STATUS else "InternalError", _error_message(result.error))
     marker = {"x-amz-delete-marker": "true"} if result.delete_marker else {}
     await call.exchange.send(204, marker | attributes.version_header(result.version_id))
 
@@ -40,7 +40,7 @@ async def many(call: Call) -> None:
     for deletion, result in zip(deletions, await _delete(call, deletions), strict=True):
         named = {"Key": deletion.key, "VersionId": deletion.version_id or None}
         if result.error:
-            errors.append({**named, "Code": result.error, "Message": _message(result.error)})
+            errors.append({**named, "Code": result.error, "Message": _error_message(result.error)})
         elif not quiet:
             marker = {"DeleteMarker": True, "DeleteMarkerVersionId": result.version_id}
             deleted.append({**named, **marker} if result.delete_marker else named)
@@ -48,7 +48,7 @@ async def many(call: Call) -> None:
 
 
 def parse_deletions(data: bytes) -> tuple[list[pb.ObjectDeletion], bool]:
-    """The deletions, and whether only failures are to be reported. Raises S3Error."""
+    """Returns the requested deletions, and whether only failures are to be reported. Raises S3Error."""
     document = documents.parse(data, "Delete", "Object", "Quiet")
     nodes = document.nodes("Object", "Key", "VersionId", "ETag", "LastModifiedTime", "Size")
     if not 1 <= len(nodes) <= BATCH_MAX:
@@ -72,11 +72,12 @@ async def _delete(call: Call, deletions: list[pb.ObjectDeletion]) -> list[pb.Del
     return list((await call.objects("DeleteObjects", request)).results)
 
 
-def _message(code: str) -> str:
+def _error_message(code: str) -> str:
     return _MESSAGES.get(code, f"the object was not deleted: {code}")
 
 
 def _seconds(text: str) -> int:
+    """Parses an HTTP or ISO 8601 date into Unix seconds. Raises S3Error."""
     if (seconds := http_date_s(text)) is not None:
         return seconds
     try:

@@ -1,4 +1,4 @@
-"""Settings that are the same for every bucket. Tools such as OpenTofu and mc read them before they do anything else."""
+"""Serves the settings that are the same for every bucket. Tools such as OpenTofu and mc read them first."""
 
 from __future__ import annotations
 
@@ -16,7 +16,10 @@ _BY_DEFAULT: Final = "ApplyServerSideEncryptionByDefault"
 
 
 def _constant(root: str, fields: Mapping[str, object]) -> Operation:
+    """Returns an operation that replies with a fixed document."""
+
     async def get(call: Call) -> None:
+        """Checks access to the bucket, and replies with the fixed document."""
         await call.bucket(fresh=True)
         await call.reply(root, fields)
 
@@ -24,7 +27,10 @@ def _constant(root: str, fields: Mapping[str, object]) -> Operation:
 
 
 def _absent(code: str, feature: str) -> Operation:
+    """Returns an operation that fails with `code`, because no bucket has the feature."""
+
     async def get(call: Call) -> None:
+        """Checks access to the bucket, and raises the error for the missing feature."""
         await call.bucket(fresh=True)
         raise S3Error(code, f"the bucket has no {feature}")
 
@@ -41,6 +47,7 @@ get_replication: Final = _absent("ReplicationConfigurationNotFoundError", "repli
 
 
 async def put_encryption(call: Call) -> None:
+    """Accepts only AES256, which every bucket already uses, and changes nothing."""
     document = await call.parse_body(lambda data: documents.parse(data, _ENCRYPTION, "Rule"))
     default = document.node("Rule", _BY_DEFAULT, "BucketKeyEnabled").node(_BY_DEFAULT, "SSEAlgorithm")
     if default.text("SSEAlgorithm") != "AES256":
@@ -49,6 +56,6 @@ async def put_encryption(call: Call) -> None:
 
 
 async def delete_encryption(call: Call) -> None:
-    """As in S3, the bucket stays encrypted with its own key."""
+    """Succeeds and changes nothing: as in S3, the bucket stays encrypted with its own key."""
     await call.bucket(fresh=True)
     await call.exchange.send(204)

@@ -1,4 +1,4 @@
-"""S3's lifecycle configuration, as far as it maps to a bucket's expiry rules."""
+"""Implements S3's lifecycle configuration, as far as it maps to a bucket's expiry rules."""
 
 from __future__ import annotations
 
@@ -41,14 +41,14 @@ async def delete(call: Call) -> None:
 
 
 def parse_rules(data: bytes) -> list[ExpiryRule]:
-    """Raises S3Error."""
+    """Parses a LifecycleConfiguration document, and names the rules that have no ID. Raises S3Error."""
     document = documents.parse(data, "LifecycleConfiguration", "Rule")
     nodes = document.nodes("Rule", "ID", "Status", "Prefix", "Filter", *(element for _, element, _ in _ACTIONS))
     if not 1 <= len(nodes) <= _RULES_MAX:
         raise documents.malformed(f"it must have 1 to {_RULES_MAX} rules")
-    rules = [_rule(node) for node in nodes]
+    rules = [_parse_rule(node) for node in nodes]
     ids = [rule.id for rule in rules if rule.id]
-    if len(set(ids)) < len(ids) or any(len(each) > 255 for each in ids):
+    if len(set(ids)) < len(ids) or any(len(rule_id) > 255 for rule_id in ids):
         raise S3Error("InvalidArgument", "the IDs of rules must be distinct, with at most 255 characters")
     unused = (name for name in (f"rule-{n}" for n in range(1, 2 * _RULES_MAX + 1)) if name not in ids)
     for rule in rules:
@@ -56,15 +56,15 @@ def parse_rules(data: bytes) -> list[ExpiryRule]:
     return rules
 
 
-def _rule(node: documents.Node) -> ExpiryRule:
+def _parse_rule(node: documents.Node) -> ExpiryRule:
     if node.text("Status") not in ("Enabled", "Disabled"):
         raise documents.malformed("Status must be Enabled or Disabled")
     outer = node.node("Filter", "Prefix", "Tag", "And")
     inner = outer.node("And", "Prefix", "Tag")
-    prefixes = [prefix for each in (node, outer, inner) for prefix in each.texts("Prefix") if prefix]
+    prefixes = [prefix for parent in (node, outer, inner) for prefix in parent.texts("Prefix") if prefix]
     if len(prefixes) > 1:
         raise documents.malformed("a rule may have only one prefix")
-    tags = [tag for each in (outer, inner) for tag in attributes.tags_of_node(each, attributes.OBJECT_TAGS_MAX)]
+    tags = [tag for parent in (outer, inner) for tag in attributes.tags_of_node(parent, attributes.OBJECT_TAGS_MAX)]
     disabled = node.text("Status") == "Disabled"
     rule = ExpiryRule(id=node.text("ID", ""), disabled=disabled, prefix="".join(prefixes), tags=tags)
     for field, element, days_element in _ACTIONS:
@@ -78,7 +78,7 @@ def _rule(node: documents.Node) -> ExpiryRule:
 
 
 def _fields(rule: ExpiryRule) -> dict[str, object]:
-    """A manifest may give fractions of days. They are rounded up, so a rule written back never deletes earlier."""
+    """Returns a rule's XML fields. Fractions of days are rounded up, so a rule written back never deletes earlier."""
     matching = {
         "Prefix": rule.prefix if rule.prefix or not rule.tags else None,
         "Tag": attributes.tag_fields(rule.tags),
@@ -92,7 +92,7 @@ def _fields(rule: ExpiryRule) -> dict[str, object]:
 
 
 def expiration_header(bucket: Bucket, record: ObjectRecord) -> dict[str, str]:
-    """When the current version of an object expires, if a rule matches it."""
+    """Returns the header that reports when an object's current version expires, if a rule matches it."""
     matching = [
         (rule.after_ms, rule.id)
         for rule in bucket.spec.expiry

@@ -16,7 +16,7 @@ from cloudless.api.v1 import object_pb2 as pb
 
 
 class _Listing:
-    """The logic that the four listings share."""
+    """Holds the logic that the four listings share."""
 
     def __init__(self, call: Call, limit_parameter: str) -> None:
         self.call, self.query = call, call.request.query
@@ -30,6 +30,7 @@ class _Listing:
         return quote(key) if self._encoding else key
 
     async def page(self, method: str, request: pb.ListObjectsRequest | pb.ListUploadsRequest) -> Any:
+        """Fetches one page of the listing with an ObjectService method."""
         await self.call.hold(self.call.backend.listings)
         request.access.CopyFrom((await self.call.bucket()).access)
         request.prefix, request.delimiter, request.limit = self.prefix, self.delimiter, max(1, self.limit)
@@ -37,6 +38,7 @@ class _Listing:
         return page if self.limit else type(page)()
 
     def fields(self, page: Any) -> dict[str, Any]:
+        """Returns the response fields that all listings have."""
         return {
             "Prefix": self.encode(self.prefix),
             "Delimiter": self.encode(self.delimiter) or None,
@@ -99,6 +101,7 @@ async def objects_v2(call: Call) -> None:
 
 
 def key_of(token: str) -> str:
+    """Decodes a continuation token into the key after which the listing continues."""
     try:
         return base64.b64decode(token, b"-_", validate=True).decode()
     except ValueError:

@@ -114,7 +114,7 @@ async def complete(call: Call) -> None:
 
 
 def parse_parts(data: bytes) -> list[pb.PartRecord]:
-    """Raises S3Error."""
+    """Parses the part list of a CompleteMultipartUpload body. Raises S3Error."""
     parts = []
     document = documents.parse(data, "CompleteMultipartUpload", "Part")
     for node in document.nodes("Part", "PartNumber", "ETag", *_CHECKSUM_ELEMENTS):
@@ -137,8 +137,9 @@ def parse_parts(data: bytes) -> list[pb.PartRecord]:
 def _object_checksum(
     headers: dict[str, str], named: list[pb.PartRecord], listing: pb.ListPartsResponse
 ) -> pb.Checksum | None:
-    """Also checks the client's checksums of the parts and the object. The coordinator compares the ETags again when it
-    commits, so a part that is replaced meanwhile cannot falsify the result."""
+    """Returns the object's checksum, if any, and checks the client's checksums of the parts and the object. The
+    coordinator compares the ETags again when it commits, so a part that is replaced meanwhile cannot falsify the
+    result."""
     stored = {part.number: part for part in listing.parts}
     for part in named:
         found = stored.get(part.number)

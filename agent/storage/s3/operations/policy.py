@@ -1,4 +1,4 @@
-"""A bucket's policy, and its public access block, which shows `spec.publicAccess` and cannot change it."""
+"""Serves a bucket's policy, and its public access block, which shows `spec.publicAccess` and cannot change it."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ async def get(call: Call) -> None:
 
 
 async def put(call: Call) -> None:
-    """The coordinator checks the policy."""
+    """Sets the bucket's policy, which the coordinator validates."""
     try:
         text = (await call.body.read(BYTES_MAX)).decode("utf-8-sig")
     except UnicodeError:
@@ -50,18 +50,20 @@ async def get_block(call: Call) -> None:
 
 
 async def put_block(call: Call) -> None:
+    """Succeeds only if the requested block matches the bucket's setting. Changes nothing."""
     document = await call.parse_body(lambda data: documents.parse(data, _BLOCK_ROOT, *_BLOCKS))
     await _confirm(call, {document.text(name, "").strip().lower() == "true" for name in _BLOCKS})
     await call.exchange.send()
 
 
 async def delete_block(call: Call) -> None:
-    """The Bucket's own setting stays, as that of an account does in S3."""
+    """Succeeds and changes nothing: the Bucket's own setting stays, as that of an account does in S3."""
     await call.bucket(fresh=True)
     await call.exchange.send(204)
 
 
 async def _confirm(call: Call, wanted: set[bool]) -> None:
+    """Raises unless all the requested block flags match the bucket's current setting."""
     if wanted != {blocked := await _is_blocked(call)}:
         if blocked:
             raise public.blocked(call.request.bucket)

@@ -1,4 +1,4 @@
-"""PostObject: an upload from a form, whose fields stand for the headers of a PutObject."""
+"""Implements PostObject: an upload from a form, whose fields stand for the headers of a PutObject."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ _ANSWER: Final = ("success_action_redirect", "redirect", "success_action_status"
 
 
 def as_request(request: Request, fields: Mapping[str, str]) -> Request:
-    """Leaves out the request's own headers, which no signature covers. Raises S3Error."""
+    """Converts a form's fields into a request, without its own headers, which no signature covers. Raises S3Error."""
     if not (key := fields.get("key")):
         raise S3Error("InvalidArgument", "the form needs a field named key before its file")
     check_names(bucket=request.bucket, key=key)

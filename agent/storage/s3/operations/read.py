@@ -1,4 +1,4 @@
-"""GetObject, HeadObject and GetObjectAttributes."""
+"""Implements GetObject, HeadObject and GetObjectAttributes."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ _ATTRIBUTES: Final = ("ETag", "Checksum", "ObjectParts", "StorageClass", "Object
 
 @dataclass(slots=True)
 class Found:
-    """A version of an object that is not a delete marker."""
+    """Holds a version of an object that is not a delete marker."""
 
     call: Call
     bucket: OpenBucket
@@ -47,7 +47,7 @@ class Found:
 
 
 async def find(call: Call, bucket: OpenBucket, *, key: str, version_id: str, **options: Any) -> Found:
-    """`options` are further fields of GetObjectRequest."""
+    """Looks up an object version; a delete marker raises S3Error. `options` are fields of GetObjectRequest."""
     request = pb.GetObjectRequest(access=bucket.access, key=key, version_id=version_id, **options)
     response = await call.objects("GetObject", request)
     if response.object.delete_marker:
@@ -133,6 +133,7 @@ async def _send_range(found: Found, status: int, headers: dict[str, str], start:
 
 
 def _part(found: Found, wanted: int) -> pb.PartRecord:
+    """Returns the part with the `wanted` number. An object without parts counts as part 1. Raises S3Error."""
     for part in found.parts or [pb.PartRecord(number=1, size=found.record.size)]:
         if part.number == wanted:
             return part
@@ -140,6 +141,7 @@ def _part(found: Found, wanted: int) -> pb.PartRecord:
 
 
 def _identity(record: pb.ObjectRecord) -> dict[str, str]:
+    """Returns the Last-Modified and version headers of an object."""
     return {"Last-Modified": http_date(record.modified_at_ms // 1000), **attributes.version_header(record.version_id)}
 
 

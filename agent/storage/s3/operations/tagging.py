@@ -1,4 +1,4 @@
-"""The tags of objects and buckets."""
+"""Gets, sets and deletes the tags of objects and buckets."""
 
 from __future__ import annotations
 

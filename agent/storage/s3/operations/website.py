@@ -1,4 +1,4 @@
-"""A bucket as a static site: its index and error pages, and their configuration."""
+"""Serves a bucket as a static site, and configures its index and error pages."""
 
 from __future__ import annotations
 
@@ -47,7 +47,8 @@ async def delete(call: Call) -> None:
 
 
 def parse(method: str, target: str, fields: Iterable[tuple[str, str]], *, bucket: str) -> Request:
-    """The query belongs to the page's scripts. It stays in `raw_path`, only for redirects. Raises S3Error."""
+    """Parses a site request into a request for a key of `bucket`. The query belongs to the page's scripts. It stays in
+    `raw_path`, only for redirects. Raises S3Error."""
     path = target.partition("?")[0]
     # The proxy does not take %2F for a separator, so it would lead around a protected route for a directory.
     if not path.startswith("/") or "%2f" in path.lower():
@@ -79,13 +80,13 @@ async def serve(call: Call) -> None:
 
 
 def _with_slash(request: Request) -> str:
-    """Relative, because the ingress may have removed a prefix."""
+    """Returns the redirect target with a slash appended. It is relative: the ingress may have removed a prefix."""
     _, mark, query = request.raw_path.partition("?")
     return f"./{quote(request.key.rpartition('/')[2])}/{mark}" + quote(wire_bytes(query), safe="%/:?@!$&'()*+,;=")
 
 
 async def _find(call: Call, key: str, wanted: tuple[int, int] | None = None) -> read.Found | None:
-    """None also for a private object."""
+    """Finds an object and guesses its type if it has none. Returns None if it is missing or private."""
     start, stop = wanted or (0, 0)
     try:
         found = await read.find(

@@ -1,4 +1,4 @@
-"""PutObject and UploadPart. A body is committed only after it has been read to its end, which verifies it."""
+"""Implements PutObject and UploadPart. A body is committed only once it is read to its end, which verifies it."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ BODY_BYTES_MAX: Final = 5 << 30
 
 @dataclass(frozen=True, slots=True)
 class Stored:
-    """Data on holders that is not committed yet."""
+    """Describes data on holders that is not committed yet."""
 
     blob: pb.Blob
     etag: str
@@ -29,7 +29,7 @@ async def put_object(call: Call) -> None:
 
 
 async def store_object(call: Call) -> dict[str, str]:
-    """Returns the headers of the response."""
+    """Stores and commits the request's body as an object, and returns the headers of the response."""
     headers = call.request.headers
     described, condition = attributes.from_headers(headers), conditions.of_write(headers)
     described.public_read = await acl.of_new_object(call)
@@ -69,6 +69,7 @@ async def commit_object(
         described.checksum.CopyFrom(stored.checksum)
 
     async def send(blob: pb.Blob) -> Any:
+        """Commits the blob with a PutObject call."""
         request = pb.PutObjectRequest(
             access=bucket.access,
             key=call.request.key,
@@ -86,6 +87,7 @@ async def commit_object(
 
 async def commit_part(call: Call, bucket: OpenBucket, stored: Stored, number: int) -> pb.PartRecord:
     async def send(blob: pb.Blob) -> Any:
+        """Commits the blob with a PutPart call."""
         request = pb.PutPartRequest(
             access=bucket.access,
             key=call.request.key,

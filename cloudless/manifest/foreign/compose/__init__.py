@@ -70,7 +70,8 @@ _STRICTNESS: Final = ("Started", "Ready", "Completed")
 
 @dataclass(slots=True)
 class _Service:
-    """`label` is its name as a resource, `short` that name without the app's, and `aliases` are all its DNS names."""
+    """Holds a service being converted. `label` is its name as a resource, `short` that name without the app's, and
+    `aliases` are all its DNS names."""
 
     name: str
     label: str
@@ -89,16 +90,17 @@ class _Service:
 
 
 def is_one(root: Node) -> bool:
+    """Returns whether the document is a Compose file."""
     return is_compose(root)
 
 
 def translate(translation: Translation, root: Mapping) -> list[Mapping]:
-    """The native documents of one Compose document, without access to files or variables."""
+    """Returns the native documents of one Compose document, without access to files or variables."""
     return documents_of(*load_project(translation, [(translation.file, root)], None))
 
 
 def documents_of(project: Project, tree: Node) -> list[Mapping]:
-    """The native documents of a loaded project. Its builds and uploads are added to `project`."""
+    """Returns the native documents of a loaded project, and adds its builds and uploads to `project`."""
     if not project.is_loaded:  # the rest would give misleading problems
         return []
     root = Reader(project.translation, tree, "", fields.PROJECT)
@@ -110,7 +112,7 @@ def documents_of(project: Project, tree: Node) -> list[Mapping]:
     unselected: set[str] = set()
     enabled = dict(_enabled(defined, project, unselected))
     proxies, replaced = take_proxies(project, enabled)
-    used = {"default", *(name for each in enabled.values() for name in _networks(each))}
+    used = {"default", *(name for reader in enabled.values() for name in _networks(reader))}
     networks = networks_of(Reader(root.translation, root.take("networks"), "networks"), used, of_app=bool(project.app))
     own = root.inner("x-cloudless")
     declare_updates(project, own)
@@ -136,27 +138,28 @@ def documents_of(project: Project, tree: Node) -> list[Mapping]:
         if service.attachment.guest_of:
             host = hosts[project.workloads[service.name]]
             sharing.join(project.translation, service.workload, host.workload, service.attachment.at)
-    add_pull_secrets(project, registries, [each.workload for each in hosts.values()])
+    add_pull_secrets(project, registries, [owner.workload for owner in hosts.values()])
     _order(project, services, hosts)
-    members = {name: Member(each.name, each.workload, each.attachment, each.ports) for name, each in hosts.items()}
+    members = {name: Member(owner.name, owner.workload, owner.attachment, owner.ports) for name, owner in hosts.items()}
     static_addresses.redirect(project, members)
     for name, numbers in _routes(project, services, proxies, frozenset(unselected)).items():
         services[name].routed = numbers
         members[project.workloads[name]].routed.update(numbers)
     isolate(project, list(members.values()), networks)
-    made = [each.workload.node for each in hosts.values()]
-    reserved = app_names.reserved([*declared, *(name for each in services.values() for name in each.aliases)])
-    made += [_service(project, each, networks, reserved) for each in services.values()]
-    return made + [each.node for each in project.documents.values()]
+    made = [owner.workload.node for owner in hosts.values()]
+    reserved = app_names.reserved([*declared, *(name for member in services.values() for name in member.aliases)])
+    made += [_service(project, member, networks, reserved) for member in services.values()]
+    return made + [writer.node for writer in project.documents.values()]
 
 
 def _routes(
     project: Project, services: dict[str, _Service], proxies: dict[str, Proxy], unselected: frozenset[str]
 ) -> dict[str, dict[int, At]]:
-    labelled = {name: _labelled(project, each) for name, each in services.items()}
-    proxy = next((each for each in proxies.values() if each.program), None)
+    """Declares the ingresses that the proxies' labels ask for, and returns the routed ports of each service."""
+    labelled = {name: _labelled(project, service) for name, service in services.items()}
+    proxy = next((found for found in proxies.values() if found.program), None)
     context, labelled = proxy_config.context_of(project, proxy, labelled, unselected)
-    return routed(project, labelled, {name: each.label for name, each in services.items()}, context)
+    return routed(project, labelled, {name: service.label for name, service in services.items()}, context)
 
 
 def _labelled(project: Project, service: _Service) -> Labelled:
@@ -164,7 +167,7 @@ def _labelled(project: Project, service: _Service) -> Labelled:
     return Labelled(
         service.labels,
         ports=tuple(int(port) for port, protocol in service.ports.places if protocol == "TCP"),
-        environment={word(each, "name"): (word(each, "value"), at_of(each)) for each in variables},
+        environment={word(row, "name"): (word(row, "value"), at_of(row)) for row in variables},
         names=frozenset(name.lower() for name in (service.name, *service.aliases)),
         is_guest=bool(service.attachment.guest_of),
         is_published=bool(service.ports.published),
@@ -173,7 +176,7 @@ def _labelled(project: Project, service: _Service) -> Labelled:
 
 
 def _enabled(defined: Reader, project: Project, unselected: set[str]) -> Iterator[tuple[str, Reader]]:
-    """The services of the enabled profiles. The others' mounts still decide which directories hold data, and the
+    """Yields the services of the enabled profiles. The others' mounts still decide which directories hold data, and the
     programs of their proxies are added to `unselected`."""
     profiles: set[str] = set()
     is_empty = bool(defined.names())
@@ -206,7 +209,7 @@ def _relate(project: Project, services: dict[str, _Service], defined: Reader, re
     """Resolves references between services. Returns False if that reported a problem."""
     lenders, before = {}, len(project.translation.problems)
     containers = {
-        each.source.peek("container_name") or f"{project.name}-{name}-1": name for name, each in services.items()
+        member.source.peek("container_name") or f"{project.name}-{name}-1": name for name, member in services.items()
     }
     for service in services.values():
         for link, at in dependencies(service.source, service.needs):
@@ -220,7 +223,7 @@ def _relate(project: Project, services: dict[str, _Service], defined: Reader, re
             service.needs[joined.guest_of] = replace(service.needs.get(joined.guest_of, Need(joined.at)), required=True)
         for name in sorted(service.needs.keys() & replaced):
             at = service.needs.pop(name).at
-            if name in (joined.guest_of, *(each[0] for each in lenders[service.name])):
+            if name in (joined.guest_of, *(entry[0] for entry in lenders[service.name])):
                 what = f"the ingress replaces {name[:60]}, so it has no network or volumes to share"
                 project.translation.report(at, "", what, "remove this service, or its network_mode or volumes_from")
     graph = {name: service.needs for name, service in services.items()}
@@ -238,8 +241,8 @@ def _relate(project: Project, services: dict[str, _Service], defined: Reader, re
 
 
 def _check_aliases(project: Project, services: dict[str, _Service]) -> None:
-    """A name resolves to all its services in the whole namespace. In Docker a link's alias holds for one service, and
-    a network's for one network."""
+    """Refuses an alias that is also a name of another service, since a name resolves in the whole namespace here. In
+    Docker a link's alias holds for one service, and a network's for one network."""
     owners = {name.lower(): service for name, service in services.items()}
     for is_link in (False, True):
         for service in services.values():
@@ -252,6 +255,7 @@ def _check_aliases(project: Project, services: dict[str, _Service]) -> None:
 
 
 def _workload(project: Project, service: _Service) -> None:
+    """Converts a service's keys into its workload."""
     source, target, at = service.source, service.workload, service.source.at
     container = Writer(at)
     container.text("name", dns_label(f"with-{service.short}") if service.attachment.guest_of else "main", at)
@@ -264,7 +268,7 @@ def _workload(project: Project, service: _Service) -> None:
     labels = labels_of(source, deploy, project)
     _label(project, service, target)
     service.labels = labels
-    annotate(target, {key: each for key, each in labels.items() if not _CREDENTIALS.fullmatch(key)})
+    annotate(target, {key: entry for key, entry in labels.items() if not _CREDENTIALS.fullmatch(key)})
     if project.name and not project.is_named:
         set_entry(target, "metadata.annotations", COMPOSE_UNNAMED, "true", at)
     project.record_directory(target, at)
@@ -280,14 +284,16 @@ def _workload(project: Project, service: _Service) -> None:
 
 
 def _local_logging(source: Reader) -> None:
-    """With Docker's local drivers, `logging` only tunes the rotation, which a node does anyway."""
+    """Notes that `logging` is ignored if it names a local driver: that only tunes rotation, which a node does
+    anyway."""
     stated = source.node.items.get("logging") if source.node is not None else None
     if isinstance(stated, Mapping) and stated.items and word(stated, "driver") in ("", "json-file", "local"):
         source.warn("logging", f"ignored: {fields.SERVICE.fields['logging'].text}", level=Level.DETAIL)
 
 
 def _names(service: _Service) -> None:
-    """In Docker, a container's names resolve to its own address, to which programs can bind."""
+    """Collects a service's DNS names, and makes them resolve to the replica's own address, as in Docker, so that
+    programs can bind to them."""
     source = service.source
     service.everywhere = {service.name: source.at, **strings(source, "container_name")}
     own = service.everywhere | service.attachment.aliases
@@ -302,11 +308,13 @@ def _names(service: _Service) -> None:
 
 
 def _label(project: Project, service: _Service, target: Writer) -> None:
+    """Puts the project's and the service's labels on a document."""
     project.label(target, service.source.at)
     set_entry(target, "metadata.labels", COMPOSE_SERVICE, label_value(service.name), service.source.at)
 
 
 def _service(project: Project, service: _Service, networks: Networks, reserved: list[str]) -> Mapping:
+    """Returns the native Service of a Compose service, with its ports and aliases."""
     at = service.source.at
     target = Writer(at)
     (target.node,) = service_of(service.source, service.label, service.ports, at, project.workloads[service.name])
@@ -330,9 +338,9 @@ def _service(project: Project, service: _Service, networks: Networks, reserved: 
 
 
 def _order(project: Project, services: dict[str, _Service], hosts: dict[str, _Service]) -> None:
-    """Writes `dependsOn`. The containers of one replica start together."""
+    """Writes each workload's `dependsOn`, except between services of one replica, which start together."""
     graph: dict[str, dict[str, Need]] = {name: {} for name in hosts}
-    for service in sorted(services.values(), key=lambda each: bool(each.attachment.guest_of)):
+    for service in sorted(services.values(), key=lambda member: bool(member.attachment.guest_of)):
         own = project.workloads[service.name]
         for name, need in service.needs.items():
             other = project.workloads[name]
@@ -346,7 +354,7 @@ def _order(project: Project, services: dict[str, _Service], hosts: dict[str, _Se
                     project.translation.warn(need.at, "", what, "remove this dependency, and let the service retry")
                 continue
             both = (graph[own].get(other, need), need)
-            graph[own][other] = max(both, key=lambda each: _STRICTNESS.index(each.condition))
+            graph[own][other] = max(both, key=lambda candidate: _STRICTNESS.index(candidate.condition))
     for name, needs in graph.items():
         for other, need in needs.items():
             row = {"workload": other, "condition": need.condition, "optional": not need.required or None}

@@ -22,7 +22,7 @@ class Names:
 
 
 def reserved(names: Iterable[str]) -> list[str]:
-    """The app's names that no other app may answer. The first ones count if there are too many."""
+    """Returns the app's names that no other app may answer. The first ones count if there are too many."""
     valid = dict.fromkeys(name.lower() for name in names if is_host_name(name, ALIAS_LENGTH_MAX))
     return sorted(list(valid)[:RESERVED_MAX])
 
@@ -36,13 +36,13 @@ def in_app(
         {
             "name": network.stated or project.scoped(name),
             "aliases": _listed(shared | attachment.aliases_on.get(name, {})),
-            "namespaces": [native(each, at) for each, at in network.namespaces.items()] or None,
+            "namespaces": [native(namespace, at) for namespace, at in network.namespaces.items()] or None,
             "external": network.is_external or None,
             "named": (bool(network.stated) and not network.is_external) or None,
         }
         for name, network in definitions(attachment, networks).items()
     ]
-    listed = sum(len(shared) + len(each.namespaces) for each in definitions(attachment, networks).values())
+    listed = sum(len(shared) + len(network.namespaces) for network in definitions(attachment, networks).values())
     project.translation.count(attachment.at, *reserved, values=len(reserved) + listed)
     return {"aliases": _listed(shared | dict(names.in_app)), "reserved": reserved, "networks": rows or None}
 

@@ -67,16 +67,19 @@ def built(source: Reader, service: str, container: Writer, project: Project) -> 
 
 
 def _located(project: Project, name: str, at: At) -> str:
+    """Returns a remote URL as it is, and a local name as its resolved path, or "" if it has none."""
     return name if _REMOTE.match(name) else str(project.path(name, at) or "")
 
 
 def _context(project: Project, name: str, at: At) -> str:
+    """Resolves a build context, and warns of files in it that were not fetched."""
     if (found := _located(project, name, at)) and not _REMOTE.match(name):
         unfetched.check(project, Path(found), at, is_needed=False)
     return found
 
 
 def _options(build: Reader, service: Reader, project: Project) -> Iterator[str]:
+    """Yields the builder's command-line options for a `build` section."""
     for key in ("target", "network"):
         if text := build.word(key):
             yield f"--{key}={text}"
@@ -109,6 +112,7 @@ def _options(build: Reader, service: Reader, project: Project) -> Iterator[str]:
 
 
 def _secrets(build: Reader, project: Project) -> Iterator[str]:
+    """Yields the `--secret` options of a build."""
     for index, node in enumerate(build.nodes("secrets")):
         grant = build.item(
             "secrets", index, node if isinstance(node, Mapping) else native({"source": node}, at_of(node))

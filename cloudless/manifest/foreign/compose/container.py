@@ -38,7 +38,8 @@ _ESCAPED: Final = {"n": "\n", "t": "\t"}
 
 
 def program(source: Reader, target: Writer, container: Writer, project: Project) -> None:
-    """Converts these keys of a service. `container` already has its image if the image is built."""
+    """Converts a service's image, command, environment, health check, hooks and ulimits. `container` already has its
+    image if the image is built."""
     put(container, "image", source.word("image"), source.place("image"))
     if written(container, "image") is None:
         source.translation.report(source.at, source.path, "the service has no image and no build", "add one of them")
@@ -69,9 +70,10 @@ def _pull_policy(source: Reader, container: Writer) -> None:
 
 
 def _command(source: Reader, container: Writer) -> None:
-    """As in Docker, an empty command counts as unset, and an empty entrypoint clears the image's."""
+    """Converts `entrypoint` and `command`. As in Docker, an empty command counts as unset, and an empty entrypoint
+    clears the image's."""
     entrypoint, command = command_line(source, "entrypoint"), command_line(source, "command")
-    if entrypoint is not None and [each.text for each in entrypoint] in ([], [""]):
+    if entrypoint is not None and [part.text for part in entrypoint] in ([], [""]):
         if not command:
             what = "it clears the image's entrypoint, and there is no command to run"
             source.refuse("entrypoint", what, "set a command, or leave it out")
@@ -82,12 +84,12 @@ def _command(source: Reader, container: Writer) -> None:
 
 
 def command_line(source: Reader, key: str) -> list[Scalar] | None:
-    """A list, or one text that is split into words; None if there is neither."""
+    """Returns the words of a command, given as a list or as one text to split, or None if there is neither."""
     at, node = source.place(key), source.take(key)
     if node is None:
         return None
     if isinstance(node, Sequence):
-        return [Scalar(*at_of(each), "str", source.text_of(each, key)) for each in node.items]
+        return [Scalar(*at_of(item), "str", source.text_of(item, key)) for item in node.items]
     try:
         words, operator = split_words(source.text_of(node, key))
     except ValueError as error:
@@ -97,7 +99,7 @@ def command_line(source: Reader, key: str) -> list[Scalar] | None:
         what = f"no shell runs this, so as in Compose the command ends before the {operator}"
         source.warn(key, what, 'write sh -c "..." for a shell')
     source.translation.count(at, values=len(words))
-    return [Scalar(*at, "str", each) for each in words]
+    return [Scalar(*at, "str", part) for part in words]
 
 
 def labels_of(source: Reader, deploy: Reader, project: Project) -> Values:
@@ -108,7 +110,7 @@ def labels_of(source: Reader, deploy: Reader, project: Project) -> Values:
 
 
 def from_files(source: Reader, key: str, project: Project) -> Values:
-    """The entries of the files under `env_file` or `label_file`. A later file overrides an earlier one."""
+    """Returns the entries of the files under `env_file` or `label_file`. A later file overrides an earlier one."""
     found: Values = {}
     seen = set()
     for index, node in enumerate(as_list(source.take(key))):
@@ -138,7 +140,8 @@ def from_files(source: Reader, key: str, project: Project) -> Values:
 
 
 def _environment(source: Reader, container: Writer, variables: Values) -> None:
-    """A name without a value gets it from the user's environment or .env, and is otherwise unset."""
+    """Writes the container's `env`: `variables`, overridden by `environment`. A name without a value gets it from the
+    user's environment or .env, and is otherwise unset."""
     for name, value, at in pairs(source, "environment"):
         stated = scope_of(at).variables.get(name) if value is None else value
         if stated is None:
@@ -154,7 +157,7 @@ def _environment(source: Reader, container: Writer, variables: Values) -> None:
 
 def _health_check(source: Reader, container: Writer) -> None:
     test, at = source.take("test"), source.place("test")
-    words = [source.text_of(each, "test") for each in as_list(test)]
+    words = [source.text_of(item, "test") for item in as_list(test)]
     if isinstance(test, Scalar):
         words.insert(0, "CMD-SHELL")
     check = Writer(source.at)
@@ -175,15 +178,17 @@ def _health_check(source: Reader, container: Writer) -> None:
 
 
 def _stopping(source: Reader, target: Writer, container: Writer) -> None:
+    """Converts `stop_grace_period` and `stop_signal`."""
     stated, at = source.peek("stop_grace_period"), source.place("stop_grace_period")
     grace = duration(source, "stop_grace_period")
     put(target, "spec.termination.gracePeriod", grace or (stated and "1ms"), at)  # natively, zero is the default
     name = source.word("stop_signal").upper()
-    name = {str(each.value): each.name for each in signal.Signals}.get(name, name)
+    name = {str(known.value): known.name for known in signal.Signals}.get(name, name)
     put(container, "stopSignal", name and "SIG" + name.removeprefix("SIG"), source.place("stop_signal"))
 
 
 def _hook(hook: Reader, service: Reader) -> list[Node | str]:
+    """Returns a hook's command with its variables, and refuses another user, privileges or directory."""
     assert service.node is not None
     for key in ("user", "privileged", "working_dir"):
         if hook.word(key) not in ("", "false", word(service.node, key)):
@@ -198,7 +203,8 @@ def _hook(hook: Reader, service: Reader) -> list[Node | str]:
 
 
 def init_containers(source: Reader, target: Writer, container: Writer) -> None:
-    """Takes `pre_start`. Each hook starts from the finished `container`: its image, variables and mounts."""
+    """Converts `pre_start` hooks to init containers, based on the finished `container`'s image, variables and
+    mounts."""
     replicas, name = written(target, "spec.replicas"), word(container.node, "name")
     for number, hook in enumerate(source.items("pre_start")):
         init = Writer(hook.at)
@@ -220,7 +226,7 @@ def init_containers(source: Reader, target: Writer, container: Writer) -> None:
 
 
 def ulimits(source: Reader) -> list[tuple[str, int | None, int | None, At]]:
-    """The name, soft limit, hard limit and position of each."""
+    """Returns the name, soft limit, hard limit and position of each ulimit."""
     limits, found = keyed(source, "ulimits"), []
     for name in limits.names():
         if limits.peek(name):

@@ -32,7 +32,8 @@ _CONDITIONS: Final[Mapping[str, str]] = {"any": "Always", "on-failure": "OnFailu
 
 
 def deployed(source: Reader, target: Writer, container: Writer, deploy: Reader | None = None) -> None:
-    """Takes these keys from a service. `deploy` is given if the caller has already taken some of its keys."""
+    """Converts a service's resources, replicas, placement, updates and restarts. `deploy` is given if the caller has
+    already taken some of its keys."""
     deploy = source.inner("deploy", fields.DEPLOY) if deploy is None else deploy
     _resources(source, deploy.inner("resources"), container)
     mode, at = deploy.word("mode"), deploy.place("mode")
@@ -53,6 +54,7 @@ def deployed(source: Reader, target: Writer, container: Writer, deploy: Reader |
 
 
 def _millis(source: Reader, key: str) -> int:
+    """Takes a number of CPUs from `key`, and returns it in milli-CPUs; 0 if it is unset or invalid."""
     text = source.word(key)
     if text and not _CPUS.fullmatch(text):
         source.refuse(key, f"{text[:60]!r} is not a number of CPUs", "write a number such as 0.5")
@@ -131,7 +133,8 @@ def _placement(source: Reader, placement: Reader, target: Writer, replicas: int)
 
 
 def _updates(source: Reader, target: Writer, *, alone: bool) -> None:
-    """Compose stops a container before it starts the replacement."""
+    """Converts `update_config` to the rollout. By default, as in Compose, a container stops before its replacement
+    starts."""
     at, at_once, order = source.place("parallelism"), integer(source, "parallelism"), source.word("order")
     if order not in ("", "stop-first", "start-first"):
         source.refuse("order", f"{order[:60]!r} is not an order", "use stop-first or start-first")
@@ -158,7 +161,7 @@ def _updates(source: Reader, target: Writer, *, alone: bool) -> None:
 
 
 def _restarts(service: Reader, source: Reader, target: Writer, *, is_job: bool) -> None:
-    """As in Compose, `deploy.restart_policy` takes precedence over `restart`."""
+    """Converts the restart policy. As in Compose, `deploy.restart_policy` takes precedence over `restart`."""
     at, (restart, _, attempts) = service.place("restart"), service.word("restart").partition(":")
     policy = _RESTART.get("no" if restart in ("", "false") else restart)
     if policy is None or not re.fullmatch("[0-9]{0,9}", attempts):

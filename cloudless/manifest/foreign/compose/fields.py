@@ -1,4 +1,4 @@
-"""Every field of the Compose Specification, and whether it is honoured, ignored with a warning, or refused."""
+"""Lists every field of the Compose Specification, and whether it is honoured, ignored with a warning, or refused."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from cloudless.manifest.foreign.field_table import Field, Table, honoured, ignor
 
 
 def _table(name: str, fields: dict[str, Field], *plain: str) -> Table:
-    """`plain` are honoured without a note."""
+    """Builds a sorted table of `fields`, and of the `plain` ones, which are honoured without a note."""
     return Table(name, dict(sorted(({key: honoured() for key in plain} | fields).items())), extensions=True)
 
 

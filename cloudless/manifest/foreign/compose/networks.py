@@ -39,7 +39,7 @@ _COMPARED_MAX: Final = 200  # distinct sets of networks; with more, policies are
 
 @dataclass(frozen=True, slots=True)
 class Network:
-    """`stated` is its name outside the project, if the file gives it one."""
+    """Describes a Compose network. `stated` is its name outside the project, if the file gives it one."""
 
     is_internal: bool = False  # it has no route outside
     is_external: bool = False
@@ -52,7 +52,7 @@ Networks = Mapping[str, Network]
 
 @dataclass(slots=True)
 class Attachment:
-    """A service's place in the network. `guest_of` is the service or container whose network it joins."""
+    """Holds a service's place in the network. `guest_of` is the service or container whose network it joins."""
 
     at: At
     networks: dict[str, At] = field(default_factory=dict)
@@ -64,7 +64,7 @@ class Attachment:
 
 
 def networks_of(source: Reader, used: set[str] | None = None, *, of_app: bool = False) -> Networks:
-    """Takes the definitions, or only the `used` ones."""
+    """Takes the top-level definitions of networks, or only the `used` ones, and returns them by name."""
     found = {}
     for name in source.names():
         if used is not None and name not in used:
@@ -98,7 +98,7 @@ def connected(source: Reader, target: Writer, networks: Networks, ports: Ports) 
     at, mode = source.place("network_mode"), source.word("network_mode")
     if mode and attachment.networks:
         source.refuse("network_mode", "it cannot be combined with networks", "remove one of the two")
-    if any(each.is_external and each.stated == "host" for each in definitions(attachment, networks).values()):
+    if any(network.is_external and network.stated == "host" for network in definitions(attachment, networks).values()):
         mode = "host"
     unpublished = ""
     if mode == "host":
@@ -114,7 +114,7 @@ def connected(source: Reader, target: Writer, networks: Networks, ports: Ports) 
             source.warn(
                 "network_mode", "ignored: the service is on the project's default network", REMOVE_UNLESS_NEEDED
             )
-    if attachment.networks and all(each.is_internal for each in definitions(attachment, networks).values()):
+    if attachment.networks and all(network.is_internal for network in definitions(attachment, networks).values()):
         unpublished = "as in Docker, a service with only internal networks publishes no ports"
     if unpublished and mode != "host":
         put(target, "spec.egress", {}, attachment.at)
@@ -129,7 +129,7 @@ def connected(source: Reader, target: Writer, networks: Networks, ports: Ports) 
 
 
 def definitions(attachment: Attachment, networks: Networks) -> Networks:
-    """The networks of a service. `default` needs no definition."""
+    """Returns the definitions of a service's networks. `default` needs none in the file."""
     return {name: networks.get(name, Network()) for name in attachment.networks}
 
 
@@ -149,7 +149,7 @@ def _attachment(source: Reader, networks: Networks) -> Attachment:
 
 
 def resolver(source: Reader, target: Writer, attachment: Attachment) -> None:
-    """Takes `hostname`, `domainname`, `extra_hosts` and the DNS settings."""
+    """Converts `hostname`, `domainname`, `extra_hosts` and the DNS settings."""
     for key in ("hostname", "domainname"):
         put(target, f"spec.{key}", source.word(key), source.place(key))
     for new, old in (("nameservers", "dns"), ("searches", "dns_search"), ("options", "dns_opt")):
@@ -157,7 +157,7 @@ def resolver(source: Reader, target: Writer, attachment: Attachment) -> None:
         if old == "dns" and attachment.networks:  # programs such as nginx are configured with this address
             nodes = [
                 native(DOCKER_RESOLVER, source.at),
-                *(each for each in nodes if each != native(DOCKER_RESOLVER, at_of(each))),
+                *(server for server in nodes if server != native(DOCKER_RESOLVER, at_of(server))),
             ]
         put(target, f"spec.dns.{new}", nodes, source.place(old))
     hosts: dict[str, dict[str, At]] = {}
@@ -191,7 +191,7 @@ def isolate(project: Project, members: list[Member], networks: Networks) -> None
     Policies select by their own labels, so a policy left over from an earlier version of the project selects nothing.
     """
     sets = {frozenset(member.attachment.networks) for member in members} - {frozenset[str]()}
-    is_divided = len(sets) > _COMPARED_MAX or any(one.isdisjoint(other) for one, other in combinations(sets, 2))
+    is_divided = len(sets) > _COMPARED_MAX or any(first.isdisjoint(other) for first, other in combinations(sets, 2))
     for member in members:
         if not (member.attachment.is_cut_off or (is_divided and member.attachment.networks)):
             continue
@@ -235,8 +235,9 @@ def _policies(project: Project, member: Member, networks: Networks) -> Iterator[
 
 
 def _ranges(ports: Ports) -> list[dict[str, object]]:
+    """Returns the published target ports as a network policy's ports, with consecutive ones merged into ranges."""
     spans: list[tuple[str, int, int]] = []
-    for protocol, port in sorted({(each.protocol, each.target) for each in ports.published}):
+    for protocol, port in sorted({(entry.protocol, entry.target) for entry in ports.published}):
         continues = bool(spans) and (spans[-1][0], spans[-1][2]) == (protocol, port - 1)
         spans.append((protocol, spans.pop()[1] if continues else port, port))
     return [{"protocol": kind, "port": low, "endPort": high if high > low else None} for kind, low, high in spans]

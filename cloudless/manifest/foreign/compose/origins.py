@@ -24,7 +24,7 @@ _RECOGNISABLE: Final = 6  # characters; a shorter value is replaced only as a wh
 
 @dataclass(frozen=True, slots=True)
 class Scope:
-    """A file's name for messages, the directory to which its paths are relative, and its variables."""
+    """Holds a file's name for messages, the directory to which its paths are relative, and its variables."""
 
     file: str = ""
     directory: Path = Path("/")
@@ -33,7 +33,7 @@ class Scope:
 
 @dataclass(frozen=True, slots=True)
 class Substitution:
-    """A text before and after interpolation. `values` has None for a variable that is not set."""
+    """Holds a text before and after interpolation. `values` has None for a variable that is not set."""
 
     written: str
     result: str = field(repr=False)
@@ -41,7 +41,7 @@ class Substitution:
 
 
 class Line(int):
-    """A line number with its source. Its field path is that of `parent` plus `step`, such as `.ports` or `[0]`."""
+    """Is a line number with its source. Its field path is that of `parent` plus `step`, such as `.ports` or `[0]`."""
 
     scope: Scope
     parent: Line | None
@@ -63,7 +63,7 @@ def scope_of(at: At) -> Scope:
 
 
 def located(problem: Problem) -> Problem:
-    """The problem with the file and field in which its value was written, and without the values of variables."""
+    """Returns the problem with the file and field in which its value was written, and without variables' values."""
     line = problem.line
     if not isinstance(line, Line):
         return problem
@@ -80,7 +80,7 @@ def located(problem: Problem) -> Problem:
 
 
 def _hidden(text: str, substitution: Substitution, length_min: int) -> str:
-    """A message may quote a value whole, in part or shortened."""
+    """Replaces the values of variables in a message, also if quoted in part or shortened, with their references."""
     values = {name: value for name, value in substitution.values.items() if value}
     if not values:
         return text

@@ -21,7 +21,7 @@ _EVERY_ADDRESS: Final = ("", "0.0.0.0", "::")  # noqa: S104 (as the file asks)
 
 @dataclass(frozen=True, slots=True)
 class Published:
-    """`node_port` is 0 for any. With `automatic`, another port is used if it is taken."""
+    """Describes a published port. `node_port` is 0 for any. With `automatic`, another port is used if it is taken."""
 
     target: int
     protocol: str
@@ -32,7 +32,8 @@ class Published:
 
 @dataclass(slots=True)
 class Ports:
-    """`places` has a service's listed ports by number and protocol, and `opened` the fixed node ports of each."""
+    """Holds a service's ports. `places` has a service's listed ports by number and protocol, and `opened` the fixed
+    node ports of each."""
 
     places: dict[tuple[str, str], At] = field(default_factory=dict)
     opened: dict[tuple[str, str], list[str]] = field(default_factory=dict)
@@ -78,13 +79,14 @@ def ports_of(source: Reader) -> Ports:
 
 
 def _numbers(text: str) -> range:
+    """Parses a port or a range of ports; the result is empty if the text is not valid."""
     match = _RANGE.fullmatch(text)
     numbers = range(int(match[1]), int(match[2] or match[1]) + 1) if match else range(0)
     return numbers if numbers and numbers[0] > 0 and numbers[-1] < 2**16 else range(0)
 
 
 def _published(address: str, published: str, target: str, protocol: str) -> list[Published]:
-    """Raises ValueError with a message and a remedy."""
+    """Expands one `ports` entry to its published ports. Raises ValueError with a message and a remedy."""
     is_any = published in ("", "0")
     inside, outside = _numbers(target), _numbers(published)
     if not inside or not (outside or is_any):
@@ -104,7 +106,7 @@ def _published(address: str, published: str, target: str, protocol: str) -> list
 
 
 def service_of(source: Reader, name: str, ports: Ports, at: At, workload: str = "") -> list[MappingNode]:
-    """A Service that behaves like Docker's network: every port is reachable, whether or not the container is
+    """Returns a Service that behaves like Docker's network: every port is reachable, whether or not the container is
     healthy."""
     target = document("Service", name, at)
     target.text("spec.workload", workload or name, at)

@@ -1,4 +1,4 @@
-"""The state that the services of a Compose project share while they are translated, and the names they get."""
+"""Holds the state that a Compose project's services share while they are translated, and names them."""
 
 from __future__ import annotations
 
@@ -24,7 +24,8 @@ _WORKLOAD_LENGTH_MAX: Final = 50  # leaves room for the names of its replicas' v
 
 @dataclass(slots=True)
 class Project:
-    """`name` is empty only without a workstation or a `name:`. `is_named` is false if it is the directory's."""
+    """Holds a project during its translation. `name` is empty only without a workstation or a `name:`. `is_named` is
+    false if it is the directory's."""
 
     translation: Translation
     workstation: Workstation | None = None
@@ -50,11 +51,11 @@ class Project:
 
     @property
     def app(self) -> str:
-        """The name of the app that the project becomes; empty if it becomes none."""
+        """Returns the name of the app that the project becomes, or "" if it becomes none."""
         return dns_label(self.name) if self.workstation is not None and self.workstation.settings.app else ""
 
     def resource_names(self, services: list[str]) -> dict[str, str]:
-        """The name of each service's workload and Service. A deployed service of an app keeps the one that it has."""
+        """Returns the name of each service's workload and Service. A deployed service of an app keeps its name."""
         own = short_names(services)
         if not self.app or self.workstation is None:
             return own
@@ -69,6 +70,7 @@ class Project:
         return names
 
     def scoped(self, name: str) -> str:
+        """Returns the name with the project's name as a prefix, as Compose names its resources."""
         return f"{self.name}_{name}" if self.name else name
 
     def declare(self, kind: str, name: str, at: At, *, shared: bool = False) -> Writer:
@@ -95,7 +97,7 @@ class Project:
             set_entry(target, "metadata.annotations", COMPOSE_DIRECTORY, text, at)
 
     def definition(self, section: str, name: str, table: Table, at: At) -> Reader | None:
-        """An entry of a top-level section. If it is missing, reports a problem at `at` and returns None."""
+        """Returns an entry of a top-level section. If it is missing, reports a problem at `at` and returns None."""
         entries = self.sections.get(section)
         if not isinstance(entries, Mapping) or name not in entries.items:
             what = f"{name[:60]!r} is not defined"
@@ -115,7 +117,7 @@ class Project:
         return (self.workstation.shown(path) if self.workstation is not None else str(path))[:300]
 
     def read(self, path: Path, at: At) -> bytes | None:
-        """Reports a problem and returns None if the file cannot be read."""
+        """Returns a local file's content, or reports a problem and returns None if it cannot be read."""
         assert self.workstation is not None
         try:
             return self.workstation.read(path)

@@ -28,9 +28,10 @@ def add_pull_secrets(project: Project, section: Node | None, workloads: Sequence
 
 
 def _add(project: Project, scope: str, login: Reader, workloads: Sequence[Writer]) -> None:
+    """Gives the workloads with an image of one registry a pull secret, and declares that unless it is named."""
     name, values = login.word("secret"), {USERNAME: login.word("username"), PASSWORD: login.word("password")}
     login.close()
-    if not (users := [each for each in workloads if _pulls_from(each, scope)]):
+    if not (users := [workload for workload in workloads if _pulls_from(workload, scope)]):
         project.translation.warn(
             login.at, login.path, "no enabled service has an image of this registry", "check its spelling, or remove it"
         )
@@ -44,11 +45,13 @@ def _add(project: Project, scope: str, login: Reader, workloads: Sequence[Writer
         put(secret, "type", REGISTRY, login.at)
         for key, text in {SERVER: scope, **values}.items():
             set_entry(secret, "stringData", key, text, login.at)
-    for each in users:
-        if all(word(other, "name") != name for other in items_below(each.node, "spec", "imagePullSecrets")):
-            append(each, "spec.imagePullSecrets", {"name": name}, login.at)
+    for workload in users:
+        if all(word(other, "name") != name for other in items_below(workload.node, "spec", "imagePullSecrets")):
+            append(workload, "spec.imagePullSecrets", {"name": name}, login.at)
 
 
 def _pulls_from(workload: Writer, scope: str) -> bool:
-    containers = (each for key in ("containers", "initContainers") for each in items_below(workload.node, "spec", key))
-    return any(f"{qualified_name(word(each, 'image'))}/".startswith(f"{scope}/") for each in containers)
+    containers = (
+        container for key in ("containers", "initContainers") for container in items_below(workload.node, "spec", key)
+    )
+    return any(f"{qualified_name(word(container, 'image'))}/".startswith(f"{scope}/") for container in containers)

@@ -24,6 +24,7 @@ NEEDS_GRANT: Final = "MayNeedGrant"
 
 
 def privileges(source: Reader, target: Writer, container: Writer) -> None:
+    """Converts a service's user, capabilities, sysctls, security options, runtime, devices and GPUs."""
     set_user(source, target, _CONTEXT)
     groups = [native(name, at) for name, at in strings(source, "group_add").items()]
     put(target, f"{_CONTEXT}.supplementalGroups", groups, source.place("group_add"))
@@ -71,6 +72,7 @@ def set_user(source: Reader, target: Writer, context: str) -> None:
 
 
 def _option(source: Reader, target: Writer, option: str, at: At) -> None:
+    """Converts one entry of `security_opt`."""
     name, value = [*re.split("[=:]", option, maxsplit=1), ""][:2]
     part, _, label = value.partition(":")
     if name == "no-new-privileges":
@@ -123,7 +125,7 @@ def add_device(source: Reader, container: Writer, device: dict[str, Any], at: At
 
 
 def request_devices(request: Reader, container: Writer) -> None:
-    """An item of `gpus` or of `deploy.resources.reservations.devices`."""
+    """Converts an item of `gpus` or of `deploy.resources.reservations.devices` to the container's devices."""
     request.table = fields.GPU
     driver, count, ids = request.word("driver"), request.word("count"), list(strings(request, "device_ids"))
     capabilities = strings(request, "capabilities")
@@ -136,9 +138,9 @@ def request_devices(request: Reader, container: Writer) -> None:
     else:
         if "x-cloudless" in request:
             request.refuse("x-cloudless", "this applies only to a number of GPUs", "set count to a number")
-        for each in (ids or ["all"])[:_GPUS_MAX]:
+        for name in (ids or ["all"])[:_GPUS_MAX]:
             add_device(
-                request, container, {"cdi": each if driver == "cdi" else f"{_VENDORS[driver]}={each}"}, request.at
+                request, container, {"cdi": name if driver == "cdi" else f"{_VENDORS[driver]}={name}"}, request.at
             )
     request.close()
 

@@ -24,8 +24,8 @@ _OF_THE_REPLICA: Final = {
 
 
 def service_named(reference: str, containers: Mapping[str, str], translation: Translation, at: At) -> str:
-    """The service of NAME, service:NAME or container:NAME. `containers` maps container names to services. For an
-    unknown container, reports a problem and returns ""."""
+    """Returns the service of NAME, service:NAME or container:NAME. `containers` maps container names to services. For
+    an unknown container, reports a problem and returns ""."""
     kind, _, name = reference.rpartition(":")
     if kind == "container" and name not in containers:
         what = f"the container {name[:60]!r} is not part of this project"
@@ -34,7 +34,7 @@ def service_named(reference: str, containers: Mapping[str, str], translation: Tr
 
 
 def lenders(source: Reader, needs: dict[str, Need], containers: Mapping[str, str]) -> list[tuple[str, bool, At]]:
-    """Takes `volumes_from`: each service, and whether its mounts become read-only. Adds them to `needs`."""
+    """Takes `volumes_from`, adds its services to `needs`, and returns each with whether its mounts become read-only."""
     found = []
     for text, at in strings(source, "volumes_from").items():
         if name := service_named(text.removesuffix(":ro").removesuffix(":rw"), containers, source.translation, at):
@@ -44,6 +44,7 @@ def lenders(source: Reader, needs: dict[str, Need], containers: Mapping[str, str
 
 
 def borrowed(mounts: Mapping[str, Mount], *, read_only: bool) -> dict[str, Mount]:
+    """Returns the mounts that a service gets through `volumes_from`: all but tmpfs."""
     lent = {target: mount for target, mount in mounts.items() if mount.kind != "tmpfs"}
     return {target: replace(mount, read_only=mount.read_only or read_only) for target, mount in lent.items()}
 
@@ -52,7 +53,7 @@ def join(translation: Translation, guest: Writer, host: Writer, at: At) -> None:
     """Moves the containers of the workload `guest` into the replicas of `host`."""
     for workload in (host, guest):
         _push_down_security(workload)
-    policies = [word(written(each, "spec.restartPolicy") or each.node, "policy") for each in (guest, host)]
+    policies = [word(written(writer, "spec.restartPolicy") or writer.node, "policy") for writer in (guest, host)]
     if policies[0] != policies[1] and policies[1] == "Always":
         what = "the service would be restarted like the one whose replica it joins"
         translation.report(at, "", what, "give both the same restart")
@@ -99,5 +100,5 @@ def _plain(node: Node) -> object:
     if isinstance(node, Scalar):
         return node.text
     if isinstance(node, Sequence):
-        return [_plain(each) for each in node.items]
-    return {key: _plain(each) for key, each in node.items.items()}
+        return [_plain(item) for item in node.items]
+    return {key: _plain(value) for key, value in node.items.items()}

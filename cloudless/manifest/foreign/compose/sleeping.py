@@ -9,7 +9,7 @@ from cloudless.manifest.foreign.reading import Reader, Writer
 
 
 def sleep_after(own: Reader) -> tuple[str, At] | None:
-    """The setting of a project's or a service's `x-cloudless`, if it has one."""
+    """Returns the `sleepAfter` of a project's or a service's `x-cloudless` with its position, or None."""
     if "sleepAfter" not in own:
         return None
     text = own.word("sleepAfter")

@@ -24,13 +24,14 @@ _BY_NAME: Final = "use the service's name"
 
 
 def redirect(project: Project, members: Mapping[str, Member]) -> None:
-    """`members` are by the name of their workload and Service."""
-    if not any(each.attachment.addresses for each in members.values()):
+    """Annotates each workload with the static addresses that it can reach, and reports those that cannot work.
+    `members` are by the name of their workload and Service."""
+    if not any(member.attachment.addresses for member in members.values()):
         return
     translation = project.translation
-    named = {name: _named_in(each.workload) for name, each in members.items()}
+    named = {name: _named_in(member.workload) for name, member in members.items()}
     used = set[str]().union(*named.values(), *map(_named_in, project.documents.values()))
-    on_host = {address for name, each in members.items() if _is_on_host(each) for address in named[name]}
+    on_host = {address for name, member in members.items() if _is_on_host(member) for address in named[name]}
     owners: dict[tuple[str, str], str] = {}  # by network and address
     for name, member in members.items():
         for (network, address), at in member.attachment.addresses.items():
@@ -61,7 +62,7 @@ def redirect(project: Project, members: Mapping[str, Member]) -> None:
 
 
 def _unassigned(project: Project, at: At, cause: str, *, is_used: bool) -> None:
-    """An address is harmless to ignore, unless the project relies on it."""
+    """Reports a static address that is not assigned: as an error if the project relies on it, else as a warning."""
     if is_used:
         what = f"{cause}, and other settings of the project rely on this one"
         project.translation.report(at, "", what, f"{_BY_NAME} in them, and remove the address")
@@ -74,6 +75,7 @@ def _is_on_host(member: Member) -> bool:
 
 
 def _named_in(target: Writer) -> set[str]:
+    """Returns the texts in a document's spec that look like IP addresses."""
     texts = list(_texts(written(target, "spec")))
     return {
         found for text in texts for form in (r"[0-9.]{7,}", r"[0-9a-fA-F:]{3,}") for found in re.findall(form, text)
@@ -84,5 +86,5 @@ def _texts(node: Node | None) -> Iterator[str]:
     if isinstance(node, Scalar):
         yield node.text
         return
-    for each in node.items.values() if isinstance(node, MappingNode) else as_list(node):
-        yield from _texts(each)
+    for child in node.items.values() if isinstance(node, MappingNode) else as_list(node):
+        yield from _texts(child)

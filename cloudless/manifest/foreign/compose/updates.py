@@ -10,13 +10,13 @@ from cloudless.yamlfile.loader import Mapping, Node, Scalar, Sequence
 
 
 def declare_updates(project: Project, own: Reader) -> None:
-    """`own` is the top-level `x-cloudless`."""
+    """Declares the App with the `updates` of `own`, the top-level `x-cloudless`; without an app, it warns."""
     if "updates" in own and not project.app:
         own.warn("updates", "ignored: only an app has updates", "start the project with `cloudlessctl compose up`")
     elif (settings := own.take("updates")) is not None:
         at = own.place("updates")
         if isinstance(settings, Mapping) and isinstance(excluded := settings.items.get("excludeVolumes"), Sequence):
-            names = native([_volume(project, each) for each in excluded.items], at)
+            names = native([_volume(project, item) for item in excluded.items], at)
             settings = Mapping(
                 settings.line, settings.column, {**settings.items, "excludeVolumes": names}, settings.keys
             )
@@ -24,7 +24,7 @@ def declare_updates(project: Project, own: Reader) -> None:
 
 
 def _volume(project: Project, name: Node) -> Node:
-    """A volume of the file may be named by its key."""
+    """Returns the Volume's name for the key of one of the file's volumes, and any other value as it is."""
     defined = project.sections["volumes"]
     if not isinstance(name, Scalar) or not isinstance(defined, Mapping) or name.text not in defined.items:
         return name

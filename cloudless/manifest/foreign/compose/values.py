@@ -34,6 +34,7 @@ _UNIT_NS: Final = {"ns": 1, "us": 10**3, "µs": 10**3, "ms": 10**6} | {
 
 
 def at_of(node: Node) -> At:
+    """Returns the line and column of a YAML node."""
     return node.line, node.column
 
 
@@ -42,12 +43,12 @@ def is_null(node: Node | None) -> bool:
 
 
 def as_list(node: Node | None) -> list[Node]:
-    """A single value stands for a list of one."""
+    """Returns the items of a sequence, a list of one for a single value, or an empty list for null."""
     return node.items if isinstance(node, Sequence) else [] if node is None or is_null(node) else [node]
 
 
 def as_mapping(node: Node | None, separator: str = "=") -> Node | None:
-    """A list of NAME=VALUE as a mapping, in which a bare NAME is null. Anything else is unchanged."""
+    """Converts a list of NAME=VALUE to a mapping, in which a bare NAME is null. Returns anything else unchanged."""
     if not isinstance(node, Sequence) or not all(isinstance(item, Scalar) for item in node.items):
         return node
     mapping = Mapping(node.line, node.column)
@@ -60,23 +61,24 @@ def as_mapping(node: Node | None, separator: str = "=") -> Node | None:
 
 
 def keyed(source: Reader, key: str) -> Reader:
-    """The mapping under `key`, which may be written as a list."""
+    """Returns a Reader for the mapping under `key`, which may be written as a list of NAME=VALUE."""
     return Reader(source.translation, as_mapping(source.take(key)), source.below(key), at=source.place(key))
 
 
 def pairs(source: Reader, key: str) -> Iterator[tuple[str, str | None, At]]:
-    """The names, values and positions of a mapping, or of a list of NAME=VALUE."""
+    """Yields the name, value and position of each entry of a mapping, or of a list of NAME=VALUE."""
     inner = keyed(source, key)
     for name in inner.names():
         yield name, None if inner.is_null(name) else inner.word(name), inner.place(name)
 
 
 def strings(source: Reader, key: str) -> dict[str, At]:
-    """A list of texts or a single one, without repetitions."""
+    """Reads a list of strings or a single one, and returns each distinct string with its position."""
     return {source.text_of(node, key): at_of(node) for node in as_list(source.take(key)) if not is_null(node)}
 
 
 def switch(source: Reader, key: str, *, default: bool = False) -> bool:
+    """Reads a boolean field, or returns `default` if it is unset. Reports an invalid value."""
     text = source.word(key)
     if text and text.lower() not in _TRUE + _FALSE:
         source.refuse(key, f"{text[:60]!r} is not true or false", "write true or false")
@@ -84,6 +86,7 @@ def switch(source: Reader, key: str, *, default: bool = False) -> bool:
 
 
 def integer(source: Reader, key: str) -> int | None:
+    """Reads a whole number. Returns None if it is unset or invalid, and reports an invalid one."""
     text = source.word(key)
     if _INTEGER.fullmatch(text):
         return int(text)
@@ -93,7 +96,7 @@ def integer(source: Reader, key: str) -> int | None:
 
 
 def duration(source: Reader, key: str) -> str:
-    """A Go duration as a native one; empty for none or zero, which ask for the default."""
+    """Converts a Go duration to a native one. Returns "" for none or zero, which ask for the default."""
     text = source.word(key)
     if text and not _DURATION.fullmatch(text):
         source.refuse(key, f"{text[:60]!r} is not a duration", "write a duration such as 30s or 1m30s")
@@ -103,7 +106,7 @@ def duration(source: Reader, key: str) -> str:
 
 
 def size_bytes(source: Reader, key: str, text: str) -> int | None:
-    """A size as Docker reads it, in powers of 1024. If it is invalid, reports a problem and returns None."""
+    """Parses a size as Docker does, in powers of 1024. If it is invalid, reports a problem and returns None."""
     if (match := _SIZE.fullmatch(text)) is None:
         source.refuse(key, f"{text[:60]!r} is not a size", "write a size such as 512M")
         return None
@@ -111,13 +114,13 @@ def size_bytes(source: Reader, key: str, text: str) -> int | None:
 
 
 def size(source: Reader, key: str) -> int:
-    """Bytes; 0 for no limit."""
+    """Reads a size in bytes. Returns 0 for no limit."""
     text = source.word(key)
     return 0 if text in ("", "-1") else size_bytes(source, key, text) or 0
 
 
 def file_mode(source: Reader, key: str) -> int:
-    """A number is used as is, and text is read as octal. 0 if unset."""
+    """Reads a file mode: a number is used as is, and text is read as octal. Returns 0 if it is unset."""
     source.warn_of_zero(key, outcome="the default mode applies")
     node = source.take(key)
     if isinstance(node, Scalar) and node.kind == "int" and re.fullmatch("[0-9]{1,4}", node.text):
@@ -130,18 +133,19 @@ def file_mode(source: Reader, key: str) -> int:
 
 
 def octal(mode: int) -> str | None:
+    """Formats a file mode in octal with a leading zero, or returns None for 0."""
     return f"0{mode:o}" if mode else None
 
 
 def native(value: object, at: At) -> Node:
-    """Python data as nodes at one position. Nodes in it are kept, and a mapping's None values are left out."""
+    """Converts Python data to YAML nodes at one position, keeping nodes and dropping a mapping's None values."""
     if isinstance(value, Scalar | Sequence | Mapping):
         return value
     if isinstance(value, dict):
-        items = {key: native(each, at) for key, each in value.items() if each is not None}
-        return Mapping(*at, items, {key: at_of(each) for key, each in items.items()})
+        items = {key: native(item, at) for key, item in value.items() if item is not None}
+        return Mapping(*at, items, {key: at_of(item) for key, item in items.items()})
     if isinstance(value, list | tuple):
-        return Sequence(*at, [native(each, at) for each in value])
+        return Sequence(*at, [native(item, at) for item in value])
     if isinstance(value, bool):
         return Scalar(*at, "bool", str(value).lower())
     return Scalar(*at, "int" if isinstance(value, int) else "str", str(value))
@@ -154,6 +158,7 @@ def put(target: Writer, path: str, value: Any, at: At) -> None:
 
 
 def written(target: Writer, path: str) -> Node | None:
+    """Returns the YAML node that was already written at a dotted path, if any."""
     return below(target.node, *path.split("."))
 
 
@@ -176,6 +181,7 @@ def set_entry(target: Writer, path: str, key: str, value: str, at: At) -> None:
 
 
 def document(kind: str, name: str, at: At) -> Writer:
+    """Starts a native document with its apiVersion, kind and name."""
     target = Writer(at)
     target.text("apiVersion", schema.API_VERSION, at)
     target.text("kind", kind, at)

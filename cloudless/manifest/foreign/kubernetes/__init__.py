@@ -46,11 +46,12 @@ _SUGGESTIONS_MAX: Final = 200
 
 
 def is_one(root: Node) -> bool:
+    """Returns whether a document is a Kubernetes object."""
     return schema.is_kubernetes(word(root, "apiVersion"), word(root, "kind"))
 
 
 def documents(roots: Iterable[Node]) -> Iterator[Node]:
-    """The documents, with each List or typed list (such as PodList) replaced by its items."""
+    """Yields the documents, with each List or typed list (such as PodList) replaced by its items."""
     for root in roots:
         kind, items = word(root, "kind"), below(root, "items")
         is_list = is_one(root) and kind.endswith("List") and (kind == "List" or kind.removesuffix("List") in KINDS)
@@ -61,7 +62,7 @@ def documents(roots: Iterable[Node]) -> Iterator[Node]:
 
 
 def _typed(item: Node, root: Node) -> Node:
-    """The API leaves out the kind of the items of a typed list."""
+    """Returns an item of a typed list with its apiVersion and kind, which the Kubernetes API leaves out."""
     kind, at = word(root, "kind").removesuffix("List"), (item.line, item.column)
     if not kind or not isinstance(item, MappingNode):
         return item
@@ -82,7 +83,7 @@ def config_maps(files: Iterable[tuple[str, Node]], namespace: str) -> ObjectInde
 
 
 def translate(translation: Translation, root: MappingNode, configs: ObjectIndex, namespace: str) -> list[MappingNode]:
-    """The native document for a Kubernetes object; none for one that is ignored or only contributes to others."""
+    """Returns the native documents for a Kubernetes object; none if it is ignored or only contributes to others."""
     kind, group = word(root, "kind"), word(root, "apiVersion").rpartition("/")[0]
     field = KINDS.get(kind, OTHER_KINDS)
     if field.of is not None and group not in _GROUPS:
@@ -101,7 +102,7 @@ def translate(translation: Translation, root: MappingNode, configs: ObjectIndex,
         may_be_typo = kind not in KINDS and group in _GROUPS and len(translation.problems) < _SUGGESTIONS_MAX
         if not kind:
             source.refuse("kind", "the kind is missing", "write one, such as kind: Deployment")
-        elif may_be_typo and (close := _similar(kind)):
+        elif may_be_typo and (close := _closest_kind(kind)):
             source.refuse("kind", f"unknown kind {kind[:60]!r}", f"did you mean {close!r}?")
         else:
             source.refuse("kind", f"the kind {kind[:60]} is not supported: {field.text}", field.remedy)
@@ -112,7 +113,7 @@ def translate(translation: Translation, root: MappingNode, configs: ObjectIndex,
         return []
     written = Writer(source.at)
     written.text("apiVersion", schema.API_VERSION, source.place("apiVersion"))
-    _metadata(metadata, written, root)
+    _convert_metadata(metadata, written, root)
     configs.translating, configs.declared = text_below(written.node, "metadata", "name"), []
     made = _KINDS[kind](source, written, configs, namespace)
     source.close()
@@ -120,18 +121,20 @@ def translate(translation: Translation, root: MappingNode, configs: ObjectIndex,
 
 
 def _is_optional(webhooks: Node) -> bool:
-    """Kubernetes too admits every object while such webhooks do not answer, so nothing can rely on them."""
-    return {text_below(each, "failurePolicy") for each in items_below(webhooks, "webhooks")} == {"Ignore"}
+    """Returns whether all webhooks have `failurePolicy: Ignore`. Kubernetes too admits every object while such webhooks
+    do not answer, so nothing can rely on them."""
+    return {text_below(webhook, "failurePolicy") for webhook in items_below(webhooks, "webhooks")} == {"Ignore"}
 
 
-def _similar(kind: str) -> str:
+def _closest_kind(kind: str) -> str:
     by_lower = {name.lower(): name for name in KINDS}
     close = difflib.get_close_matches(unicodedata.normalize("NFKC", kind[:60]).lower(), by_lower, n=1, cutoff=0.75)
     return by_lower[close[0]] if close else ""
 
 
 def _controller(metadata: Reader, configs: ObjectIndex, namespace: str) -> str:
-    """`kubectl get all` lists a Deployment together with its ReplicaSets and Pods, which must not run twice."""
+    """Returns the kind and name of the object's controller if that is in these files, or "". `kubectl get all` lists a
+    Deployment together with its ReplicaSets and Pods, which must not run twice."""
     for owner in metadata.nodes("ownerReferences"):
         kind, name = text_below(owner, "kind"), text_below(owner, "name")
         if is_on(text_below(owner, "controller")) and kind in _KINDS and (kind, namespace, name) in configs.objects:
@@ -139,7 +142,7 @@ def _controller(metadata: Reader, configs: ObjectIndex, namespace: str) -> str:
     return ""
 
 
-def _metadata(source: Reader, target: Writer, root: Node) -> None:
+def _convert_metadata(source: Reader, target: Writer, root: Node) -> None:
     target.put("metadata", Writer(source.at).node, source.at)
     kind, name, prefix = word(root, "kind"), source.word("name"), source.word("generateName")
     if prefix and not name:
@@ -156,13 +159,14 @@ def _metadata(source: Reader, target: Writer, root: Node) -> None:
 
 
 def _content(node: Node) -> object:
-    """The values of a tree, without positions or the order of keys."""
+    """Returns the values of a tree without positions, the order of keys, `data` and `stringData`."""
     if isinstance(node, MappingNode):
         return [(key, _content(node.items[key])) for key in sorted(node.items) if key not in ("data", "stringData")]
     return [_content(item) for item in node.items] if isinstance(node, SequenceNode) else node.text
 
 
 def _namespace(source: Reader, target: Writer, _configs: ObjectIndex, _name: str) -> bool:
+    """Converts a Namespace, which needs only its kind."""
     target.text("kind", "Namespace", source.at)
     return True
 

@@ -34,7 +34,8 @@ _LOOPBACK: Final = ("localhost", "127.0.0.1", "::1")
 
 
 def container(source: Reader, configs: ObjectIndex, namespace: str, known: Mapping[str, str] | None = None) -> Writer:
-    """Leaves `source` open for the fields that depend on the Pod. `known` has constant downward API fields."""
+    """Converts a container, and leaves `source` open for the fields that depend on the Pod. `known` has the constant
+    downward API fields."""
     written = Writer(source.at)
     written.move(source, "name", "image", "command", "args")
     put_word(written, "imagePullPolicy", source, "imagePullPolicy")
@@ -55,7 +56,7 @@ def container(source: Reader, configs: ObjectIndex, namespace: str, known: Mappi
 
 
 def _absolute(path: str) -> str:
-    """The kubelet resolves a relative path from the root."""
+    """Resolves a relative path from the root, as the kubelet does."""
     return path if not path or path.startswith("/") else posixpath.normpath(f"/{path}")
 
 
@@ -67,6 +68,7 @@ def _port(source: Reader) -> Writer:
 
 
 def _resources(source: Reader, target: Writer) -> None:
+    """Converts the requests and limits of a container, and turns its GPUs into device requests."""
     target.switch("resources.unlimited", on=True, at=source.at)
     gpus: dict[str, tuple[int, tuple[int, int]]] = {}
     for side in ("requests", "limits"):
@@ -131,6 +133,7 @@ def _probe(source: Reader) -> Writer:
 
 
 def _destination(source: Reader) -> Writer:
+    """Converts the port of a probe or hook. Warns of a loopback `host`, and refuses any other."""
     written = Writer(source.at)
     written.move(source, "port")
     host = source.word("host")
@@ -142,7 +145,7 @@ def _destination(source: Reader) -> Writer:
 
 
 def hook(source: Reader) -> Writer | None:
-    """A postStart or preStop handler; None if it does nothing."""
+    """Converts a postStart or preStop handler. Returns None if it does nothing."""
     written = action(source)
     if pause := source.inner("sleep"):
         put_seconds(written, "sleep", pause, "seconds")
@@ -171,7 +174,7 @@ def action(source: Reader) -> Writer:
 
 
 def rights(source: Reader, target: Writer) -> None:
-    """A securityContext, of a container or of a pod."""
+    """Converts the securityContext of a container or a Pod."""
     written = Writer(source.at)
     for key in ("runAsNonRoot", "readOnlyRootFilesystem", "privileged"):
         put_switch(written, key, source, key)
@@ -183,7 +186,7 @@ def rights(source: Reader, target: Writer) -> None:
             written.list(f"capabilities.{key}", map(_capability, words(capabilities, key)), capabilities.place(key))
     if label := source.inner("seLinuxOptions"):
         written.put("seLinuxOptions", text_fields(label, "user", "role", "type", "level").node, label.at)
-    sysctls = [text_fields(each, "name", "value").node for each in source.items("sysctls")]
+    sysctls = [text_fields(sysctl, "name", "value").node for sysctl in source.items("sysctls")]
     written.list("sysctls", sysctls, source.place("sysctls"))
     for key in ("seccompProfile", "appArmorProfile"):
         if profile := source.inner(key):
@@ -198,6 +201,6 @@ def rights(source: Reader, target: Writer) -> None:
 
 
 def _capability(name: Node) -> Node:
-    """Container runtimes accept any case, with or without CAP_."""
+    """Normalizes a capability to upper case without CAP_, since container runtimes accept any form."""
     assert isinstance(name, Scalar)
     return Scalar(name.line, name.column, "str", name.text.upper().removeprefix("CAP_"))

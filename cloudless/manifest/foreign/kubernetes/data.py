@@ -36,14 +36,16 @@ def config_map(source: Reader, target: Writer, _configs: ObjectIndex, _namespace
     target.put("spec", Writer(source.at).node, source.place("data"))
     put_texts(target, "spec.data", text_map(source, "data"), source.place("data"))
     wrapped = text_map(source, "binaryData")
-    binary = {key: Scalar(each.line, each.column, "str", "".join(each.text.split())) for key, each in wrapped.items()}
+    binary = {
+        key: Scalar(value.line, value.column, "str", "".join(value.text.split())) for key, value in wrapped.items()
+    }
     put_texts(target, "spec.binaryData", binary, source.place("binaryData"))
     put_switch(target, "spec.immutable", source, "immutable")
     return True
 
 
 def secret(source: Reader, target: Writer, _configs: ObjectIndex, _namespace: str) -> bool:
-    """The values are left to the native decoder, whose messages never quote them."""
+    """Converts a Secret. Its values are left to the native decoder, whose messages never quote them."""
     target.text("kind", "Secret", source.at)
     at, kind = source.place("type"), source.word("type")
     values = {key: _with_empty_texts(source.take(key), source.place(key)) for key in ("data", "stringData")}
@@ -54,7 +56,7 @@ def secret(source: Reader, target: Writer, _configs: ObjectIndex, _namespace: st
     elif kind == _TOKEN:
         source.warn("type", "there is no Kubernetes API, so no token is added and the secret is stored as Opaque")
         kind = ""
-    elif kind not in _SECRET_TYPES and not (kind == _BASIC_AUTH and _has(values, "password")):
+    elif kind not in _SECRET_TYPES and not (kind == _BASIC_AUTH and _has_key(values, "password")):
         source.warn("type", "the secret is stored as Opaque, so its keys are not checked")
         kind = ""
     target.text("type", kind, at)
@@ -65,6 +67,7 @@ def secret(source: Reader, target: Writer, _configs: ObjectIndex, _namespace: st
 
 
 def _with_empty_texts(node: Node | None, at: tuple[int, int]) -> Node:
+    """Returns the mapping with empty strings in place of its null values, or an empty mapping for None."""
     if not isinstance(node, MappingNode):
         return node or MappingNode(*at)
     items = {
@@ -76,12 +79,12 @@ def _with_empty_texts(node: Node | None, at: tuple[int, int]) -> Node:
     return MappingNode(node.line, node.column, items, node.keys)
 
 
-def _has(values: Mapping[str, Node], key: str) -> bool:
+def _has_key(values: Mapping[str, Node], key: str) -> bool:
     return any(isinstance(node, MappingNode) and key in node.items for node in values.values())
 
 
 def _docker_config(values: Mapping[str, Node]) -> str:
-    """A .dockercfg is the `auths` of a config.json. Empty if it cannot be read."""
+    """Converts a .dockercfg to a config.json that has it as `auths`. Returns "" if it cannot be read."""
     try:
         text = text_below(values["stringData"], ".dockercfg")
         text = text or base64.b64decode(text_below(values["data"], ".dockercfg")).decode()
@@ -91,6 +94,7 @@ def _docker_config(values: Mapping[str, Node]) -> str:
 
 
 def claim(source: Reader, target: Writer, configs: ObjectIndex, namespace: str) -> bool:
+    """Converts a PersistentVolumeClaim to a Volume."""
     target.text("kind", "Volume", source.at)
     spec = source.inner("spec")
     target.put("spec", Writer(spec.at).node, spec.at)
@@ -106,9 +110,9 @@ def claim(source: Reader, target: Writer, configs: ObjectIndex, namespace: str) 
 
 
 def service_account(source: Reader, _target: Writer, _configs: ObjectIndex, _namespace: str) -> bool:
-    """Pods that name the account inherit its pull secrets."""
-    for each in source.items("imagePullSecrets"):
-        each.word("name")
+    """Warns that a ServiceAccount has no token, and creates nothing. Pods that name it inherit its pull secrets."""
+    for reference in source.items("imagePullSecrets"):
+        reference.word("name")
     message = "there is no Kubernetes API, so a ServiceAccount has no token; only its imagePullSecrets apply"
     source.warn("kind", f"{message}, to the Pods in these files")
     return False

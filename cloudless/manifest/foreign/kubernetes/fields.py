@@ -1,4 +1,4 @@
-"""How each Kubernetes kind and its fields are treated; a Pod's fields are in `pod_fields`.
+"""Defines how each Kubernetes kind and its fields are treated; a Pod's fields are in `pod_fields`.
 
 docs/kubernetes-fields.md is generated from these tables.
 """
@@ -29,6 +29,7 @@ _STATUS: Final = satisfied("Kubernetes writes it, and it asks for nothing")
 
 
 def _kind(name: str, spec: Table | None = None, /, **fields: Field) -> Table:
+    """Returns the field table of a kind: apiVersion, kind, metadata, status, and the given spec and fields."""
     if spec is not None:
         fields["spec"] = honoured(of=spec)
     return table(name, "apiVersion", "kind", metadata=honoured(of=METADATA), **fields, status=_STATUS)

@@ -33,10 +33,11 @@ _H2C: Final = ("kubernetes.io/h2c", "h2c", "grpc")
 
 
 class _NotServed(Exception):
-    """The arguments are a Reader, its key, and why the routes cannot work."""
+    """Signals that an Ingress's routes cannot work. The arguments are a Reader, its key, and the reason."""
 
 
 def ingress(source: Reader, target: Writer, configs: ObjectIndex, namespace: str) -> bool:
+    """Converts an Ingress. Returns False if it is skipped or refused."""
     target.text("kind", "Ingress", source.at)
     stated = below(source.node, "metadata", "annotations")
     annotated = Reader(
@@ -66,13 +67,14 @@ def ingress(source: Reader, target: Writer, configs: ObjectIndex, namespace: str
 
 
 def _is_overlapped(source: Reader, configs: ObjectIndex) -> bool:
-    """Whether another Ingress in the files has one of its hosts, or a less specific one."""
+    """Returns whether another Ingress in the files has one of this one's hosts, or a less specific one."""
     own = ingress_hosts(source.node)
-    wider = {each for host in own for each in (host, wildcard_of(host), "")}
+    wider = {pattern for host in own for pattern in (host, wildcard_of(host), "")}
     return any(configs.ingress_hosts[host] > (host in own) for host in wider)
 
 
 def _spec(spec: Reader, target: Writer, backends: _Backends, notes: Annotations) -> None:
+    """Converts an Ingress's rules, default backend, TLS and options. Raises _NotServed if they cannot work."""
     check_class(spec, "ingressClassName", spec.word("ingressClassName"), is_stated=notes.states_privacy)
     if notes.passthrough:
         _passthrough(spec, target, backends, notes)
@@ -123,7 +125,8 @@ def _spec(spec: Reader, target: Writer, backends: _Backends, notes: Annotations)
 
 
 def _passthrough(spec: Reader, target: Writer, backends: _Backends, notes: Annotations) -> None:
-    """As in nginx, the backend of each host gets its connections, and most annotations have no effect."""
+    """Converts an Ingress with ssl-passthrough. As in nginx, the backend of each host gets its connections, and most
+    annotations have no effect."""
     rules: dict[str, Node] = {}
     for rule in spec.items("rules"):
         host = rule.word("host")
@@ -147,8 +150,9 @@ def _passthrough(spec: Reader, target: Writer, backends: _Backends, notes: Annot
     put(target, "spec.timeout", LONG_TIMEOUT, notes.at)
 
 
-def _idiom(path: str, rewrite: str) -> tuple[str, str, str] | None:
-    found = next((each for each in _STRIPPING if path.endswith(each[0]) and rewrite == each[1]), None)
+def _stripping_idiom(path: str, rewrite: str) -> tuple[str, str, str] | None:
+    """Returns the entry of `_STRIPPING` if the path and rewrite target only strip a literal prefix."""
+    found = next((idiom for idiom in _STRIPPING if path.endswith(idiom[0]) and rewrite == idiom[1]), None)
     return None if found is None or _REGEX.search(path.removesuffix(found[0])) else found
 
 
@@ -159,27 +163,29 @@ def _rewrites(spec: Reader, notes: Annotations) -> bool:
     """
     of_hosts: dict[str, set[str]] = {}
     for rule in items_below(spec.node, "rules"):
-        own = (text_below(each, "path") or "/" for each in items_below(rule, "http", "paths"))
+        own = (text_below(entry, "path") or "/" for entry in items_below(rule, "http", "paths"))
         of_hosts.setdefault(text_below(rule, "host"), set()).update(own)
-    paths = sorted({path for each in of_hosts.values() for path in each}, key=lambda path: (-len(path), path))
+    paths = sorted(
+        {path for host_paths in of_hosts.values() for path in host_paths}, key=lambda path: (-len(path), path)
+    )
     to = notes.rewrite
-    if all(to in ("", path) or _idiom(path, to) or (to == "/" and not _REGEX.search(path)) for path in paths):
+    if all(to in ("", path) or _stripping_idiom(path, to) or (to == "/" and not _REGEX.search(path)) for path in paths):
         return False
     if not re.fullmatch(r"(?=[/$])([^$?]|\$[1-9]){1,200}", to) or any(
-        len(each) != len(paths) for each in of_hosts.values()
+        len(host_paths) != len(paths) for host_paths in of_hosts.values()
     ):
         why = "this rewrite-target must be a path without a query or variables, and all hosts need the same paths"
         raise _NotServed(spec, "rules", why)
     regex = f"^(?:{'|'.join(paths)}).*"
-    if _groups(spec, "rules", regex) > patterns.GROUPS_MAX:
+    if _count_groups(spec, "rules", regex) > patterns.GROUPS_MAX:
         raise _NotServed(spec, "rules", f"its paths have more than {patterns.GROUPS_MAX} groups together")
-    numbers = [f"${n}" for path in paths for n in range(1, _groups(spec, "rules", path) + 1)]
-    to = re.sub(r"\$[1-9]", lambda own: "".join(f"${{{n}}}" for n, each in enumerate(numbers, 1) if each == own[0]), to)
+    numbers = [f"${n}" for path in paths for n in range(1, _count_groups(spec, "rules", path) + 1)]
+    to = re.sub(r"\$[1-9]", lambda own: "".join(f"${{{n}}}" for n, ref in enumerate(numbers, 1) if ref == own[0]), to)
     notes.effects.add("rewrite", regex=regex, to=to)
     return True
 
 
-def _groups(source: Reader, key: str, regex: str) -> int:
+def _count_groups(source: Reader, key: str, regex: str) -> int:
     try:
         return max(patterns.parse(regex).groups.values())
     except ValueError as error:
@@ -187,14 +193,14 @@ def _groups(source: Reader, key: str, regex: str) -> int:
 
 
 def _path(entry: Reader, notes: Annotations, *, is_rewritten: bool) -> tuple[Match, str]:
-    """The requests of a path, and the prefix to strip."""
+    """Converts a path to the match for its requests, and the prefix to strip."""
     path, stated = entry.word("path") or "/", entry.word("pathType")
     if stated not in ("", EXACT, PREFIX, "ImplementationSpecific"):
         entry.refuse("pathType", f"{stated[:40]!r} is not a path type", "use Prefix, Exact or ImplementationSpecific")
     path_type, strip = stated if stated in (EXACT, PREFIX) else STRING_PREFIX, ""
     if is_rewritten:
         path_type = STRING_PREFIX
-    elif idiom := _idiom(path, notes.rewrite):
+    elif idiom := _stripping_idiom(path, notes.rewrite):
         strip, path_type = path.removesuffix(idiom[0]).rstrip("/"), idiom[2]
         path = f"{strip}/" if idiom[0] == "/(.*)" or not strip else strip
     elif notes.rewrite == "/" and path != "/":
@@ -208,7 +214,7 @@ def _path(entry: Reader, notes: Annotations, *, is_rewritten: bool) -> tuple[Mat
         what = f"with use-regex or rewrite-target, nginx also protects {path.swapcase()[:60]}; here case matters"
         entry.refuse("path", what, "remove that annotation, protect the whole host, or write a native Ingress")
     if _REGEX.search(path) and (notes.regex or notes.rewrite):
-        _groups(entry, "path", path)
+        _count_groups(entry, "path", path)
         return of_path_regex(f"^{path}"), ""
     if _REGEX.search(path) and path_type == STRING_PREFIX:
         raise _NotServed(entry, "path", "paths are regular expressions only with ingress-nginx's use-regex")
@@ -216,17 +222,17 @@ def _path(entry: Reader, notes: Annotations, *, is_rewritten: bool) -> tuple[Mat
 
 
 def _tls(spec: Reader, hosts: list[str], notes: Annotations) -> list[dict[str, Any]]:
-    """The native entries. A host that gets none has the default issuer for its name."""
+    """Returns the native TLS entries for the hosts. A host that gets none has the default issuer for its name."""
     secrets: dict[str, str] = {}
     for entry in spec.items("tls"):
         secret = entry.word("secretName")
-        for host in [text_below(each) for each in words(entry, "hosts")] or [""]:
+        for host in [text_below(item) for item in words(entry, "hosts")] or [""]:
             secrets.setdefault(host, secret)
         entry.close()
     by_secret: dict[str | None, list[str]] = {}  # None: plain HTTP
     wildcards = []  # public ones, which have no default issuer
     for host in hosts:
-        found = next((secrets[each] for each in (host, wildcard_of(host), "") if each in secrets), None)
+        found = next((secrets[pattern] for pattern in (host, wildcard_of(host), "") if pattern in secrets), None)
         can_issue = bool(host) and (is_private(host) or not host.startswith("*."))
         wants_issued = notes.https_only if found is None else notes.issued or not found
         if host and not can_issue and notes.issued and found:
@@ -251,7 +257,8 @@ class _Backends:
         self._configs, self._namespace, self._notes = configs, namespace, notes
 
     def of(self, source: Reader) -> dict[str, Any]:
-        """The native fields for a backend. The Service, if it is in the files, may declare its port's protocol."""
+        """Returns the native fields for a backend. The Service, if it is in the files, may declare its port's
+        protocol."""
         service = source.inner("service")
         stated = service.inner("port")
         name, number, port_name = service.word("name"), integer(stated, "number"), stated.word("name")
@@ -260,9 +267,9 @@ class _Backends:
         annotations = texts_below(found, "metadata", "annotations")
         speaks = annotations.get("traefik.ingress.kubernetes.io/service.serversscheme", "")
         source.translation.count(source.at, values=len(annotations) + len(items_below(found, "spec", "ports")))
-        for each in items_below(found, "spec", "ports"):
-            if port in (text_below(each, "port"), text_below(each, "name")):
-                speaks = text_below(each, "appProtocol").lower() or speaks
+        for declared in items_below(found, "spec", "ports"):
+            if port in (text_below(declared, "port"), text_below(declared, "name")):
+                speaks = text_below(declared, "appProtocol").lower() or speaks
         if guard := next((key for key in annotations if key.endswith(("/backend-config", "konghq.com/plugins"))), ""):
             service.refuse("name", f"the Service has the annotation {guard[:80]}: {UNPROTECTED}", PROTECT)
         protocol = self._notes.protocol or (H2C if speaks in _H2C else HTTPS if speaks == HTTPS else None)

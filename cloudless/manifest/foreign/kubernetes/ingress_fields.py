@@ -1,4 +1,4 @@
-"""How each field of a Kubernetes Ingress is treated."""
+"""Defines how each field of a Kubernetes Ingress is treated."""
 
 from __future__ import annotations
 

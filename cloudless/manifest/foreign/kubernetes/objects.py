@@ -1,4 +1,4 @@
-"""An index of the Kubernetes objects in all files of one command, for objects that refer to each other."""
+"""Indexes the Kubernetes objects in all files of one command, for objects that refer to each other."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ SERVICE_NAME_LABEL = "kubernetes.io/service-name"
 
 @dataclass(slots=True)
 class ObjectIndex:
-    """The Kubernetes objects in the files. `data` has the values of the ConfigMaps, by namespace and name."""
+    """Holds the Kubernetes objects in the files. `data` has the values of the ConfigMaps, by namespace and name."""
 
     data: dict[tuple[str, str], Mapping[str, Scalar]] = field(default_factory=dict)
     objects: dict[tuple[str, str, str], Node] = field(default_factory=dict)  # by kind, namespace and name
@@ -48,11 +48,12 @@ class ObjectIndex:
             self.workload_namespaces.add(namespace)
 
     def of(self, source: Reader, namespace: str) -> Mapping[str, Scalar]:
-        """The values of the ConfigMap that `source` names; none if it is not in these files."""
+        """Returns the values of the ConfigMap that `source` names; none if it is not in these files."""
         return self.data.get((namespace, text_below(source.node, "name")), {})
 
     def value(self, source: Reader, item: Reader, namespace: str) -> Scalar | None:
-        """The value under `item`'s key in the ConfigMap that `source` names. Warns if the replica would wait for it."""
+        """Returns the value of `item`'s key in the ConfigMap that `source` names. Warns if a required key is
+        missing."""
         name, key = text_below(source.node, "name"), text_below(item.node, "key")
         found = self.of(source, namespace).get(key)
         if found is None and (namespace, name) in self.data and not is_on(text_below(source.node, "optional")):
@@ -65,6 +66,7 @@ ConfigMaps = ObjectIndex  # kept for compatibility
 
 
 def service_of(endpoints: Node) -> str:
+    """Returns the name of the Service that an Endpoints or EndpointSlice object belongs to."""
     if text_below(endpoints, "kind") == "Endpoints":
         return text_below(endpoints, "metadata", "name")
     return text_below(endpoints, "metadata", "labels", SERVICE_NAME_LABEL)
@@ -75,6 +77,7 @@ def ingress_hosts(ingress: Node | None) -> set[str]:
 
 
 def _values(data: Node | None) -> dict[str, Scalar]:
+    """Returns the entries of a ConfigMap's data as strings, each at the position of its key."""
     if not isinstance(data, MappingNode):
         return {}
     return {key: Scalar(*data.keys[key], "str", text) for key, text in texts_below(data).items()}

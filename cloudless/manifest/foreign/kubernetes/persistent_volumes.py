@@ -30,7 +30,7 @@ _OBJECTS_MAX: Final = 1000  # of each kind, because every claim is compared with
 
 
 def persistent_volume(source: Reader, _target: Writer, configs: ObjectIndex, _namespace: str) -> bool:
-    """Reports its problems. `bind` converts it again for its claim."""
+    """Reports the problems of a PersistentVolume, and creates nothing. `bind` converts it again for its claim."""
     name = text_below(source.node, "metadata", "name")
     claim = next((key for key, volume in _bindings(configs).items() if volume is source.node), None)
     _location(source.inner("spec"), claim[0] if claim else "")
@@ -41,7 +41,7 @@ def persistent_volume(source: Reader, _target: Writer, configs: ObjectIndex, _na
 
 
 def bind(source: Reader, spec: Reader, target: Writer, configs: ObjectIndex, namespace: str) -> bool:
-    """Gives a claim's volume the location of its PersistentVolume; False if it has none."""
+    """Gives a claim's volume the location of its PersistentVolume. Returns False if it has none."""
     volume = _bindings(configs).get((namespace, text_below(source.node, "metadata", "name")))
     location = _location(Reader(Translation(""), below(volume, "spec"), "spec", PERSISTENT_VOLUME_SPEC), namespace)
     if volume is None or not location:
@@ -69,26 +69,26 @@ def inline(source: Reader, configs: ObjectIndex, namespace: str) -> str:
 
 
 def _location(spec: Reader, namespace: str) -> dict[str, Any]:
-    """The fields of a Volume's spec; empty if the source is not supported."""
+    """Converts a PersistentVolume's source to the fields of a Volume's spec; empty if it is not supported."""
     node = _node(spec)
     if (share := _share(spec, namespace)) is not None:
-        _add_options(share, [text_below(each) for each in words(spec, "mountOptions")], spec, "mountOptions")
+        _add_options(share, [text_below(option) for option in words(spec, "mountOptions")], spec, "mountOptions")
         return {"share": share.spec()} | ({"node": node} if node else {})
     if words(spec, "mountOptions"):
         spec.warn("mountOptions", "ignored: a directory is mounted with fixed options")
-    paths = [each.word("path") for each in (spec.inner("local"), spec.inner("hostPath")) if each]
+    paths = [source.word("path") for source in (spec.inner("local"), spec.inner("hostPath")) if source]
     return {"directory": {"path": normalized(paths[0])}} | ({"node": node} if node else {}) if paths else {}
 
 
 def _node(spec: Reader) -> str:
-    """The only node that the affinity allows; empty if it names none or several."""
+    """Returns the only node that the affinity allows, or "" if it names none or several."""
     if not (affinity := spec.inner("nodeAffinity")):
         return ""
     terms = list(affinity.inner("required").items("nodeSelectorTerms"))
     rules = [
-        (each.word("key"), each.word("operator"), [text_below(value) for value in words(each, "values")])
+        (rule.word("key"), rule.word("operator"), [text_below(value) for value in words(rule, "values")])
         for term in terms
-        for each in (*term.items("matchExpressions"), *term.items("matchFields"))
+        for rule in (*term.items("matchExpressions"), *term.items("matchFields"))
     ]
     names = [name for key, operator, values in rules if key in _NODE_KEYS and operator == "In" for name in values]
     if len(names) == 1 == len(terms):
@@ -98,17 +98,18 @@ def _node(spec: Reader) -> str:
 
 
 def _share(source: Reader, namespace: str) -> shares.Share | None:
+    """Returns the share that a volume's `nfs` or `csi` source describes, if any."""
     if nfs := source.inner("nfs"):
         server, path = nfs.word("server").strip("[]"), normalized(nfs.word("path"))
         return shares.Share(NFS, server, path, bool(switch(nfs, "readOnly")))
-    return _of_driver(csi, namespace) if (csi := source.inner("csi")) else None
+    return _csi_share(csi, namespace) if (csi := source.inner("csi")) else None
 
 
-def _of_driver(csi: Reader, namespace: str) -> shares.Share | None:
+def _csi_share(csi: Reader, namespace: str) -> shares.Share | None:
     kind, read_only = _DRIVERS.get(csi.word("driver")), bool(switch(csi, "readOnly"))
     values = {key.lower(): text for key, text, _ in csi.entries("volumeAttributes")}
     secrets = []
-    for key in (each for each in ("nodeStageSecretRef", "nodePublishSecretRef") if csi.table_of(each)):
+    for key in (name for name in ("nodeStageSecretRef", "nodePublishSecretRef") if csi.table_of(name)):
         reference = csi.inner(key)
         secrets.append(reference.word("name"))
         if reference.word("namespace") not in ("", namespace) and namespace:
@@ -128,6 +129,7 @@ def _of_driver(csi: Reader, namespace: str) -> shares.Share | None:
 
 
 def _add_options(share: shares.Share, texts: list[str], source: Reader, key: str) -> None:
+    """Adds mount options to a share, and refuses a login among them."""
     shares.add_options(share, texts, source, key)
     if share.login:
         source.refuse(
@@ -136,20 +138,22 @@ def _add_options(share: shares.Share, texts: list[str], source: Reader, key: str
 
 
 def _bindings(configs: ObjectIndex) -> dict[tuple[str, str], Node]:
-    """Each claim's PersistentVolume, by the claim's namespace and name. Those that name each other bind first."""
+    """Returns each claim's PersistentVolume, by the claim's namespace and name. Those that name each other bind
+    first."""
     if configs.bindings is None:
         configs.bindings = {}
         free = [node for key, node in configs.objects.items() if key[0] == "PersistentVolume"][:_OBJECTS_MAX]
         claims = [(k[1:], node) for k, node in configs.objects.items() if k[0] == "PersistentVolumeClaim"]
         for fits in (_is_named, _is_suitable):
             for key, claim in claims[:_OBJECTS_MAX]:
-                index = next((i for i, each in enumerate(free) if fits(each, claim, key)), None)
+                index = next((i for i, volume in enumerate(free) if fits(volume, claim, key)), None)
                 if index is not None and key not in configs.bindings:
                     configs.bindings[key] = free.pop(index)
     return configs.bindings
 
 
 def _is_named(volume: Node, claim: Node, key: tuple[str, str]) -> bool:
+    """Returns whether the claim names the volume, or else the volume's `claimRef` names the claim."""
     if named := text_below(claim, "spec", "volumeName"):
         return named == text_below(volume, "metadata", "name")
     reference = below(volume, "spec", "claimRef")
@@ -157,11 +161,14 @@ def _is_named(volume: Node, claim: Node, key: tuple[str, str]) -> bool:
 
 
 def _is_suitable(volume: Node, claim: Node, _key: tuple[str, str]) -> bool:
-    """As in a cluster without a default class. Sizes do not count, because a share or directory has none."""
+    """Returns whether an unreserved volume fits a claim's class, access modes and selector, as in a cluster without a
+    default class. Sizes do not count, because a share or directory has none."""
     if text_below(claim, "spec", "volumeName") or below(volume, "spec", "claimRef") is not None:
         return False
-    classes = {text_below(each, "spec", "storageClassName") for each in (volume, claim)}
-    offered, wanted = ({text_below(m) for m in items_below(each, "spec", "accessModes")} for each in (volume, claim))
+    classes = {text_below(root, "spec", "storageClassName") for root in (volume, claim)}
+    offered, wanted = (
+        {text_below(mode) for mode in items_below(root, "spec", "accessModes")} for root in (volume, claim)
+    )
     labels = texts_below(claim, "spec", "selector", "matchLabels").items()
     if items_below(claim, "spec", "selector", "matchExpressions"):
         return False

@@ -17,11 +17,12 @@ _SERVICE_LINK: Final = re.compile(r"\$\(([A-Z0-9_]{1,63}_SERVICE_(?:HOST|PORT))\
 
 
 def environment(source: Reader, target: Writer, configs: ObjectIndex, namespace: str, known: Mapping[str, str]) -> None:
-    """The node substitutes $(NAME). `known` has the downward API fields that are constant for this Pod."""
+    """Converts `env` and `envFrom`; the node substitutes $(NAME). `known` has the Pod's constant downward API
+    fields."""
     from_config: dict[str, str] = {}
-    sources = [_source(each, from_config, configs, namespace).node for each in source.items("envFrom")]
+    sources = [_source(item, from_config, configs, namespace).node for item in source.items("envFrom")]
     target.list("envFrom", sources, source.place("envFrom"))
-    rows = [_variable(each, from_config, configs, namespace, known).node for each in source.items("env")]
+    rows = [_variable(item, from_config, configs, namespace, known).node for item in source.items("env")]
     target.list("env", rows, source.place("env"))
     container = text_below(source.node, "name")
     configs.consumed.update({(VARIABLE, container, name): value for name, value in from_config.items()})
@@ -30,6 +31,7 @@ def environment(source: Reader, target: Writer, configs: ObjectIndex, namespace:
 
 
 def _source(source: Reader, from_config: dict[str, str], configs: ObjectIndex, namespace: str) -> Writer:
+    """Converts an `envFrom` entry, and records in `from_config` the variables that its ConfigMap sets."""
     written, prefix = Writer(source.at), source.word("prefix")
     written.text("prefix", prefix, source.place("prefix"))
     for key in ("configMapRef", "secretRef"):
@@ -44,6 +46,7 @@ def _source(source: Reader, from_config: dict[str, str], configs: ObjectIndex, n
 def _variable(
     source: Reader, from_config: dict[str, str], configs: ObjectIndex, namespace: str, known: Mapping[str, str]
 ) -> Writer:
+    """Converts an `env` entry, and records its value in `from_config` if it comes from a ConfigMap."""
     written, name = Writer(source.at), source.word("name")
     written.text("name", name, source.place("name"))
     written.move(source, "value")
@@ -66,13 +69,14 @@ def _variable(
 
 
 def _reference(source: Reader, *keys: str) -> Writer:
+    """Converts a reference to a ConfigMap or Secret: the given keys and `optional`."""
     written = text_fields(source, *keys)
     put_switch(written, "optional", source, "optional")
     return written
 
 
 def downward(source: Reader, target: Writer, prefix: str) -> None:
-    """The fieldRef or resourceFieldRef of a variable or a file."""
+    """Converts the fieldRef or resourceFieldRef of a variable or a file."""
     if reference := source.inner("fieldRef"):
         target.put(f"{prefix}fieldRef", Writer(reference.at).node, reference.at)
         put_word(target, f"{prefix}fieldRef.fieldPath", reference, "fieldPath")
@@ -88,9 +92,9 @@ def downward(source: Reader, target: Writer, prefix: str) -> None:
 
 
 def _warn_of_service_links(source: Reader, variables: Sequence[Node]) -> None:
-    defined = {text_below(each, "name") for each in variables}
-    texts = {"env": [text_below(each, "value") for each in variables]}
-    texts |= {key: [text_below(each) for each in items_below(source.node, key)] for key in ("command", "args")}
+    defined = {text_below(variable, "name") for variable in variables}
+    texts = {"env": [text_below(variable, "value") for variable in variables]}
+    texts |= {key: [text_below(item) for item in items_below(source.node, key)] for key in ("command", "args")}
     for key, values in texts.items():
         missing = sorted({name for value in values for name in _SERVICE_LINK.findall(value)} - defined)
         if missing:

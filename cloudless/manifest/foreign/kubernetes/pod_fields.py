@@ -1,4 +1,4 @@
-"""How each field of a Kubernetes Pod is treated. docs/kubernetes-fields.md is generated from these tables."""
+"""Defines how each field of a Kubernetes Pod is treated; docs/kubernetes-fields.md is generated from it."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ OFF: Final = ("false", "False", "FALSE", "no", "off")
 
 
 def table(name: str, /, *plain: str, **fields: Field) -> Table:
-    """`plain` names the fields that are honoured without a note."""
+    """Builds a lenient field table. `plain` names the fields that are honoured without a note."""
     return Table(name, {**dict.fromkeys(plain, honoured()), **fields}, lenient=True)
 
 

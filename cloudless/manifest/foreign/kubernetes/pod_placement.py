@@ -59,22 +59,23 @@ def placement(source: Reader, target: Writer, namespace: str, labels: Mapping[st
             weight = integer(preferred, "weight") or 1
             rows.append(_pod_term(preferred.inner("podAffinityTerm"), weight, namespace, labels))
         target.list(f"spec.placement.{native}", rows, terms.at)
-    tolerations = [text_fields(each, "key", "operator", "value", "effect").node for each in source.items("tolerations")]
+    tolerations = [text_fields(item, "key", "operator", "value", "effect").node for item in source.items("tolerations")]
     target.list("spec.placement.tolerations", tolerations, source.place("tolerations"))
-    spread = [_spread(each, labels) for each in source.items("topologySpreadConstraints")]
+    spread = [_spread(item, labels) for item in source.items("topologySpreadConstraints")]
     target.list("spec.placement.spread", spread, source.place("topologySpreadConstraints"))
 
 
 def _node_affinity(source: Reader, selector: Writer) -> list[Node]:
+    """Converts node affinity to terms. A single required term of equalities goes into `selector` instead."""
     required = source.inner(REQUIRED)
     terms = [_node_term(term) for term in required.items("nodeSelectorTerms")]
     expressions = items_below(terms[0].node, "matchExpressions") if len(terms) == 1 else None
     if expressions is not None and all(map(_is_equality, expressions)):
         # A selector is cheaper to evaluate, and contradictions are detected during parsing.
-        for each in expressions:
-            value = items_below(each, "values")[0]
+        for expression in expressions:
+            value = items_below(expression, "values")[0]
             assert isinstance(value, Scalar)
-            required.demand(selector.node, text_below(each, "key"), value, required.below("nodeSelectorTerms"))
+            required.demand(selector.node, text_below(expression, "key"), value, required.below("nodeSelectorTerms"))
         terms = []
     for term in terms:
         term.switch("required", on=True, at=required.at)
@@ -92,14 +93,14 @@ def _is_equality(expression: Node) -> bool:
 
 def _node_term(source: Reader) -> Writer:
     written = Writer(source.at)
-    rows = [requirement(each, _NODE_LABELS).node for each in source.items("matchExpressions")]
-    rows += [requirement(each, {"metadata.name": "node"}).node for each in source.items("matchFields")]
+    rows = [requirement(item, _NODE_LABELS).node for item in source.items("matchExpressions")]
+    rows += [requirement(item, {"metadata.name": "node"}).node for item in source.items("matchFields")]
     written.list("matchExpressions", rows, source.place("matchExpressions"))
     return written
 
 
 def _pod_term(source: Reader, weight: int, namespace: str, labels: Mapping[str, str]) -> Node:
-    """`weight` is 0 for a required term."""
+    """Converts a Pod affinity or anti-affinity term. `weight` is 0 for a required term."""
     written = label_selector(source.inner("labelSelector"))
     if not written.node.items:
         source.warn("labelSelector", "without labels to match, the term applies to the workload's own replicas")
@@ -116,12 +117,12 @@ def _pod_term(source: Reader, weight: int, namespace: str, labels: Mapping[str, 
             else:
                 source.warn(key, f"the template has no label {label[:60]}, so replicas of all versions count")
     written.list("matchExpressions", rows, source.at)
-    _topology(source, written)
+    _put_topology_key(source, written)
     if weight:
         written.number("weight", weight, source.at)
     else:
         written.switch("required", on=True, at=source.at)
-    named = {text_below(each) for each in words(source, "namespaces")}
+    named = {text_below(item) for item in words(source, "namespaces")}
     for key, reaches_out in (
         ("namespaces", named - {namespace}),
         ("namespaceSelector", source.take("namespaceSelector")),
@@ -133,16 +134,17 @@ def _pod_term(source: Reader, weight: int, namespace: str, labels: Mapping[str, 
     return written.node
 
 
-def _topology(source: Reader, written: Writer) -> None:
+def _put_topology_key(source: Reader, written: Writer) -> None:
     key = source.word("topologyKey")
     written.text("topologyKey", _NODE_LABELS.get(key, key), source.place("topologyKey"))
 
 
 def _spread(source: Reader, labels: Mapping[str, str]) -> Node:
+    """Converts a topology spread constraint, and warns if it selects other Pods."""
     written = Writer(source.at)
     source.warn_of_zero("maxSkew", outcome="the skew may be 1")
     put_number(written, "maxSkew", source, "maxSkew")
-    _topology(source, written)
+    _put_topology_key(source, written)
     if source.word("whenUnsatisfiable") != "ScheduleAnyway":
         written.switch("required", on=True, at=source.at)
     selector = label_selector(source.inner("labelSelector")).node

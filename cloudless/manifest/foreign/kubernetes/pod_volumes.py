@@ -31,9 +31,9 @@ _ROOT_CA: Final = "kube-root-ca.crt"  # Kubernetes puts this ConfigMap into ever
 
 
 def volumes(source: Reader, containers: list[Node], configs: ObjectIndex, namespace: str) -> list[Node]:
-    """The Pod's volumes. Makes the mounts of read-only claims in the converted `containers` read-only."""
+    """Converts a Pod's volumes, and makes the mounts of read-only claims in the converted `containers` read-only."""
     read_only: set[str] = set()
-    rows: list[Node] = [_volume(each, configs, namespace, read_only).node for each in source.items("volumes")]
+    rows: list[Node] = [_volume(item, configs, namespace, read_only).node for item in source.items("volumes")]
     for container in containers:
         for mount in items_below(container, "volumeMounts"):
             if isinstance(mount, MappingNode) and text_below(mount, "name") in read_only:
@@ -42,6 +42,7 @@ def volumes(source: Reader, containers: list[Node], configs: ObjectIndex, namesp
 
 
 def _volume(source: Reader, configs: ObjectIndex, namespace: str, read_only: set[str]) -> Writer:
+    """Converts one volume, and adds its name to `read_only` if it is a read-only claim."""
     written, name = Writer(source.at), source.word("name")
     written.text("name", name, source.place("name"))
     if config := source.inner("configMap"):
@@ -102,11 +103,13 @@ def _put_mode(target: Writer, source: Reader, key: str, default: int | None = No
 
 
 def _with_mode(source: Reader, written: Writer) -> Node:
+    """Adds `defaultMode`, which is 0644 unless stated, to a converted volume and returns its node."""
     _put_mode(written, source, "defaultMode", FILE_MODE)
     return written.node
 
 
 def _files(source: Reader, name_key: str) -> Writer:
+    """Converts a ConfigMap or Secret volume source: its name, `optional` and `items`."""
     written = Writer(source.at)
     put_word(written, "name", source, name_key)
     put_switch(written, "optional", source, "optional")
@@ -123,6 +126,7 @@ def _files(source: Reader, name_key: str) -> Writer:
 
 
 def _config_files(source: Reader, volume: str, configs: ObjectIndex, namespace: str) -> Writer:
+    """Converts a ConfigMap volume source, and records the content of its files in `configs.consumed`."""
     items = items_below(source.node, "items")
     files = {} if items else dict(configs.of(source, namespace))
     for index, item in enumerate(items):
@@ -152,12 +156,12 @@ def _downward_files(source: Reader) -> list[Node]:
 
 def _projected(source: Reader, volume: str, configs: ObjectIndex, namespace: str) -> Writer:
     rows: dict[str, list[Node]] = {"configMaps": [], "secrets": [], "downward": []}
-    for each in source.items("sources"):
-        if config := each.inner("configMap"):
+    for projection in source.items("sources"):
+        if config := projection.inner("configMap"):
             rows["configMaps"].append(_config_files(config, volume, configs, namespace).node)
-        if secret := each.inner("secret"):
+        if secret := projection.inner("secret"):
             rows["secrets"].append(_files(secret, "name").node)
-        rows["downward"] += _downward_files(each.inner("downwardAPI"))
+        rows["downward"] += _downward_files(projection.inner("downwardAPI"))
     written = Writer(source.at)
     for key, nodes in rows.items():
         written.list(key, nodes, source.place("sources"))
@@ -165,7 +169,7 @@ def _projected(source: Reader, volume: str, configs: ObjectIndex, namespace: str
 
 
 def claim_size(spec: Reader) -> int:
-    """The size that the spec of a PersistentVolumeClaim asks for, in bytes; 0 if it states none. Closes `spec`."""
+    """Returns the size in bytes that a claim's spec requests, at least 16Mi, or 0 if it states none. Closes `spec`."""
     modes = {text_below(mode) for mode in words(spec, "accessModes")}
     if unknown := sorted(modes - {"ReadWriteOnce", "ReadWriteOncePod", "ReadWriteMany", "ReadOnlyMany"}):
         spec.refuse("accessModes", f"{unknown[0][:40]!r} is not an access mode", "use ReadWriteOnce")

@@ -37,17 +37,18 @@ def pod(
     account = _service_account(source, target, configs, namespace)
     known = {"spec.serviceAccountName": account} | ({"metadata.name": name} if name else {})
     containers = _containers(source, target, configs, namespace, known)
-    rows = volumes(source, [each.node for each in containers], configs, namespace)
+    rows = volumes(source, [written.node for written in containers], configs, namespace)
     target.list("spec.volumes", rows, source.place("volumes"))
     placement(source, target, namespace, labels)
-    _security(source, target, containers)
-    _names(source, target, name)
+    _convert_security(source, target, containers)
+    _convert_host_names(source, target, name)
     _dns(source, target)
 
 
 def _containers(
     source: Reader, target: Writer, configs: ObjectIndex, namespace: str, known: Mapping[str, str]
 ) -> list[Writer]:
+    """Writes the containers, their hooks and the grace period, and returns the converted containers."""
     stated_s = integer(source, "terminationGracePeriodSeconds")
     grace_s = _GRACE_S if stated_s is None else stated_s
     grace = f"{grace_s}s" if grace_s else "1ms"  # 0 would mean our default
@@ -58,15 +59,15 @@ def _containers(
     ports: set[tuple[str, str]] = set()
     for key in ("initContainers", "containers"):
         rows: list[Node] = []
-        for each in source.items(key):
-            written = container(each, configs, namespace, known)
-            own_policy = each.word("restartPolicy")
+        for item in source.items(key):
+            written = container(item, configs, namespace, known)
+            own_policy = item.word("restartPolicy")
             is_sidecar = key == "initContainers" and own_policy == "Always"
             if is_sidecar:
-                written.switch("sidecar", on=True, at=each.place("restartPolicy"))
+                written.switch("sidecar", on=True, at=item.place("restartPolicy"))
             elif own_policy not in ("", policy):
-                each.refuse("restartPolicy", "not supported: all containers have the Pod's restart policy")
-            lifecycle = each.inner("lifecycle")
+                item.refuse("restartPolicy", "not supported: all containers have the Pod's restart policy")
+            lifecycle = item.inner("lifecycle")
             put_word(written, "stopSignal", lifecycle, "stopSignal")
             if after := hook(lifecycle.inner("postStart")):
                 written.list("postStart", [after.node], lifecycle.place("postStart"))
@@ -90,7 +91,7 @@ def _containers(
 
 
 def _drop_repeated_ports(written: Writer, seen: set[tuple[str, str]]) -> None:
-    """Kubernetes lets a Pod declare a port twice. A repetition without a name or host port adds nothing."""
+    """Removes repeated ports that have no name or host port. Kubernetes lets a Pod declare a port twice."""
     ports = written.node.items.get("ports")
     if isinstance(ports, SequenceNode):
         kept = []
@@ -108,8 +109,8 @@ def _service_account(source: Reader, target: Writer, configs: ObjectIndex, names
     key, name = next(((key, name) for key, name in names.items() if name), ("serviceAccountName", "default"))
     account = configs.objects.get(("ServiceAccount", namespace, name))
     secrets: dict[str, tuple[int, int]] = {}
-    for each in source.items("imagePullSecrets"):
-        secrets.setdefault(each.word("name"), each.at)
+    for reference in source.items("imagePullSecrets"):
+        secrets.setdefault(reference.word("name"), reference.at)
     for inherited in () if secrets else items_below(account, "imagePullSecrets"):
         source.translation.count(source.at, text_below(inherited, "name"), values=3)
         secrets[text_below(inherited, "name")] = source.place(key)
@@ -126,7 +127,7 @@ def _service_account(source: Reader, target: Writer, configs: ObjectIndex, names
     return name
 
 
-def _security(source: Reader, target: Writer, containers: list[Writer]) -> None:
+def _convert_security(source: Reader, target: Writer, containers: list[Writer]) -> None:
     written = Writer(source.at)
     rights(source.inner("securityContext"), written)
     for key in ("hostNetwork", "hostPID", "hostIPC", "hostUsers"):
@@ -135,13 +136,13 @@ def _security(source: Reader, target: Writer, containers: list[Writer]) -> None:
     at, runtime = source.place("runtimeClassName"), source.word("runtimeClassName")
     if runtime != "nvidia":
         written.text("securityContext.runtimeClassName", runtime, at)
-    elif not any("devices" in each.node.items for each in containers):
-        for each in containers:
-            each.list("devices", [cdi_device("nvidia.com/gpu=all", at)], at)
+    elif not any("devices" in converted.node.items for converted in containers):
+        for converted in containers:
+            converted.list("devices", [cdi_device("nvidia.com/gpu=all", at)], at)
     target.put("spec.securityContext", written.node.items.get("securityContext"), source.place("securityContext"))
 
 
-def _names(source: Reader, target: Writer, name: str) -> None:
+def _convert_host_names(source: Reader, target: Writer, name: str) -> None:
     target.text("spec.hostname", name[:63].rstrip("-."), source.at)
     for key in ("hostname", "hostnameOverride"):
         put_word(target, "spec.hostname", source, key)

@@ -31,7 +31,7 @@ def network_policy(source: Reader, target: Writer, configs: ObjectIndex, _namesp
     target.text("kind", "NetworkPolicy", source.at)
     spec = source.inner("spec")
     target.put("spec.selector", label_selector(spec.inner("podSelector")).node, spec.place("podSelector"))
-    stated = {text_below(each) for each in words(spec, "policyTypes")}
+    stated = {text_below(item) for item in words(spec, "policyTypes")}
     if unknown := sorted(stated - {"Ingress", "Egress"}):
         spec.refuse("policyTypes", f"{unknown[0][:40]!r} is not a policy type", "use Ingress, Egress or both")
     for key, peers in (("ingress", "from"), ("egress", "to")):
@@ -43,8 +43,9 @@ def network_policy(source: Reader, target: Writer, configs: ObjectIndex, _namesp
 
 
 def _rule(source: Reader, peers: str, configs: ObjectIndex) -> Node:
+    """Converts an ingress or egress rule of a NetworkPolicy. `peers` is its key "from" or "to"."""
     written = Writer(source.at)
-    rows = [_peer(each, configs, incoming=peers == "from") for each in source.items(peers)]
+    rows = [_peer(item, configs, incoming=peers == "from") for item in source.items(peers)]
     written.list("peers", rows, source.place(peers))
     ports: list[Node] = []
     for port in source.items("ports"):
@@ -75,10 +76,11 @@ def _peer(source: Reader, configs: ObjectIndex, *, incoming: bool) -> Node:
 
 
 def _namespaces(source: Reader, configs: ObjectIndex) -> Node:
-    """The fabric stores no namespace labels, so a selector on them becomes a list of names."""
+    """Converts a namespace selector. One on labels becomes a list of names, because the fabric stores no such
+    labels."""
     written = label_selector(source)
     selector = as_selector(written.node)
-    keys = {*selector.match_labels, *(each.key for each in selector.match_expressions)}
+    keys = {*selector.match_labels, *(expression.key for expression in selector.match_expressions)}
     if keys <= {NAMESPACE_NAME_LABEL}:
         return written.node
     source.translation.count(source.at, values=len(configs.namespace_labels) * (source.node.size if source.node else 1))
@@ -110,7 +112,7 @@ def disruption_budget(source: Reader, target: Writer, _configs: ObjectIndex, _na
 
 
 def autoscaler(source: Reader, target: Writer, _configs: ObjectIndex, _namespace: str) -> bool:
-    """Versions v1 and v2, which have no conflicting fields."""
+    """Converts a HorizontalPodAutoscaler of version v1 or v2, which have no conflicting fields."""
     target.text("kind", "Autoscaler", source.at)
     spec = source.inner("spec")
     target.put("spec", Writer(spec.at).node, spec.at)
@@ -122,7 +124,7 @@ def autoscaler(source: Reader, target: Writer, _configs: ObjectIndex, _namespace
         )
     target.number("spec.minReplicas", integer(spec, "minReplicas"), spec.place("minReplicas"))
     put_number(target, "spec.maxReplicas", spec, "maxReplicas")
-    metrics = [row for each in spec.items("metrics") if (row := _metric(each)) is not None]
+    metrics = [row for item in spec.items("metrics") if (row := _metric(item)) is not None]
     if "targetCPUUtilizationPercentage" in spec:
         cpu = Writer(spec.place("targetCPUUtilizationPercentage"))
         cpu.text("resource", "cpu", spec.at)

@@ -37,7 +37,8 @@ _REMEDIES: Final = {
 
 
 def resource_quota(source: Reader, target: Writer, _configs: ObjectIndex, _namespace: str) -> bool:
-    """If two keys name the same resource, such as `cpu` and `requests.cpu`, the lower amount applies."""
+    """Converts a ResourceQuota. If two keys name the same resource (`cpu`, `requests.cpu`), the lower amount
+    applies."""
     target.text("kind", "Quota", source.at)
     spec = source.inner("spec")
     hard = spec.inner("hard")

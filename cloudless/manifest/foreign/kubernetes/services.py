@@ -50,7 +50,7 @@ def service(source: Reader, target: Writer, configs: ObjectIndex, namespace: str
     if spec.word("ipFamilyPolicy") == "RequireDualStack" and len(families) < 2:
         families = texts(["IPv4", "IPv6"], spec.place("ipFamilyPolicy"))
     target.list("spec.ipFamilies", families if kind != "ExternalName" else [], spec.place("ipFamilies"))
-    ranges = [text_below(each) for each in words(spec, "loadBalancerSourceRanges")]
+    ranges = [text_below(item) for item in words(spec, "loadBalancerSourceRanges")]
     if ranges and _EVERYWHERE not in ranges:
         remedy = "leave it out, and restrict the clients with a NetworkPolicy"
         spec.refuse("loadBalancerSourceRanges", "not supported: the ports would be open to every address", remedy)
@@ -85,20 +85,20 @@ def _backends(spec: Reader, target: Writer, kind: str, endpoints: list[Node]) ->
 
 
 def _listed(spec: Reader, endpoints: list[Node]) -> tuple[list[str], dict[str, str]]:
-    """The ready addresses of Endpoints and EndpointSlices, and their ports by name."""
+    """Returns the ready addresses of Endpoints and EndpointSlices, and their ports by name."""
     groups: list[tuple[list[str], Node]] = []
     for root in endpoints:
         spec.translation.count(spec.at, values=root.size)
         for subset in items_below(root, "subsets"):
-            groups.append(([text_below(each, "ip") for each in items_below(subset, "addresses")], subset))
-        ready = [each for each in items_below(root, "endpoints") if not is_off(text_below(each, "conditions", "ready"))]
-        groups.append(([text_below(first) for each in ready for first in items_below(each, "addresses")[:1]], root))
+            groups.append(([text_below(entry, "ip") for entry in items_below(subset, "addresses")], subset))
+        ready = [item for item in items_below(root, "endpoints") if not is_off(text_below(item, "conditions", "ready"))]
+        groups.append(([text_below(first) for item in ready for first in items_below(item, "addresses")[:1]], root))
     ports = [
         {text_below(port, "name"): text_below(port, "port") for port in items_below(group, "ports")}
         for addresses, group in groups
         if addresses
     ]
-    if any(each != ports[0] for each in ports):
+    if any(other != ports[0] for other in ports):
         message = "not supported: the addresses in its Endpoints have different ports"
         spec.translation.report(spec.at, spec.path, message, "write a Service for each set of ports")
     return list(dict.fromkeys(address for addresses, _ in groups for address in addresses)), ports[0] if ports else {}
@@ -125,7 +125,7 @@ def _ports(source: Reader, kind: str, target_ports: dict[str, str]) -> list[Node
 
 
 def _balancing(spec: Reader, target: Writer, *, has_address: bool) -> None:
-    """As in Kubernetes, these fields have no effect on a service without a virtual IP."""
+    """Converts session affinity and traffic policies, which, as in Kubernetes, have no effect without a virtual IP."""
     affinity = spec.word("sessionAffinity")
     target.text("spec.sessionAffinity", affinity if has_address else "", spec.place("sessionAffinity"))
     distribution, policy = spec.word("trafficDistribution"), spec.word("internalTrafficPolicy")
@@ -140,11 +140,12 @@ def _balancing(spec: Reader, target: Writer, *, has_address: bool) -> None:
 
 
 def _other_namespaces(source: Reader, target: Writer, configs: ObjectIndex, namespace: str) -> None:
-    """Namespaces are isolated here and open in Kubernetes. Opening one is the user's decision."""
+    """Writes `allowFrom` from the Service's annotation, or warns that other namespaces in the files cannot connect.
+    Namespaces are isolated here and open in Kubernetes, and opening one is the user's decision."""
     at = source.place("metadata")
     allowed = text_below(source.node, "metadata", "annotations", ALLOW_FROM).replace(",", " ").split()
     target.list("spec.allowFrom", texts(allowed, at), at)
-    other = next((each for each in configs.workload_namespaces if each != namespace), None)
+    other = next((name for name in configs.workload_namespaces if name != namespace), None)
     if other is not None and not allowed and below(target.node, "spec", "externalName") is None:
         message = "namespaces are isolated, so the workloads of other namespaces in these files cannot connect"
         source.translation.warn(at, "metadata", message, f"to allow it, add the annotation {ALLOW_FROM}: NAMESPACE")
@@ -162,15 +163,15 @@ def endpoints(source: Reader, _target: Writer, configs: ObjectIndex, namespace: 
     for subset in source.items("subsets"):
         for address in subset.items("addresses"):
             address.word("ip")
-        _endpoint_ports(subset)
+        _take_endpoint_ports(subset)
     for endpoint in source.items("endpoints"):
         words(endpoint, "addresses")
         switch(endpoint.inner("conditions"), "ready")
-    _endpoint_ports(source)
+    _take_endpoint_ports(source)
     return False
 
 
-def _endpoint_ports(source: Reader) -> None:
+def _take_endpoint_ports(source: Reader) -> None:
     for port in source.items("ports"):
         port.word("name")
         port.number("port")

@@ -41,9 +41,10 @@ _SHORT_DEADLINE_S: Final = 300
 
 
 def running(kind: str, spec: Callable[[Reader, Writer], None]) -> Converter:
-    """A kind whose Pods run until it is deleted."""
+    """Returns the converter for a kind whose Pods run until it is deleted. `spec` converts the kind's own fields."""
 
     def make(source: Reader, target: Writer, configs: ObjectIndex, namespace: str) -> bool:
+        """Converts the controller's template, selector and replica count, and then its own fields."""
         _begin(source, target, kind)
         inner = source.inner("spec")
         labels = _template(source, inner, target, configs, namespace)
@@ -61,11 +62,14 @@ def running(kind: str, spec: Callable[[Reader, Writer], None]) -> Converter:
 
 
 def _begin(source: Reader, target: Writer, kind: str) -> None:
+    """Writes the kind Workload, and `kind` as the workload's type."""
     target.text("kind", "Workload", source.at)
     target.text("spec.type", kind, source.place("spec"))
 
 
 def bare_pod(source: Reader, target: Writer, configs: ObjectIndex, namespace: str) -> bool:
+    """Converts a Pod without a controller to a service, or to a job if it has a deadline and is not always
+    restarted."""
     spec = source.inner("spec")
     at, policy = spec.place("restartPolicy"), spec.word("restartPolicy") or "Always"
     has_deadline = policy != "Always" and "activeDeadlineSeconds" in spec
@@ -88,7 +92,7 @@ def bare_pod(source: Reader, target: Writer, configs: ObjectIndex, namespace: st
 
 
 def _template(source: Reader, spec: Reader, target: Writer, configs: ObjectIndex, namespace: str) -> Mapping[str, str]:
-    """The Pod template in `spec` of the object `source`. Returns the labels of the replicas."""
+    """Converts the Pod template in `spec` of the object `source`. Returns the labels of the replicas."""
     template = spec.inner("template")
     metadata = template.inner("metadata")
     labels, annotations = text_map(metadata, "labels"), text_map(metadata, "annotations")
@@ -124,6 +128,7 @@ def _pod(
     name: str = "",
     at: tuple[int, int] | None = None,
 ) -> None:
+    """Converts a Pod's spec, and writes the replicas' labels and annotations with the digest of their ConfigMaps."""
     configs.consumed = {}
     pod(spec, target, configs, namespace, {key: value.text for key, value in labels.items()}, name)
     at = at or source.place("metadata")
@@ -134,14 +139,14 @@ def _pod(
 
 
 def _own(target: Writer, key: str) -> dict[str, Scalar]:
-    """The labels or annotations that the workload has so far."""
+    """Returns the labels or annotations that the workload has so far."""
     found = below(target.node, "metadata", key)
     items = found.items if isinstance(found, MappingNode) else {}
     return {name: value for name, value in items.items() if isinstance(value, Scalar)}
 
 
 def replica_set(_source: Reader, _target: Writer) -> None:
-    """A ReplicaSet has only the fields common to all controllers."""
+    """Does nothing, because a ReplicaSet has only the fields common to all controllers."""
 
 
 def deployment(source: Reader, target: Writer) -> None:
@@ -173,9 +178,9 @@ def stateful_set(source: Reader, target: Writer) -> None:
     rolling.warn_of_zero("maxUnavailable", outcome="one replica is replaced at a time")
     _put_bounds(rolling, target, surge=0, unavailable=_share(rolling, "maxUnavailable", target, round_up=False) or 1)
     source.inner("persistentVolumeClaimRetentionPolicy").close()
-    claims = [_claim_template(each) for each in source.items("volumeClaimTemplates")]
+    claims = [_claim_template(template) for template in source.items("volumeClaimTemplates")]
     names = {text_below(claim, "name") for claim in claims}  # they take precedence over the Pod's volumes
-    others = [each for each in items_below(target.node, "spec", "volumes") if text_below(each, "name") not in names]
+    others = [row for row in items_below(target.node, "spec", "volumes") if text_below(row, "name") not in names]
     target.list("spec.volumes", [*others, *claims], source.place("template"))
 
 
@@ -234,11 +239,12 @@ def _strategy(source: Reader, key: str, target: Writer) -> Reader:
 
 
 def _replicas(target: Writer) -> int:
+    """Returns the replica count that was written to the workload, or 1 if there is none."""
     return max(0, int(text_below(target.node, "spec", "replicas") or 1))
 
 
 def _share(source: Reader, key: str, target: Writer, *, round_up: bool, default_percent: int = 0) -> int:
-    """A number, or a percentage of the replicas."""
+    """Reads a number or a percentage of the replicas, and returns it as a count."""
     percent = default_percent
     if found := _PERCENT.fullmatch(source.peek(key)):
         source.take(key)
@@ -249,6 +255,7 @@ def _share(source: Reader, key: str, target: Writer, *, round_up: bool, default_
 
 
 def _put_bounds(source: Reader, target: Writer, *, surge: int, unavailable: int) -> None:
+    """Writes the rollout's `maxSurge` and `maxUnavailable`."""
     target.number("spec.rollout.maxSurge", surge, source.place("maxSurge"))
     target.number("spec.rollout.maxUnavailable", unavailable, source.place("maxUnavailable"))
 
@@ -264,7 +271,7 @@ def job(source: Reader, target: Writer, configs: ObjectIndex, namespace: str) ->
 
 
 def _run(source: Reader, spec: Reader, target: Writer, configs: ObjectIndex, namespace: str) -> None:
-    """The JobSpec of the Job or CronJob `source`."""
+    """Converts the JobSpec of the Job or CronJob `source`."""
     _template(source, spec, target, configs, namespace)
     parallelism, completions = integer(spec, "parallelism"), integer(spec, "completions")
     target.number("spec.completion.parallelism", parallelism, spec.place("parallelism"))
@@ -284,6 +291,7 @@ def _run(source: Reader, spec: Reader, target: Writer, configs: ObjectIndex, nam
 
 
 def _indexes(spec: Reader, target: Writer, *, is_work_queue: bool) -> None:
+    """Converts a Job's completion mode and its per-index limits."""
     mode = spec.word("completionMode")
     if mode == "Indexed":
         target.switch("spec.completion.indexed", on=True, at=spec.place("completionMode"))

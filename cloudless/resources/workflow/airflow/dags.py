@@ -1,4 +1,4 @@
-"""DAGs as workflow manifests."""
+"""Compiles DAGs to workflow manifests."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ from cloudless.yamlfile.problem import Problem
 def compile_dags(
     description: Description, findings: Findings, *, image: str, code_of: Callable[[str], str]
 ) -> list[tuple[Dag, dict[str, Any]]]:
-    """Each DAG that is not refused, with its manifest. `code_of` a DAG file is its text with that of its helpers."""
+    """Returns each DAG that is not refused, with its manifest. `code_of` gives a file's text with its helpers'."""
     findings.problems += map(_import_problem, description.errors)
     catalog, found = Catalog(description.dags), []
     named: dict[str, Dag] = {}
@@ -39,7 +39,7 @@ def compile_dags(
             findings.refuse(dag, what, "rename one of the two")
         elif first is dag:
             tasks = TaskCompiler(dag, catalog, findings, image=image, code=code_of(dag.file))
-            manifest = _manifest(dag, tasks, catalog, findings)
+            manifest = _build_manifest(dag, tasks, catalog, findings)
             found += [(dag, manifest)] if len(findings.problems) == before else []
     return found
 
@@ -57,9 +57,9 @@ def _import_problem(failure: ImportFailure) -> Problem:
     return Problem(*failure.at, 0, "", " ".join(failure.message.split())[:1000], remedy)
 
 
-def _manifest(dag: Dag, tasks: TaskCompiler, catalog: Catalog, findings: Findings) -> dict[str, object]:
+def _build_manifest(dag: Dag, tasks: TaskCompiler, catalog: Catalog, findings: Findings) -> dict[str, object]:
     _report_arguments(dag, findings)
-    properties = {name: {key: each[key] for key in KEYWORDS if key in each} for name, each in dag.params.items()}
+    properties = {name: {key: schema[key] for key in KEYWORDS if key in schema} for name, schema in dag.params.items()}
     spec = {
         "description": dag.description[:4096],
         **schedules.starts_of(dag, catalog, findings),
@@ -86,7 +86,7 @@ def _manifest(dag: Dag, tasks: TaskCompiler, catalog: Catalog, findings: Finding
 
 
 def _report_arguments(dag: Dag, findings: Findings) -> None:
-    """An argument of `default_args` is reported once."""
+    """Reports the arguments that are refused or need a warning. One from `default_args` is reported once."""
     for name in dag.settings:
         _report(dag, name, arguments.OF_DAG[name], findings)
     for name, treatment in arguments.OF_OPERATOR.items():
@@ -101,19 +101,27 @@ def _report(item: Dag | Task, name: str, treatment: arguments.Treatment, finding
 
 
 def _causes(dag: Dag) -> list[str]:
-    """The SDK requires the type that the DAG's schedule starts, so the list is never empty by accident."""
+    """Returns the causes that may start a run of the DAG, from its allowed run types; none means all.
+
+    The SDK requires the type that the DAG's schedule starts, so the list is never empty by accident.
+    """
     causes = [cause for name, cause in identity.CAUSES.items() if name in dag.run_types]
-    return causes + ["call"] * ("task" in causes)
+    return [*causes, "call"] if "task" in causes else causes
 
 
 def _steps(dag: Dag, tasks: TaskCompiler) -> list[dict[str, object]]:
-    """Each task's own step has the task's position, by which a problem finds its line."""
-    groups = [questions.split(tasks.step(x), x.question) if x.question else [tasks.step(x)] for x in dag.tasks]
+    """Returns the tasks' steps. A task's own step has the task's position, by which a problem finds its line."""
+    groups = [
+        questions.split(tasks.step(task), task.question) if task.question else [tasks.step(task)] for task in dag.tasks
+    ]
     return [group[0] for group in groups] + [step for group in groups for step in group[1:]]
 
 
 def _result(dag: Dag) -> list[dict[str, object]]:
-    """A teardown that succeeds must not hide the failure before it, so a step of its own follows the last work."""
+    """Returns an extra final step that follows the last tasks that can fail the run, or none if all tasks can.
+
+    It keeps a teardown that succeeds from hiding the failure before it.
+    """
     work = [task for task in dag.tasks if task.fails_run]
     if work and len(work) == len(dag.tasks):
         return []

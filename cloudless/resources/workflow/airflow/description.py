@@ -1,4 +1,4 @@
-"""DAGs as Airflow's SDK has built them. Durations of 0 and empty texts are not set."""
+"""Describes DAGs as Airflow's SDK has built them. Durations of 0 and empty texts mean "not set"."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ Place = tuple[str, int]  # a file, relative to the directory that contains dags/
 
 
 class Length(Struct, frozen=True):
-    """The number of a mapped task's instances."""
+    """Is an expression for the number of a mapped task's instances."""
 
     op: str  # count, task, product, sum, min or max
     count: int = 0
@@ -24,11 +24,12 @@ class Length(Struct, frozen=True):
     of: tuple[Length, ...] = ()
 
     def tasks(self) -> set[str]:
-        return {self.task} if self.task else {name for each in self.of for name in each.tasks()}
+        """Returns the ids of the tasks on whose results the number depends."""
+        return {self.task} if self.task else {name for operand in self.of for name in operand.tasks()}
 
 
 class Assets(Struct, frozen=True):
-    """One asset or alias, or a condition over several. A reference has only a name or only a URI."""
+    """Is one asset or alias, or a condition over several. A reference has only a name or only a URI."""
 
     name: str = ""
     uri: str = ""
@@ -40,8 +41,8 @@ class Assets(Struct, frozen=True):
     def leaves(self) -> Iterator[Assets]:
         if self.name or self.uri:
             yield self
-        for each in (*self.all, *self.any):
-            yield from each.leaves()
+        for part in (*self.all, *self.any):
+            yield from part.leaves()
 
 
 class Timetable(Struct, frozen=True):
@@ -62,7 +63,7 @@ class Timetable(Struct, frozen=True):
 
 
 class Question(Struct, frozen=True):
-    """Of a human-in-the-loop task."""
+    """Describes what a human-in-the-loop task asks."""
 
     options: tuple[str, ...]
     defaults: tuple[str, ...] = ()
@@ -134,6 +135,7 @@ class Dag(Struct, frozen=True):
     settings: tuple[str, ...] = ()
 
     def triggers(self) -> list[Assets]:
+        """Returns the assets whose changes start the DAG."""
         return list(self.timetable.assets.leaves()) if self.timetable.assets else []
 
 
@@ -144,7 +146,7 @@ class ImportFailure(Struct, frozen=True):
 
 
 class Notice(Struct, frozen=True):
-    """A use of something that Airflow 3 has changed."""
+    """Reports a use of something that Airflow 3 has changed."""
 
     at: Place
     message: str
@@ -174,4 +176,5 @@ def _problem(item: Dag | Task, message: str, remedy: str) -> Problem:
 
 
 def duration(seconds: float) -> str:
+    """Formats seconds as a manifest's duration, in milliseconds."""
     return f"{round(seconds * 1000)}ms"

@@ -1,4 +1,4 @@
-"""The job that executes a task or a callback, and its input."""
+"""Builds the job that executes a task or a callback, and its input."""
 
 from __future__ import annotations
 
@@ -47,33 +47,36 @@ _KILL_GRACE_S: Final = 60  # for a task that does not return from C code, or cat
 
 
 def step_of(task_id: str) -> str:
+    """Returns the expression that refers to a task's step."""
     return f'steps["{step_name(task_id)}"]'
 
 
 def template(expression: str) -> str:
+    """Wraps an expression in `${{ }}`."""
     return f"${{{{ {expression} }}}}"
 
 
 def _extended(stated: object, *items: object) -> object:
-    """What is no list stays as it is, for the manifest's check to refuse."""
+    """Returns the list with `items` appended. Any other value but None stays, for the manifest's check to refuse."""
     return [*(stated or ()), *items] if isinstance(stated, list | None) else stated
 
 
-def _mappings(stated: object) -> list[dict[str, object]]:
-    return [each for each in stated if isinstance(each, dict)] if isinstance(stated, list) else []
+def _dicts_in(stated: object) -> list[dict[str, object]]:
+    return [item for item in stated if isinstance(item, dict)] if isinstance(stated, list) else []
 
 
 def _shares_files(task: Task) -> bool:
-    """A task that chooses its node might never start on that of the workspace."""
+    """Returns whether the task mounts the workspace. By default, one that chooses its node does not, as it might never
+    start on the workspace's node."""
     is_placed = "placement" in task.job or any(
-        {"persistent", "hostPath"} & set(x) for x in _mappings(task.job.get("volumes"))
+        {"persistent", "hostPath"} & set(volume) for volume in _dicts_in(task.job.get("volumes"))
     )
     return bool(task.job.get(_SWITCH, not is_placed))
 
 
 def _resources(stated: object) -> object:
-    """As under the LocalExecutor, a task may use the node's memory, unless it states an amount."""
-    if not isinstance(stated, dict) or not all(isinstance(stated.get(x, {}), dict) for x in ("requests", "limits")):
+    """Adds default resources unless memory is stated: as under the LocalExecutor, a task may use the node's memory."""
+    if not isinstance(stated, dict) or not all(isinstance(stated.get(key, {}), dict) for key in ("requests", "limits")):
         return stated
     requests, limits = stated.get("requests", {}), stated.get("limits", {})
     if "memory" in requests or "memory" in limits:
@@ -83,7 +86,7 @@ def _resources(stated: object) -> object:
 
 
 class Execution:
-    """`code` is the text of the DAG's file and of the modules and templates beside it."""
+    """Builds the steps of one DAG. `code` is the text of its file and of the modules and templates beside it."""
 
     def __init__(self, dag: Dag, catalog: Catalog, findings: Findings, *, image: str, code: str) -> None:
         self._dag, self._catalog, self._image = dag, catalog, image
@@ -102,12 +105,12 @@ class Execution:
         for task in dag.tasks:
             if not isinstance(task.job.get(_SWITCH, True), bool):
                 findings.refuse(task, f"{_SWITCH} must be True or False", 'correct executor_config["cloudless"]')
-        for task in [each for each in self._apart if _SWITCH not in each.job][:1]:
+        for task in [apart for apart in self._apart if _SWITCH not in apart.job][:1]:
             remedy = f'set "{_SWITCH}" to True or False in executor_config["cloudless"]'
             findings.warn(task, f"tasks with their own placement or volume share no files with others; {remedy}")
 
     def callback(self, kind: str) -> dict[str, object]:
-        """An exit handler for the DAG's on_success_callback or on_failure_callback."""
+        """Returns an exit handler for the DAG's on_success_callback or on_failure_callback."""
         task = self._dag.tasks[-1]
         return {
             "name": f"{identity.ADDED}on_{kind}_callback",
@@ -118,7 +121,7 @@ class Execution:
         }
 
     def fields(self, task: Task, count: str) -> dict[str, Any]:
-        """`count` is the expression for the number of a mapped task's instances."""
+        """Returns the fields of the step that runs a task. `count` is the expression for its number of instances."""
         given = self._input(task) | {"steps": self._visible(task)} | self._assets(task)
         step: dict[str, Any] = {"job": self._job(task), "input": given, "skipOn": ["Skipped"]}
         if task.length is not None:
@@ -145,23 +148,25 @@ class Execution:
         return step
 
     def _input(self, task: Task) -> dict[str, object]:
+        """Returns the input that every task and callback gets: its file, DAG and task ids, and facts about the run."""
         facts = {"run": "run", "conf": "input", "started": "vars.started", "failures": "step.failures"}
         names = {"file": templates.escape(self._dag.file), "dag": self._dag.id, "task": task.id}
-        return names | {key: template(each) for key, each in facts.items()}
+        return names | {key: template(expression) for key, expression in facts.items()}
 
     def _visible(self, task: Task) -> object:
-        """An input is limited in size, so a task gets all XComs of its run only if it may ask for them by name."""
+        """Returns the template for the step results that a task gets. An input is limited in size, so a task gets all
+        XComs of its run only if it may ask for them by name."""
         before = self._before(task)
         if task.pulls or self._pulls or task.trigger_rule == "always" or len(before) > 100:
             return template("steps")
         names: Iterable[str] = {*before, *(task.length.tasks() if task.length else ())}
         return {
-            step_name(name): {x: template(f"{step_of(name)}.{x}") for x in ("output", "state")}
+            step_name(name): {key: template(f"{step_of(name)}.{key}") for key in ("output", "state")}
             for name in sorted(names)
         }
 
     def _before(self, task: Task) -> set[str]:
-        """Its upstream tasks, and those behind the ones that leave no receipt in the workspace."""
+        """Returns a task's upstream tasks, and those behind empty ones, which leave no receipt in the workspace."""
         found, todo = set[str](), list(task.upstream)
         while todo:
             if (name := todo.pop()) not in found:
@@ -170,8 +175,11 @@ class Execution:
         return found
 
     def _assets(self, task: Task) -> dict[str, object]:
-        """A first task checks that the workspace has the files of the tasks that have started its run."""
-        is_first = _shares_files(task) and all(self._tasks[each].empty for each in self._before(task))
+        """Returns the input fields that list a task's assets and the producers of those that it reads.
+
+        A first task uses them to check that the workspace has the files of the tasks that started its run.
+        """
+        is_first = _shares_files(task) and all(self._tasks[name].empty for name in self._before(task))
         checks = is_first and "serviceAccount" not in task.job  # another account may not read runs
         read = [*task.inlets, *(self._dag.triggers() if self._reads_events or checks else ())]
         found = {
@@ -181,6 +189,7 @@ class Execution:
         return {key: [list(map(templates.escape, pair)) for pair in pairs] for key, pairs in found.items() if pairs}
 
     def _job(self, task: Task) -> dict[str, object]:
+        """Returns the job that runs a task: its container, volumes and service account."""
         container: dict[str, Any] = {
             "name": "task",
             "image": self._image,
@@ -191,10 +200,11 @@ class Execution:
         container["env"] = _extended(container.get("env"), _UNMASKED)
         volumes, mounts = [_VOLUME], [_MOUNT]
         if _shares_files(task):
-            taken = {mount_target(str(each.get("mountPath"))) for each in _mappings(container.get("volumeMounts"))}
+            taken = {mount_target(str(mount.get("mountPath"))) for mount in _dicts_in(container.get("volumeMounts"))}
             volumes.append(_WORKSPACE)
             for path, part in _SHARED.items():
-                mounts += [{"name": layout.VOLUME, "mountPath": path, "subPath": part}] * (path not in taken)
+                if path not in taken:
+                    mounts.append({"name": layout.VOLUME, "mountPath": path, "subPath": part})
             version = {"name": layout.IMAGE_VARIABLE, "value": self._image}
             container["env"] = _extended(container.get("env"), version, _EARLY)
         container["volumeMounts"] = _extended(container.get("volumeMounts"), *mounts)

@@ -1,4 +1,4 @@
-"""Airflow's ids allow more characters than our names do, so a workflow and its steps keep them in a variable."""
+"""Reads Airflow's ids from a compiled graph, which keeps them in a variable as they may not be valid names."""
 
 from __future__ import annotations
 
@@ -25,9 +25,10 @@ def task_id(node: Node) -> str:
 
 
 def is_task(graph: Graph, node: Node) -> bool:
+    """Returns whether a graph node is one of Airflow's tasks. In a workflow that is no DAG, every node is."""
     return bool(stated(node, "task") or not stated(graph.root, "dag"))
 
 
 def is_in_dates(node: Node, logical_ms: int) -> bool:
-    """Whether a run with that logical date has the task. Airflow creates none outside its start_date and end_date."""
+    """Returns whether a run with this logical date has the task: it must be within start_date and end_date."""
     return int(stated(node, "startMs") or 0) <= logical_ms <= int(stated(node, "endMs") or logical_ms)

@@ -1,5 +1,5 @@
-"""What the import of a project's DAG files depended on. A workflow keeps it in an annotation, and is stale once one of
-these settings has another value. Of a secret it has only the version in which the value was written."""
+"""Records the settings on which the import of a project's DAG files depended. A workflow keeps the record in an
+annotation, and is stale once one of them changes. For a secret, only the value's version is recorded."""
 
 from __future__ import annotations
 
@@ -38,21 +38,23 @@ class Record(msgspec.Struct, frozen=True, omit_defaults=True):
 
 @dataclass(frozen=True)
 class Settings:
-    """Those of a namespace. `secrets` are their visible records, as messages or as the state has them."""
+    """Holds a namespace's settings. `secrets` are their visible records, as messages or as the state has them."""
 
     config_maps: Mapping[str, Mapping[str, str]] = field(default_factory=dict)
     secrets: Mapping[str, Any] = field(default_factory=dict)
 
     def keys(self) -> dict[str, set[str]]:
-        """By the name of a secret, with those of the config map of that name."""
-        return {name: {*self.config_maps.get(name, ()), *(x.key for x in self._entries(name))} for name in PREFIXES}
+        """Returns, by the name of each secret, its keys and those of the config map of that name."""
+        return {
+            name: {*self.config_maps.get(name, ()), *(entry.key for entry in self._entries(name))} for name in PREFIXES
+        }
 
     def _entries(self, name: str) -> Sequence[secret_pb2.SecretEntry | SecretEntry]:
         return self.secrets[name].entries if name in self.secrets else ()
 
     @cached_property
     def _marks(self) -> dict[str, str]:
-        """A later source replaces an earlier one, as in a task."""
+        """Returns a fingerprint of each setting's value. A later source replaces an earlier one, as in a task."""
         found = {
             kind + key: hashlib.sha256(value.encode(errors="replace")).hexdigest()[:16]
             for kind, name in ((ENV, SETTINGS), (KEY, VARIABLES))
@@ -65,16 +67,18 @@ class Settings:
         return found
 
     def marks(self, reads: Iterable[str]) -> dict[str, str]:
+        """Returns the fingerprint of each existing setting that `reads` names, exactly or by a prefix and `*`."""
         exact = set(reads)
-        prefixes = tuple(each[:-1] for each in exact if each.endswith("*"))
+        prefixes = tuple(read[:-1] for read in exact if read.endswith("*"))
         return {name: mark for name, mark in sorted(self._marks.items()) if name in exact or name.startswith(prefixes)}
 
     def confidential(self, reads: Iterable[str] = ("*",)) -> list[str]:
-        """Those that a secret gives."""
+        """Returns the settings among `reads` whose values come from a secret."""
         return [name for name, mark in self.marks(reads).items() if mark.startswith(_CONFIDENTIAL)]
 
 
 def encoded(settings: Settings, reads: Iterable[str], files: Iterable[str]) -> str:
+    """Returns the JSON record of an import, with the current fingerprints of the settings that it read."""
     read = sorted(set(reads))
     read = read if len(read) <= _READS_MAX else ["*"]
     return msgspec.json.encode(Record(1, tuple(read), settings.marks(read), tuple(files))).decode()
@@ -82,7 +86,7 @@ def encoded(settings: Settings, reads: Iterable[str], files: Iterable[str]) -> s
 
 @lru_cache(256)
 def decoded(text: str) -> Record | None:
-    """None for what this release cannot read."""
+    """Parses the record of an import, or returns None if this release cannot read it."""
     try:
         record = msgspec.json.decode(text, type=Record)
     except (msgspec.DecodeError, UnicodeError):
@@ -91,16 +95,17 @@ def decoded(text: str) -> Record | None:
 
 
 def changed(record: Record, settings: Settings) -> list[str]:
+    """Returns the names, as users know them, of the settings that have changed since the import."""
     now = settings.marks(record.reads)
     return described(name for name in sorted({*now, *record.marks}) if now.get(name) != record.marks.get(name))
 
 
 def described(settings: Iterable[str]) -> list[str]:
-    """As users call them. A variable is looked up under three names, and is named once."""
+    """Returns the settings' names as users know them. A variable is looked up under three names, but named once."""
     found: dict[str, str] = {}
-    for each in settings:
-        name = each.partition(":")[2]
-        if each.startswith(KEY) or name.startswith(PREFIXES[VARIABLES]):
+    for setting in settings:
+        name = setting.partition(":")[2]
+        if setting.startswith(KEY) or name.startswith(PREFIXES[VARIABLES]):
             text = f"variable {variable_name(name.removeprefix(PREFIXES[VARIABLES]))}"
         elif name.startswith(PREFIXES[CONNECTIONS]):
             text = f"connection {name.removeprefix(PREFIXES[CONNECTIONS])}"

@@ -1,4 +1,4 @@
-"""A DAG's timetable as the `schedule` and `startOn` of its workflow."""
+"""Compiles a DAG's timetable to the `schedule` and `startOn` of its workflow."""
 
 from __future__ import annotations
 
@@ -19,6 +19,7 @@ _REMEDY: Final = "use a cron expression, a timedelta, assets, or schedule=None"
 
 
 def starts_of(dag: Dag, catalog: Catalog, findings: Findings) -> dict[str, object]:
+    """Returns the spec fields that start the DAG's runs, and reports what its timetable cannot do here."""
     spec: dict[str, Any] = {}
     if dag.timetable.kind not in _UNTIMED and (schedule := _schedule(dag, findings)):
         spec["schedule"] = schedule
@@ -26,34 +27,36 @@ def starts_of(dag: Dag, catalog: Catalog, findings: Findings) -> dict[str, objec
     if dag.implicit_schedule:
         what = "no schedule is set: Airflow 2 would run it daily, and here it runs only when it is triggered"
         findings.warn(dag, what, "set schedule=timedelta(days=1), or schedule=None to keep it so")
-    if any(each.watched for each in dag.triggers()):
+    if any(asset.watched for asset in dag.triggers()):
         findings.refuse(dag, "asset watchers need Airflow's triggerer", "use a sensor that has the asset as its outlet")
     if custom := dag.timetable.custom_mapper:
         what = f"coordinators map partition keys, and cannot run the code of {custom}"
         findings.refuse(dag, what, "combine the mappers, windows and wait policies of airflow.sdk")
     try:
         if dag.timetable.assets and (found := catalog.alternatives(dag.timetable.assets)):
-            spec["startOn"] = [_start(dag.timetable, catalog, each) for each in found]
+            spec["startOn"] = [_start(dag.timetable, catalog, datasets) for datasets in found]
     except OverflowError:
         findings.refuse(dag, f"the condition on assets has more than {ALTERNATIVES_MAX} alternatives", "simplify it")
     return spec
 
 
 def _is_rare(timetable: Timetable) -> bool:
-    """Whether a run could expire before the next one asks for it, by depends_on_past or a `prev_*` variable."""
+    """Returns whether a run could expire before the next one asks for it, by depends_on_past or `prev_*`."""
     fields = cron.expanded(timetable.cron).split()
-    by_month = bool(fields) and (fields[2:4] != ["*", "*"] or any(each in fields[-1].upper() for each in "#L"))
+    by_month = bool(fields) and (fields[2:4] != ["*", "*"] or any(mark in fields[-1].upper() for mark in "#L"))
     return by_month or timetable.every_s > _WEEK_S or timetable.times is not None
 
 
 def _start(timetable: Timetable, catalog: Catalog, datasets: list[str]) -> dict[str, object]:
+    """Returns the `startOn` entry for one set of datasets, with their partition mappers if there are any."""
     if timetable.mapper is None:
         return {"datasets": datasets}
-    mappers = {catalog.dataset(each): mapper for assets, mapper in timetable.mappers for each in assets.leaves()}
-    return {"partitions": {each: mappers.get(each, timetable.mapper) for each in datasets}}
+    mappers = {catalog.dataset(asset): mapper for assets, mapper in timetable.mappers for asset in assets.leaves()}
+    return {"partitions": {dataset: mappers.get(dataset, timetable.mapper) for dataset in datasets}}
 
 
 def _schedule(dag: Dag, findings: Findings) -> dict[str, Any] | None:
+    """Returns the workflow's `schedule` for a timed DAG, or None if it has no due time or is not supported."""
     timetable = dag.timetable
     bounds = {key: time for key, time in (("start", dag.start), ("end", dag.end)) if time > "1971"}
     if timetable.kind == "OnceTimetable":
@@ -83,15 +86,17 @@ def _schedule(dag: Dag, findings: Findings) -> dict[str, Any] | None:
         findings.warn(dag, "no due time lies between start_date and end_date", "correct one of them")
         return None
     schedule |= {"window": duration(timetable.window_s)} if timetable.window_s else {}
-    kind = next((each for each in ("DataInterval", "Partition") if each in timetable.kind), "Trigger")
+    kind = next((name for name in ("DataInterval", "Partition") if name in timetable.kind), "Trigger")
     return schedule | bounds | _rules(dag, kind)
 
 
 def _rules(dag: Dag, kind: str) -> dict[str, str]:
+    """Returns a schedule's `timetable`, `concurrency` and `missed` fields."""
     return {"timetable": kind, "concurrency": "Allow", "missed": "RunAll" if dag.catchup else "RunOnce"}
 
 
 def _listed(dag: Dag, times: tuple[str, ...], findings: Findings) -> dict[str, object] | None:
+    """Returns the schedule for due times that were computed in advance, or None if there are none."""
     kind, days = dag.timetable.kind, dag.timetable.days_listed
     if not times:
         findings.warn(dag, f"{kind} gives no due time")

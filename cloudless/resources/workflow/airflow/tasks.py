@@ -1,4 +1,4 @@
-"""Tasks as steps.
+"""Compiles Airflow's tasks to workflow steps.
 
 A task's output has `xcom`, its values by key; `length`, if another task maps over it; `skip`, the steps that its branch
 leaves out; and `events` and `partitions`, those of its assets. A mapped task has a list of these, with null for a
@@ -37,7 +37,7 @@ _TRIGGERS: Final = {
 
 
 class TaskCompiler:
-    """`code` is the text of the DAG's file and of the modules and templates beside it."""
+    """Compiles one DAG's tasks. `code` is the text of its file and of the modules and templates beside it."""
 
     def __init__(self, dag: Dag, catalog: Catalog, findings: Findings, *, image: str, code: str) -> None:
         self._dag, self._catalog, self._findings = dag, catalog, findings
@@ -55,8 +55,8 @@ class TaskCompiler:
             )
 
     def job_limit(self) -> int:
-        """`max_active_tasks`, or 0 if the DAG cannot exceed it: a limit costs each task a decision of the leader."""
-        most = sum(self._parallelism(x) if x.length else 1 for x in self._dag.tasks if self._needs_job(x))
+        """Returns `max_active_tasks`, or 0 if the DAG cannot exceed it: a limit costs each task a leader's decision."""
+        most = sum(self._parallelism(task) if task.length else 1 for task in self._dag.tasks if self._needs_job(task))
         return self._dag.max_active_tasks if most > self._dag.max_active_tasks else 0
 
     def _parallelism(self, task: Task) -> int:
@@ -66,14 +66,15 @@ class TaskCompiler:
         return not task.empty or bool(task.outlets or task.length or task.depends_on_past)
 
     def _dates(self, task: Task) -> tuple[str, str]:
-        """The task's first and last logical date, where the schedule does not already keep to them."""
+        """Returns the task's first and last logical date; "" where the schedule already keeps to it."""
         dag = self._dag
         early = dag.timetable.window_s or (dag.timetable.intervals and dag.timetable.intervals[0] < task.start_date)
         start = task.start_date if task.start_date != dag.start_date or early else ""
         return start, task.end_date if task.end_date != dag.end_date else ""
 
     def _identity(self, task: Task) -> dict[str, object]:
-        dates = (each and int(datetime.fromisoformat(each).timestamp() * 1000) for each in self._dates(task))
+        """Returns the variable that describes the task to Airflow: its id, operator, dates and setups."""
+        dates = (date and int(datetime.fromisoformat(date).timestamp() * 1000) for date in self._dates(task))
         past = "downstream" if task.waits_for_downstream else task.depends_on_past and "task"
         more = {key: value for key, value in zip(("startMs", "endMs", "past"), (*dates, past), strict=True) if value}
         if task.setup or task.is_teardown:
@@ -83,8 +84,8 @@ class TaskCompiler:
         return {"task": task.id, "operator": templates.escape(task.operator), **more}
 
     def _setups(self, task: Task) -> list[str]:
-        """A teardown has the setups directly before it. Another task has each setup upstream of it, unless all of that
-        setup's teardowns can run without waiting for the task."""
+        """Returns the ids of a task's setup tasks. A teardown has the setups directly before it. Another task has each
+        setup upstream of it, unless all of that setup's teardowns can run without waiting for the task."""
         if task.is_teardown or not self._before_teardowns:
             return sorted(name for name in task.upstream if self._tasks[name].setup)
         setups = sorted(self._ancestors(task) & self._before_teardowns.keys())
@@ -95,11 +96,11 @@ class TaskCompiler:
         step: dict[str, Any] = {
             "name": step_name(task.id),
             "vars": {identity.VARIABLE: self._identity(task)},
-            "needs": [step_name(each) for each in self._needs(task)],
+            "needs": [step_name(name) for name in self._needs(task)],
             "trigger": task.upstream and _TRIGGERS[task.trigger_rule],
             "when": " && ".join(self._conditions(task)),
-            "reads": [self._catalog.dataset(each) for each in task.inlets],
-            "writes": [self._catalog.dataset(each) for each in task.outlets],
+            "reads": [self._catalog.dataset(asset) for asset in task.inlets],
+            "writes": [self._catalog.dataset(asset) for asset in task.outlets],
             "onError": None if task.fails_run else "Continue",
         }
         if task.length is not None:
@@ -115,6 +116,7 @@ class TaskCompiler:
         return {key: value for key, value in step.items() if value}
 
     def _check(self, task: Task) -> None:
+        """Refuses or warns about the features of a task that do not work as in Airflow."""
         findings = self._findings
         if "HITLOperator" in task.classes and task.question is None:
             findings.refuse(task, f"a mapped {task.operator} is not supported", "ask once, or create tasks in a loop")
@@ -126,10 +128,11 @@ class TaskCompiler:
                 findings.warn(task, what, "give both tasks the same start_date and end_date")
         if "ExternalTaskMarker" in task.classes:
             findings.warn(task, "clearing this task does not clear the external one")
-        if any(each.alias for each in task.outlets):
+        if any(asset.alias for asset in task.outlets):
             findings.warn(task, "an alias starts the DAGs that name the alias, but not those that name its assets")
 
     def _needs(self, task: Task) -> list[str]:
+        """Returns the tasks that this one waits for: its upstream tasks, and those whose lists it maps over."""
         # A task in a mapped group may follow the group's list only through a sibling, or not at all.
         lists = task.length.tasks() - self._ancestors(task) if task.length else ()
         return sorted({*task.upstream, *lists})
@@ -143,6 +146,7 @@ class TaskCompiler:
         return found
 
     def _conditions(self, task: Task) -> Iterator[str]:
+        """Yields the CEL conditions under which the task runs: its dates, and that no upstream task skips it."""
         limits = zip((">=", "<="), self._dates(task), strict=True)
         if within := " && ".join(f'run.logicalDate {operator} "{date}"' for operator, date in limits if date):
             yield f'(run.cause == "backfill" || !has(run.logicalDate) || {within})'
@@ -164,6 +168,7 @@ class TaskCompiler:
             yield f'"succeeded" in [{", ".join(f"{step_of(name)}.state" for name in setups)}]'
 
     def _length(self, length: Length) -> str:
+        """Returns the CEL expression for the number of a mapped task's instances."""
         if length.op == "count":
             return str(length.count)
         if length.op == "task" and self._tasks[length.task].length:
@@ -171,7 +176,7 @@ class TaskCompiler:
             return f"size(isLarge({outputs}) ? {outputs} : {outputs}.filter(x, x != null && has(x.xcom.return_value)))"
         if length.op == "task":
             return f"{step_of(length.task)}.?output.?length.orValue(0)"
-        parts = [self._length(each) for each in length.of]
+        parts = [self._length(operand) for operand in length.of]
         if len(parts) == 1:
             return parts[0]
         if length.op in ("min", "max"):

@@ -10,8 +10,8 @@ from cloudless.resources.workflow.bpmn.source import Source
 
 
 def handlers(source: Source, container: Element, members: Mapping[str, Element]) -> dict[str, str]:
-    """The id of each handler, by that of the activity that it undoes."""
-    marked = {each.id for each in members.values() if each.flag("isForCompensation")}
+    """Returns the id of each compensation handler, by that of the activity that it undoes."""
+    marked = {member.id for member in members.values() if member.flag("isForCompensation")}
     found: dict[str, str] = {}
     for event in container.all("boundaryEvent"):
         host = event.reference("attachedToRef")
@@ -25,8 +25,8 @@ def handlers(source: Source, container: Element, members: Mapping[str, Element])
             source.refuse(event, "its activity has several compensation handlers", "put them into one subprocess")
         else:
             found[host] = linked.pop()
-    for each in marked - set(found.values()):
-        source.warn(members[each], "no compensation event is associated with it, so it never runs", "associate one")
+    for unused in marked - set(found.values()):
+        source.warn(members[unused], "no compensation event is associated with it, so it never runs", "associate one")
     for flow in container.all("sequenceFlow"):
         start = members.get(flow.get("sourceRef"), flow)
         attached = start.tag == "boundaryEvent" and events.trigger_of(source, start)[0] == "compensate"
@@ -37,11 +37,14 @@ def handlers(source: Source, container: Element, members: Mapping[str, Element])
 
 
 def _check_references(source: Source, container: Element, members: Mapping[str, Element]) -> None:
-    """The events of an event subprocess may refer to the scope around it, and are checked with that."""
+    """Refuses throw events that compensate an activity outside their scope.
+
+    The events of an event subprocess may refer to the scope around it, and are checked with that.
+    """
     if container.flag("triggeredByEvent"):
         return
-    for scope in (container, *(each for each in members.values() if each.flag("triggeredByEvent"))):
-        known = {"", *members, *(each.id for each in scope.children)}
-        for event in (each for each in scope.children if each.tag in events.THROWING):
+    for scope in (container, *(member for member in members.values() if member.flag("triggeredByEvent"))):
+        known = {"", *members, *(child.id for child in scope.children)}
+        for event in (child for child in scope.children if child.tag in events.THROWING):
             if events.trigger_of(source, event)[1].reference("activityRef") not in known:
                 source.refuse(event, "the activity to compensate is not in its scope", "choose one that is")

@@ -29,19 +29,22 @@ _TEMPORAL: Final = frozenset({
 
 
 class DecisionFile:
-    """Raises Unreadable, and OverBudget. A decision that nothing calls or requires is not checked."""
+    """Parses a DMN file and compiles its decisions on demand. Raises Unreadable, and OverBudget.
+
+    A decision that nothing calls or requires is not checked.
+    """
 
     def __init__(self, xml: str, budget: Budget) -> None:
         self.definitions = root = document.parse(xml, dmn=True)
         self._budget = budget
         self._elements: dict[str, Element] = {}
-        for each in (*root.all(_DECISION), *root.all(_FUNCTION)):
-            if self._elements.setdefault(_id(each), each) is not each or not 0 < len(_id(each)) <= 200:
-                raise Unreadable(each.line, "the id of a decision is missing, too long or not unique", "change it")
-        self.decisions = {_id(each): each for each in root.all(_DECISION)}
+        for element in (*root.all(_DECISION), *root.all(_FUNCTION)):
+            if self._elements.setdefault(_id(element), element) is not element or not 0 < len(_id(element)) <= 200:
+                raise Unreadable(element.line, "the id of a decision is missing, too long or not unique", "change it")
+        self.decisions = {_id(decision): decision for decision in root.all(_DECISION)}
         if not self.decisions:
             raise Unreadable(root.line, "the file has no decision", "add one")
-        spaced = (each.get("name") for each in root.walk() if each.tag in _NAMED and " " in each.get("name"))
+        spaced = (item.get("name") for item in root.walk() if item.tag in _NAMED and " " in item.get("name"))
         self._names = frozenset((*spaced, *map(_variable, self._elements.values())))
         if len(self._elements) > DECISIONS_MAX or len(self._names) > _NAMES_MAX:
             what = f"the file has more than {DECISIONS_MAX} decisions, or more than {_NAMES_MAX} names with spaces"
@@ -50,19 +53,19 @@ class DecisionFile:
         self._checked: set[tuple[str, bool]] = set()
 
     def compile(self, decision_id: str, result_variable: str) -> Value:
-        """The value is an object with the result variable."""
+        """Compiles a decision and those it requires to a value that evaluates to an object with the result variable."""
         if decision_id not in self.decisions:
             raise Unreadable(0, f"the file has no decision {decision_id[:100]}", "correct the id")
         requires: dict[str, tuple[str, ...]] = {}
         todo = [decision_id]
         while todo:
-            if (each := todo.pop()) not in self._compiled:
-                self._compiled[each] = self._decision(self._elements[each])
-            if each not in requires:
-                requires[each] = self._compiled[each].requires
-                todo += requires[each]
+            if (current := todo.pop()) not in self._compiled:
+                self._compiled[current] = self._decision(self._elements[current])
+            if current not in requires:
+                requires[current] = self._compiled[current].requires
+                todo += requires[current]
         try:
-            ordered = tuple(self._compiled[each] for each in TopologicalSorter(requires).static_order())
+            ordered = tuple(self._compiled[required] for required in TopologicalSorter(requires).static_order())
         except CycleError as error:
             first = self._elements[error.args[1][0]]
             raise Unreadable(first.line, f"the decision {_id(first)} requires itself", "remove a requirement") from None
@@ -79,19 +82,20 @@ class DecisionFile:
         else:
             what = f"the decision {_id(element)} is neither a decision table nor a literal expression"
             raise Unreadable(element.line, what, "change it to one of the two")
-        parameters = tuple(each.get("name") for each in holder.all("dmn:formalParameter"))
+        parameters = tuple(parameter.get("name") for parameter in holder.all("dmn:formalParameter"))
         is_function = element.tag == _FUNCTION
         requires = self._requirements(element)
         return Decision(_id(element), _variable(element), logic, requires, parameters if is_function else None)
 
     def _requirements(self, element: Element) -> tuple[str, ...]:
+        """Returns the ids of the decisions and functions that an element requires. Raises Unreadable."""
         found = []
         for requirement in (*element.all("dmn:informationRequirement"), *element.all("dmn:knowledgeRequirement")):
-            for each in (*requirement.all("dmn:requiredDecision"), *requirement.all("dmn:requiredKnowledge")):
-                namespace, _, required = each.get("href").rpartition("#")
+            for link in (*requirement.all("dmn:requiredDecision"), *requirement.all("dmn:requiredKnowledge")):
+                namespace, _, required = link.get("href").rpartition("#")
                 if required not in self._elements or namespace not in ("", self.definitions.get("namespace")):
                     what = f"{required[:100]} is required, and is not a decision of this file"
-                    raise Unreadable(each.line, what, "copy it into the file")
+                    raise Unreadable(link.line, what, "copy it into the file")
                 found.append(required)
         return tuple(dict.fromkeys(found))
 
@@ -100,17 +104,17 @@ class DecisionFile:
         if policy not in decisions.HIT_POLICIES or aggregation not in ("", *decisions.AGGREGATIONS):
             what = f"the hit policy {f'{policy} {aggregation}'.strip()[:60]} is not known"
             raise Unreadable(table.line, what, f"use one of {', '.join(decisions.HIT_POLICIES)}")
-        inputs = tuple(self._input(each.child("dmn:inputExpression") or each) for each in table.all("dmn:input"))
-        outputs = tuple(self._output(each, ranked=policy in decisions.RANKED) for each in table.all("dmn:output"))
-        if not outputs or (len(outputs) > 1 and len({each.name for each in outputs} - {""}) < len(outputs)):
+        inputs = tuple(self._input(column.child("dmn:inputExpression") or column) for column in table.all("dmn:input"))
+        outputs = tuple(self._output(column, ranked=policy in decisions.RANKED) for column in table.all("dmn:output"))
+        if not outputs or (len(outputs) > 1 and len({output.name for output in outputs} - {""}) < len(outputs)):
             raise Unreadable(table.line, "the table has no output, or outputs without distinct names", "name each")
         aggregation = aggregation if policy == "COLLECT" else ""
         if aggregation and len(outputs) > 1:
             raise Unreadable(table.line, f"{aggregation} needs a table with one output", "remove the other outputs")
         rules = []
         for rule in table.all("dmn:rule"):
-            tests = tuple(self._cell(each, tests=True) for each in rule.all("dmn:inputEntry"))
-            results = tuple(self._cell(each) for each in rule.all("dmn:outputEntry"))
+            tests = tuple(self._cell(entry, tests=True) for entry in rule.all("dmn:inputEntry"))
+            results = tuple(self._cell(entry) for entry in rule.all("dmn:outputEntry"))
             if (len(tests), len(results)) != (len(inputs), len(outputs)):
                 raise Unreadable(rule.line, "the rule does not have one entry for each column", "export the file again")
             rules.append(Rule(tests, results))
@@ -124,6 +128,7 @@ class DecisionFile:
         return Output(output.get("name"), priorities, self._cell(output.child("dmn:defaultOutputEntry")))
 
     def _cell(self, cell: Element | None, *, tests: bool = False) -> str:
+        """Returns a cell's text after checking that it is FEEL, or "" for an empty one. Raises Unreadable."""
         if cell is None or (body := cell.child("dmn:text")) is None or body.text in ("", "-"):
             return ""
         language = cell.get("expressionLanguage") or self.definitions.get("expressionLanguage")
@@ -144,5 +149,6 @@ def _id(element: Element) -> str:
 
 
 def _variable(element: Element) -> str:
+    """Returns the name of the variable that holds a decision's result; its id by default."""
     holder = element.child("dmn:variable") or (element if element.tag == _FUNCTION else None)
     return (holder.get("name") if holder else "") or _id(element)

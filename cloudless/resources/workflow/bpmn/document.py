@@ -41,7 +41,7 @@ _NO_CHARSETS: Final = ("idna", "punycode", "unicode-escape", "raw-unicode-escape
 
 @dataclass(frozen=True, slots=True, order=True)
 class Finding:
-    """`element` is a tag with an id, or empty for the whole file."""
+    """Is a refusal or a warning about a file. `element` is a tag with an id, or empty for the whole file."""
 
     line: int
     element: str
@@ -50,6 +50,7 @@ class Finding:
 
     @property
     def located(self) -> str:
+        """Returns the message with its line and element in front."""
         return ": ".join(filter(None, (f"line {self.line}" if self.line else "", self.element, self.message)))
 
     def __str__(self) -> str:
@@ -57,7 +58,7 @@ class Finding:
 
 
 class Unreadable(Exception):
-    """The file is not BPMN, or exceeds a limit."""
+    """Reports that a file is not valid BPMN or DMN, or exceeds a limit."""
 
     def __init__(self, line: int, message: str, remedy: str) -> None:
         self.finding = Finding(line, "", message, remedy)
@@ -83,20 +84,21 @@ class Element:
         return self.get(name) in ("true", "1") if self.get(name) else default
 
     def reference(self, name: str) -> str:
-        """The id in an attribute that is a qualified name."""
+        """Returns the id in an attribute that is a qualified name."""
         return self.get(name).rpartition(":")[2]
 
     def all(self, tag: str) -> list[Element]:
+        """Returns the direct children with this tag."""
         return [child for child in self.children if child.tag == tag]
 
     def child(self, tag: str) -> Element | None:
         return next((child for child in self.children if child.tag == tag), None)
 
     def extensions(self) -> list[Element]:
-        return [each for holder in self.all("extensionElements") for each in holder.children]
+        return [extension for holder in self.all("extensionElements") for extension in holder.children]
 
     def extension(self, tag: str) -> Element | None:
-        return next((each for each in self.extensions() if each.tag == tag), None)
+        return next((extension for extension in self.extensions() if extension.tag == tag), None)
 
     def walk(self) -> Iterator[Element]:
         todo = [self]
@@ -106,7 +108,7 @@ class Element:
 
 
 def decode(data: bytes) -> str:
-    """The text of a file, by its byte order mark or its declaration. Raises Unreadable."""
+    """Decodes a file by its byte order mark or its XML declaration. Raises Unreadable."""
     _check_size(len(data) // 4)
     declared = _DECLARED.match(data)
     name = next((name for start, name in _STARTS if data.startswith(start)), "")
@@ -123,7 +125,7 @@ def decode(data: bytes) -> str:
 
 
 def parse(text: str, *, dmn: bool = False) -> Element:
-    """The `definitions` element of a BPMN or DMN file. Raises Unreadable."""
+    """Returns the `definitions` element of a BPMN or DMN file. Raises Unreadable."""
     _check_size(len(text.encode(errors="replace")))
     parser = create_parser(forbid_dtd=True)
     builder = _Builder(parser)
@@ -151,7 +153,7 @@ def _check_size(size_bytes: int) -> None:
 
 
 class _Builder(ContentHandler):
-    """Resolves prefixes itself: expat would copy a namespace's URI, of any length, into each name."""
+    """Builds the tree, and resolves prefixes itself: expat would copy a URI, of any length, into each name."""
 
     def __init__(self, parser: Any) -> None:
         super().__init__()
@@ -161,6 +163,7 @@ class _Builder(ContentHandler):
         self._prefixes: dict[str, list[str]] = {}
 
     def _name(self, name: str) -> str:
+        """Returns a name with the file's own prefix replaced by the standard one for its namespace."""
         prefix, _, local = name.rpartition(":")
         return (self._prefixes.get(prefix) or [_OTHER])[-1] + local
 

@@ -1,4 +1,4 @@
-"""Start, end, intermediate and boundary events."""
+"""Compiles start, end, intermediate and boundary events."""
 
 from __future__ import annotations
 
@@ -29,21 +29,24 @@ _TIMERS: Final = {"timeDuration": Timer.AFTER, "timeDate": Timer.UNTIL, "timeCyc
 
 
 def trigger_of(source: Source, event: Element) -> tuple[str, Element]:
-    """The event's trigger, such as timer, and its definition; without one, the event itself."""
+    """Returns the event's trigger, such as timer, and its definition, or the event itself if it has none."""
     if event not in source.triggers:
-        source.triggers[event] = _trigger(source, event)
+        source.triggers[event] = _find_trigger(source, event)
     return source.triggers[event]
 
 
-def _trigger(source: Source, event: Element) -> tuple[str, Element]:
-    referenced = (source.root_element(each.text.rpartition(":")[2]) for each in event.all("eventDefinitionRef"))
-    found = [each for each in (*event.children, *referenced) if each is not None and each.tag.endswith(_SUFFIX)]
+def _find_trigger(source: Source, event: Element) -> tuple[str, Element]:
+    referenced = (
+        source.root_element(reference.text.rpartition(":")[2]) for reference in event.all("eventDefinitionRef")
+    )
+    found = [child for child in (*event.children, *referenced) if child is not None and child.tag.endswith(_SUFFIX)]
     if len(found) > 1:
         return "multiple", event
     return (found[0].tag.removesuffix(_SUFFIX), found[0]) if found else (NONE, event)
 
 
 def fields_of(source: Source, event: Element, *, in_event_subprocess: bool = False) -> dict[str, object]:
+    """Returns the fields of the graph node for an event, and refuses an unsupported trigger."""
     trigger, definition = trigger_of(source, event)
     opens_scope = in_event_subprocess and event.tag == "startEvent"
     supported = _OF_EVENT_SUBPROCESS if opens_scope else SUPPORTED[event.tag]
@@ -54,18 +57,18 @@ def fields_of(source: Source, event: Element, *, in_event_subprocess: bool = Fal
     if event.tag == "startEvent" and event.extension("zeebe:formDefinition") is not None:
         source.warn(event, "only Camunda's API serves its start form", "elsewhere, pass the fields as the run's input")
     if event.tag in THROWING:
-        return _throwing(source, event, trigger, definition)
+        return _throw_fields(source, event, trigger, definition)
     if not opens_scope:
-        return {"kind": Kind.SET} if event.tag == "startEvent" else _catching(source, event, trigger, definition)
+        return {"kind": Kind.SET} if event.tag == "startEvent" else _catch_fields(source, event, trigger, definition)
     fields = {"opens_scope": True, "interrupting": event.flag("isInterrupting", default=True)}
     if trigger != "error":
-        return _catching(source, event, trigger, definition) | fields
+        return _catch_fields(source, event, trigger, definition) | fields
     if not fields["interrupting"]:
         source.refuse(event, "an error always interrupts its scope", 'remove isInterrupting="false"')
     return {"kind": Kind.SET, "caught_error": error_code(source, event, definition), **fields}
 
 
-def _catching(source: Source, event: Element, trigger: str, definition: Element) -> dict[str, object]:
+def _catch_fields(source: Source, event: Element, trigger: str, definition: Element) -> dict[str, object]:
     if trigger == "timer":
         return {"kind": Kind.WAIT, "wait": _timer(source, event, definition)}
     if trigger == "message":
@@ -78,7 +81,7 @@ def _catching(source: Source, event: Element, trigger: str, definition: Element)
     return {"kind": Kind.SET}
 
 
-def _throwing(source: Source, event: Element, trigger: str, definition: Element) -> dict[str, object]:
+def _throw_fields(source: Source, event: Element, trigger: str, definition: Element) -> dict[str, object]:
     if trigger == "message":
         return tasks.send(source, event, definition)
     if trigger == "signal":
@@ -99,6 +102,7 @@ def _throwing(source: Source, event: Element, trigger: str, definition: Element)
 
 
 def _signal(source: Source, event: Element, definition: Element) -> Value:
+    """Compiles the name of the signal that an event refers to, and refuses a missing or unsupported one."""
     signal = source.root_element(definition.reference("signalRef"))
     if signal is None or signal.tag != "signal":
         source.refuse(event, "it refers to no signal", "choose a signal with a name")
@@ -111,7 +115,7 @@ def _signal(source: Source, event: Element, definition: Element) -> Value:
 
 
 def _escalation(source: Source, event: Element, definition: Element) -> Value | None:
-    """Its code, if it has one."""
+    """Returns the code of the escalation that an event refers to, or None if it has none."""
     if definition.get("camunda:escalationCodeVariable"):
         source.warn(event, "the variable for the escalation's code is not set", "use one catch event for each code")
     found = source.root_element(definition.reference("escalationRef"))
@@ -122,11 +126,12 @@ def _escalation(source: Source, event: Element, definition: Element) -> Value | 
 
 
 def _label(event: Element) -> Value:
+    """Returns the error message of an error end event, as a constant."""
     return constant(f"the process reached the error end event {event.get('name')[:200] or event.id}")
 
 
 def error_code(source: Source, event: Element, definition: Element) -> str:
-    """A boundary event without a code catches every error."""
+    """Returns the code of an event's error, or `ANY_CODE` without one: such a boundary event catches every error."""
     if definition.get("camunda:errorCodeVariable") or definition.get("camunda:errorMessageVariable"):
         source.warn(event, "the variables for the error's code and message are not set", "send them with the error")
     error = source.root_element(definition.reference("errorRef"))
@@ -139,7 +144,7 @@ def error_code(source: Source, event: Element, definition: Element) -> str:
 
 
 def start_event(source: Source, event: Element) -> StartEvent | None:
-    """For a start event of the process. None if it has no trigger."""
+    """Compiles the trigger of a process's start event, or returns None if it has none."""
     trigger, definition = trigger_of(source, event)
     if trigger in ("message", "signal"):
         signal = trigger == "signal"
@@ -161,7 +166,8 @@ def start_event(source: Source, event: Element) -> StartEvent | None:
 
 
 def _check_start_timer(source: Source, event: Element, timer: Timer, expression: Value) -> None:
-    """The coordinator evaluates it when it sets the timer, so `now()` is first the time of the deployment."""
+    """Refuses a start timer whose expression gives no valid time. The coordinator evaluates it when it sets the timer,
+    so `now()` is first the time of the deployment."""
     try:
         timers.check(timer, evaluation.evaluate(expression, Detached(timers.CHECKED_FROM_MS, {})))
     except ExpressionError as error:
@@ -169,7 +175,7 @@ def _check_start_timer(source: Source, event: Element, timer: Timer, expression:
 
 
 def _timer(source: Source, event: Element, definition: Element) -> Wait:
-    times = [each for each in definition.children if each.tag in _TIMERS and each.text]
+    times = [child for child in definition.children if child.tag in _TIMERS and child.text]
     if len(times) != 1:
         source.refuse(
             event, f"the timer has {'several times' if times else 'no time'}", "set one date, duration or cycle"
@@ -186,6 +192,7 @@ def _timer(source: Source, event: Element, definition: Element) -> Wait:
 
 
 def _check(source: Source, event: Element, timer: Timer, time: object) -> None:
+    """Refuses the event if `time` is not valid for this kind of timer."""
     try:
         timers.check(timer, time)
     except ExpressionError as error:

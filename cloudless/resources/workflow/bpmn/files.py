@@ -1,4 +1,4 @@
-"""A BPMN file as workflows, and the forms of its user tasks and start event."""
+"""Reads a BPMN file as workflows, and finds the forms of its user tasks and start event."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ _EMBEDDED: Final = "camunda-forms:bpmn:"
 
 
 def workflows_of(data: bytes | str) -> list[tuple[str, WorkflowSpec]]:
-    """The name and spec for each executable process, neither linked nor compiled yet. Raises Unreadable."""
+    """Returns the name and spec of each executable process, neither linked nor compiled yet. Raises Unreadable."""
     xml = data if isinstance(data, str) else document.decode(data)
     found: dict[str, WorkflowSpec] = {}
     for process in executable(document.parse(xml)):
@@ -32,7 +32,7 @@ def workflows_of(data: bytes | str) -> list[tuple[str, WorkflowSpec]]:
 
 
 def read_form(data: bytes | str) -> tuple[str, str]:
-    """The id and the text of a Camunda form. Raises Unreadable."""
+    """Returns the id and the text of a Camunda form. Raises Unreadable."""
     text = data if isinstance(data, str) else document.decode(data)
     try:
         form = json.loads(text)
@@ -44,27 +44,29 @@ def read_form(data: bytes | str) -> tuple[str, str]:
 
 
 def form_of(spec: WorkflowSpec, headers: Mapping[str, str]) -> str | None:
-    """The JSON text of a user task's form, linked or embedded, by the headers of its node."""
+    """Returns the JSON text of a user task's form, linked or embedded, found by its node's headers; or None."""
     if spec.bpmn is None:
         return None
     if not headers.get(FORM_KEY, "").startswith(_EMBEDDED):
         return spec.bpmn.forms.get(headers.get(FORM_ID, ""))
-    return _embedded(document.parse(spec.bpmn.xml), headers[FORM_KEY].removeprefix(_EMBEDDED))
+    return _embedded_form(document.parse(spec.bpmn.xml), headers[FORM_KEY].removeprefix(_EMBEDDED))
 
 
 def start_form(xml: str, process_id: str, forms: Mapping[str, str]) -> tuple[str, str | None]:
-    """The id and the JSON text of a process's start form, linked or embedded. Without one, the id is empty."""
+    """Returns the id and the JSON text of a process's start form, linked or embedded, or ("", None)."""
     definitions = document.parse(xml)
-    processes = (each for each in executable(definitions) if process_id in ("", each.id))
+    processes = (candidate for candidate in executable(definitions) if process_id in ("", candidate.id))
     for event in (event for process in processes for event in process.all("startEvent")):
         stated = event.extension("zeebe:formDefinition") or event
         if linked := stated.get("formId") or event.get("camunda:formRef"):
             return linked, forms.get(linked)
         if stated.get("formKey").startswith(_EMBEDDED):
             embedded = stated.get("formKey").removeprefix(_EMBEDDED)
-            return embedded, _embedded(definitions, embedded)
+            return embedded, _embedded_form(definitions, embedded)
     return "", None
 
 
-def _embedded(definitions: Element, form_id: str) -> str | None:
-    return next((x.text for x in definitions.walk() if (x.tag, x.id) == ("zeebe:userTaskForm", form_id)), None)
+def _embedded_form(definitions: Element, form_id: str) -> str | None:
+    return next(
+        (item.text for item in definitions.walk() if (item.tag, item.id) == ("zeebe:userTaskForm", form_id)), None
+    )

@@ -27,7 +27,7 @@ _DIGITS_MAX: Final = 15
 
 
 def schema_text(spec: WorkflowSpec, headers: Mapping[str, str], variables: object) -> str:
-    """JSON, with the fields in the form's order. Empty if the task has no readable form."""
+    """Returns the JSON Schema of a task's form, with the fields in the form's order; "" if it has no readable form."""
     text = form_of(spec, headers)
     try:
         return (
@@ -38,7 +38,7 @@ def schema_text(spec: WorkflowSpec, headers: Mapping[str, str], variables: objec
 
 
 def _without_set_defaults(schema: dict[str, Any], value: Any) -> dict[str, object]:
-    """A form shows a field's default only if no variable fills the field."""
+    """Removes, in place, the default of each field that a variable fills, as a form would not show it."""
     if value is not None:
         schema.pop("default", None)
     for name, field in schema.get("properties", {}).items() if isinstance(value, dict) else ():
@@ -47,14 +47,14 @@ def _without_set_defaults(schema: dict[str, Any], value: Any) -> dict[str, objec
 
 
 def schema_of(form: object, context: Context | None = None) -> dict[str, Any]:
-    """Without a `context`, the rules that are expressions are left out."""
+    """Returns a form's JSON Schema. Without a `context`, the rules that are expressions are left out."""
     schema: dict[str, Any] = {}
     _Reader(context).add_components(schema, form, [], 0, shown=True)
     return schema
 
 
 def violation(form: str, *, answer: dict[str, Any], variables: dict[str, Any], now_ms: int) -> str | None:
-    """The first rule that the answer breaks. A form shows the task's variables, so they fill required fields."""
+    """Returns the first rule that the answer breaks, or None. The task's variables also fill required fields."""
     try:
         schema = schema_of(json.loads(form), Detached(now_ms, variables | answer))
         kept = _filled({name: value for name, value in variables.items() if name not in answer})
@@ -65,7 +65,7 @@ def violation(form: str, *, answer: dict[str, Any], variables: dict[str, Any], n
 
 
 def submitted(form: str, *, answer: dict[str, Any], variables: dict[str, Any], now_ms: int) -> dict[str, Any]:
-    """The answer, with the values that a form has for untouched checkboxes and lists.
+    """Returns the answer with the values that a form has for untouched checkboxes and lists.
 
     Other defaults are left to the client, because only it knows whether the user has cleared the field.
     """
@@ -76,6 +76,7 @@ def submitted(form: str, *, answer: dict[str, Any], variables: dict[str, Any], n
 
 
 def _completed(schema: dict[str, Any], answer: dict[str, Any], variables: dict[str, Any]) -> dict[str, object]:
+    """Returns the answer with values for the checkboxes and lists that neither it nor a variable sets."""
     result = dict(answer)
     for name, field in schema.get("properties", {}).items():
         given, known = answer.get(name), variables.get(name)
@@ -91,43 +92,45 @@ def _completed(schema: dict[str, Any], answer: dict[str, Any], variables: dict[s
 
 
 def _filled(value: object) -> Any:
-    """Without the fields that were left empty, to which only `required` applies."""
+    """Returns the value without the fields that were left empty, to which only `required` applies."""
     if isinstance(value, dict):
-        return {name: _filled(each) for name, each in value.items() if each not in (None, "", [])}
-    return [_filled(each) for each in value] if isinstance(value, list) else value
+        return {name: _filled(item) for name, item in value.items() if item not in (None, "", [])}
+    return [_filled(item) for item in value] if isinstance(value, list) else value
 
 
 class _Reader:
-    """All expressions and patterns of a form share one limit of work."""
+    """Converts a form's components to a schema. All of its expressions and patterns share one limit of work."""
 
     def __init__(self, context: Context | None) -> None:
         self._context, self._meter, self._budget = context, Meter(), Budget()
 
     def add_components(self, schema: dict[str, Any], owner: Any, path: list[str], depth: int, *, shown: bool) -> None:
-        """`shown`: the owner is known to be visible."""
-        for each in _objects(owner, "components") if depth <= _DEPTH_MAX else ():
-            key = each.get("key") or each.get("path")
+        """Adds the owner's components to `schema`, recursively. `shown` means that the owner is known to be visible."""
+        for component in _objects(owner, "components") if depth <= _DEPTH_MAX else ():
+            key = component.get("key") or component.get("path")
             own = [*path, *key.split(".")] if key and isinstance(key, str) else path
-            barriers = _part(each, "conditional").get("hide"), each.get("readonly"), each.get("disabled")
+            barriers = _part(component, "conditional").get("hide"), component.get("readonly"), component.get("disabled")
             locks = [self._value(barrier or False) for barrier in barriers]
             if True in locks:
                 continue
             editable = shown and all(lock is False for lock in locks)
-            if each.get("type") == "group":
-                self.add_components(schema, each, own, depth + 1, shown=editable)
-            elif own is not path and len(own) <= _DEPTH_MAX and each.get("type") not in ("button", "expression"):
-                required = editable and bool(_part(each, "validate").get("required"))
+            if component.get("type") == "group":
+                self.add_components(schema, component, own, depth + 1, shown=editable)
+            elif own is not path and len(own) <= _DEPTH_MAX and component.get("type") not in ("button", "expression"):
+                required = editable and bool(_part(component, "validate").get("required"))
                 field = _field(schema, own, required=required)
-                field.update(_described(each, required=required) | self._rules(each))
-                if editable or each.get("type") == "checkbox":  # clients would submit the default of a hidden field
-                    field.update(_default(each))
-                if each.get("type") == "dynamiclist":
+                field.update(_described(component, required=required) | self._rules(component))
+                if (
+                    editable or component.get("type") == "checkbox"
+                ):  # clients would submit the default of a hidden field
+                    field.update(_default(component))
+                if component.get("type") == "dynamiclist":
                     context, self._context = self._context, None  # the expressions of a row read that row
-                    self.add_components(field.setdefault("items", {}), each, [], depth + 1, shown=editable)
+                    self.add_components(field.setdefault("items", {}), component, [], depth + 1, shown=editable)
                     self._context = context
 
     def _value(self, given: object) -> Any:
-        """None if it is an expression without a value."""
+        """Evaluates a FEEL expression, giving None if that fails, and returns any other value as it is."""
         if not (isinstance(given, str) and given.startswith("=")):
             return given
         try:
@@ -137,6 +140,7 @@ class _Reader:
             return None
 
     def _rules(self, component: dict[str, object]) -> dict[str, Any]:
+        """Returns the JSON Schema keywords for a component's validation rules."""
         given, digits = _part(component, "validate"), component.get("decimalDigits")
         rules = {keyword: _number(self._value(given.get(name))) for name, keyword in _LIMITS.items()}
         rules["pattern"] = _FORMATS.get(str(given.get("validationType"))) or given.get("pattern") or None
@@ -145,7 +149,8 @@ class _Reader:
         return {keyword: rule for keyword, rule in rules.items() if rule is not None and self._usable(keyword, rule)}
 
     def _usable(self, keyword: str, rule: object) -> bool:
-        """A pattern with a lookahead is not, for example."""
+        """Returns whether the schema validator supports the rule; it rejects a pattern with a lookahead, for
+        example."""
         try:
             schemas.check({keyword: rule}, self._budget)
         except (ExpressionError, OverBudget):
@@ -154,6 +159,7 @@ class _Reader:
 
 
 def _field(schema: dict[str, Any], path: list[str], *, required: bool) -> dict[str, Any]:
+    """Returns the schema of the field at `path`, adding it and, if asked, marking each level as required."""
     for name in path:
         if required and name not in schema.setdefault("required", []):
             schema["required"].append(name)
@@ -162,7 +168,8 @@ def _field(schema: dict[str, Any], path: list[str], *, required: bool) -> dict[s
 
 
 def _described(component: dict[str, object], *, required: bool) -> dict[str, Any]:
-    kind, choices = str(component.get("type")), [each.get("value") for each in _objects(component, "values")]
+    """Returns the schema keywords for a component's type, choices, title and description."""
+    kind, choices = str(component.get("type")), [option.get("value") for option in _objects(component, "values")]
     found = {
         "type": _TYPES.get(kind),
         "enum": [True] if kind == "checkbox" and required else kind in ("radio", "select") and choices,
@@ -175,13 +182,14 @@ def _described(component: dict[str, object], *, required: bool) -> dict[str, Any
 
 
 def _default(component: dict[str, object]) -> dict[str, Any]:
+    """Returns the `default` keyword for a component's default value, or {} if it has none."""
     given = component.get("defaultValue")
     default = _number(given) if component.get("type") == "number" else given
     return {"default": default} if isinstance(default, str | int | float) and default != "" else {}
 
 
 def _number(value: object) -> object:
-    """The form editor saves some numbers as text."""
+    """Returns the value as a number, or None. It parses text, as which the form editor saves some numbers."""
     try:
         value = json.loads(value) if isinstance(value, str) else value
     except ValueError:
@@ -190,9 +198,11 @@ def _number(value: object) -> object:
 
 
 def _part(component: dict[str, object], name: str) -> dict[str, Any]:
+    """Returns the object under `name`, or {} if there is none."""
     return part if isinstance(part := component.get(name), dict) else {}
 
 
 def _objects(owner: object, name: str) -> list[dict[str, Any]]:
+    """Returns the objects in the list under `name`, ignoring values of other types."""
     items = owner.get(name) if isinstance(owner, dict) else None
-    return [each for each in items if isinstance(each, dict)] if isinstance(items, list) else []
+    return [item for item in items if isinstance(item, dict)] if isinstance(items, list) else []

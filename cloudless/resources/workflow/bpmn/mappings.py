@@ -1,4 +1,4 @@
-"""Variable mappings, and the markers that repeat an activity."""
+"""Compiles variable mappings, and the markers that repeat an activity."""
 
 from __future__ import annotations
 
@@ -19,21 +19,25 @@ _TARGET_DEPTH_MAX: Final = 16
 
 
 def mappings(source: Source, owner: Element, direction: str) -> tuple[Assignment, ...]:
-    """`direction` is input or output."""
+    """Compiles an element's variable mappings for a `direction`, which is input or output."""
     found = []
     for holder in owner.extensions():
-        for each in holder.all(f"zeebe:{direction}") if holder.tag == "zeebe:ioMapping" else ():
-            text = each.attributes.get("source", "")
-            value = source.text(owner, f"the {direction} mapping", text, each) if text else constant(None)
-            found.append(assignment(source, owner, value, each.get("target").split(".")))
+        for mapping in holder.all(f"zeebe:{direction}") if holder.tag == "zeebe:ioMapping" else ():
+            text = mapping.attributes.get("source", "")
+            value = source.text(owner, f"the {direction} mapping", text, mapping) if text else constant(None)
+            found.append(assignment(source, owner, value, mapping.get("target").split(".")))
             if re.search(r"\{\{\s*secrets\.", text) and not (direction == "input" and rest_connector.is_rest(owner)):
-                source.warn(owner, "{{secrets.NAME}} is not replaced", "give the secret to the worker", at=each)
-        for each in holder.all(f"camunda:{direction}Parameter") if holder.tag == "camunda:inputOutput" else ():
-            if each.children:
-                what = f"a parameter with a {each.children[0].tag[:40].partition(':')[2]} is not supported"
-                source.refuse(owner, what, "use text or a simple ${...} expression", at=each)
-            value = source.text(owner, f"the {direction} parameter", each.text, each) if each.text else constant(None)
-            found.append(assignment(source, owner, value, [each.get("name")]))
+                source.warn(owner, "{{secrets.NAME}} is not replaced", "give the secret to the worker", at=mapping)
+        for parameter in holder.all(f"camunda:{direction}Parameter") if holder.tag == "camunda:inputOutput" else ():
+            if parameter.children:
+                what = f"a parameter with a {parameter.children[0].tag[:40].partition(':')[2]} is not supported"
+                source.refuse(owner, what, "use text or a simple ${...} expression", at=parameter)
+            value = (
+                source.text(owner, f"the {direction} parameter", parameter.text, parameter)
+                if parameter.text
+                else constant(None)
+            )
+            found.append(assignment(source, owner, value, [parameter.get("name")]))
     return tuple(found)
 
 
@@ -44,21 +48,22 @@ def assignment(source: Source, owner: Element, value: Value, target: Sequence[st
 
 
 def variable(source: Source, owner: Element, name: str) -> str:
+    """Returns the name of a variable, and refuses the element if it is not valid."""
     if not 0 < len(name) <= limits.NAME_CHARS_MAX or not name.isprintable():
         source.refuse(owner, "the name of a variable is missing or not valid", "use 1 to 256 characters")
     return name
 
 
 def object_of(assignments: Sequence[Assignment]) -> Value:
-    """An object of the variables that the assignments have set."""
-    names = (json_values.encode(name) for name in dict.fromkeys(each.target[0] for each in assignments))
+    """Returns an expression for an object of the variables that the assignments have set."""
+    names = (json_values.encode(name) for name in dict.fromkeys(entry.target[0] for entry in assignments))
     return Value(Language.CEL, "{" + ", ".join(f"{name}: vars[{name}]" for name in names) + "}")
 
 
 def repetition(source: Source, owner: Element) -> dict[str, object]:
-    """The fields of the node that its multi-instance or loop marker gives."""
+    """Returns the node fields for an activity's multi-instance or loop marker, or {} without one."""
     if (marker := owner.child("multiInstanceLoopCharacteristics")) is not None:
-        return {"each": _each(source, owner, marker)}
+        return {"each": _compile_multi_instance(source, owner, marker)}
     if (marker := owner.child("standardLoopCharacteristics")) is None:
         return {}
     condition, maximum = (
@@ -74,12 +79,12 @@ def repetition(source: Source, owner: Element) -> dict[str, object]:
 
 
 def counter_from_zero(source: Source, owner: Element) -> tuple[Assignment, ...]:
-    """Camunda 7 counts instances from 0; the specification and Camunda 8 count from 1."""
+    """Returns the assignment that counts instances from 0 in a file of Camunda 7. BPMN and Camunda 8 count from 1."""
     wanted = source.camunda7 and owner.child("multiInstanceLoopCharacteristics") is not None
     return (Assignment(Value(Language.CEL, "index"), (_COUNTER,)),) if wanted else ()
 
 
-def _each(source: Source, owner: Element, marker: Element) -> Each:
+def _compile_multi_instance(source: Source, owner: Element, marker: Element) -> Each:
     zeebe = marker.extension("zeebe:loopCharacteristics") or marker
     collection = zeebe.get("inputCollection") or marker.get("camunda:collection")
     items = source.formal(owner, "the loop cardinality", marker.child("loopCardinality"))
@@ -113,9 +118,11 @@ def _each(source: Source, owner: Element, marker: Element) -> Each:
 
 
 def _named(marker: Element, tag: str) -> str:
+    """Returns the text, name or id of the marker's child with this tag, or "" without one."""
     element = marker.child(tag)
     return "" if element is None else element.text or element.get("name") or element.id
 
 
 def _read(name: str) -> Value:
+    """Returns an expression that reads the variable of this name."""
     return Value(Language.CEL, f"vars[{json_values.encode(name[: limits.NAME_CHARS_MAX])}]")

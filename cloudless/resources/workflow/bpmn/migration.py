@@ -1,4 +1,4 @@
-"""What a process needs in order to run here, for users who come from Camunda."""
+"""Lists what a process needs in order to run here, for users who come from Camunda."""
 
 from __future__ import annotations
 
@@ -11,21 +11,21 @@ from cloudless.workflow.engine.values import json_values
 
 
 def requirements(definition: Definition) -> Iterator[str]:
-    """One line for each kind of requirement. The compiler's refusals and warnings say what must change."""
+    """Yields one line for each kind of requirement. The compiler's refusals and warnings say what must change."""
     work = [node.work for node in definition.nodes if node.work is not None and not node.hidden]
-    waits = [node.wait for node in definition.nodes if node.wait] + [each.wait for each in definition.start_events]
-    called = (each.type for each in work if each.executor is Executor.CALL and each.type)
+    waits = [node.wait for node in definition.nodes if node.wait] + [start.wait for start in definition.start_events]
+    called = (task.type for task in work if task.executor is Executor.CALL and task.type)
     needed = {
-        "run workers for the task types": [_shown(each.type) for each in work if each.executor is Executor.WORKER],
+        "run workers for the task types": [_shown(task.type) for task in work if task.executor is Executor.WORKER],
         "apply the called workflows": [
-            workflow_name(_shown(each)) if each.language is Language.JSON else _shown(each) for each in called
+            workflow_name(_shown(callee)) if callee.language is Language.JSON else _shown(callee) for callee in called
         ],
-        "publish the messages": [_shown(each.message) for each in waits if not each.signal],
-        "broadcast the signals": [_shown(each.message) for each in waits if each.signal],
-        "call the inbound webhooks": [f"/inbound/NAMESPACE/{each.id}" for each in definition.webhooks],
+        "publish the messages": [_shown(wait.message) for wait in waits if not wait.signal],
+        "broadcast the signals": [_shown(wait.message) for wait in waits if wait.signal],
+        "call the inbound webhooks": [f"/inbound/NAMESPACE/{hook.id}" for hook in definition.webhooks],
         f"give the secret {connectors.SECRET} the keys": secret_keys(definition),
-        "create the users": [_shown(user) for each in work for user in (each.assignee, *each.candidates)],
-        "put users into the groups": [_shown(group) for each in work for group in each.candidate_groups],
+        "create the users": [_shown(user) for task in work for user in (task.assignee, *task.candidates)],
+        "put users into the groups": [_shown(group) for task in work for group in task.candidate_groups],
     }
     for what, names in needed.items():
         if any(names):
@@ -33,16 +33,17 @@ def requirements(definition: Definition) -> Iterator[str]:
 
 
 def secret_keys(definition: Definition) -> list[str]:
-    """Those that its connectors read."""
+    """Returns the keys of the secrets that the process's REST connectors and webhooks read."""
     work = (node.work for node in definition.nodes if node.work is not None and not node.hidden)
-    rest = (each for each in work if each.executor is Executor.BUILTIN and _shown(each.type) == connectors.REST_TASK)
-    keys = {reference.partition("/")[2] for each in rest for reference in each.headers.values()}
+    rest = (task for task in work if task.executor is Executor.BUILTIN and _shown(task.type) == connectors.REST_TASK)
+    keys = {reference.partition("/")[2] for task in rest for reference in task.headers.values()}
     return sorted(
         keys.union(*(connectors.secret_keys(text) for hook in definition.webhooks for text in hook.credentials))
     )
 
 
 def _shown(value: Value | None) -> str:
+    """Formats a value for users: a constant as it is, and an expression in parentheses."""
     if value is None:
         return ""
     return str(json_values.decode(value.text)) if value.language is Language.JSON else f"({value.text.strip()[:60]})"

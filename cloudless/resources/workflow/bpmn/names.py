@@ -1,4 +1,4 @@
-"""The name of the workflow for a BPMN process."""
+"""Derives the name of the workflow for a BPMN process."""
 
 from __future__ import annotations
 
@@ -10,8 +10,8 @@ _NAME_MAX: Final = 63
 
 
 def workflow_name(process_id: str) -> str:
-    """`Order_Process` gives `order-process`, and a valid name gives itself. Stored call activities depend on this
-    mapping, so it can never change."""
+    """Returns the workflow's name: `Order_Process` gives `order-process`, and a valid name gives itself. Stored call
+    activities depend on this mapping, so it can never change."""
     name = re.sub(r"[^a-z0-9-]", "-", process_id.lower()).strip("-")
     if name and len(name) <= _NAME_MAX and process_id.isascii():
         return name

@@ -51,7 +51,7 @@ _PASSIVE: Final = re.compile(
 
 @dataclass(frozen=True, slots=True)
 class CompiledProcess:
-    """`definition` is None if there are refusals."""
+    """Holds the result of compiling a process. `definition` is None if there are refusals."""
 
     definition: Definition | None
     refusals: tuple[Finding, ...]
@@ -59,9 +59,9 @@ class CompiledProcess:
 
 
 def executable(definitions: Element) -> list[Element]:
-    """The executable processes. Raises Unreadable if there is none."""
+    """Returns the executable processes. Raises Unreadable if there is none."""
     processes = definitions.all("process")
-    if not (found := [each for each in processes if each.flag("isExecutable")]):
+    if not (found := [process for process in processes if process.flag("isExecutable")]):
         line = processes[0].line if processes else definitions.line
         raise Unreadable(line, "the file has no executable process", 'set isExecutable="true" on a process')
     return found
@@ -74,10 +74,10 @@ def compile_process(
     on_error: OnError = OnError.INCIDENT,
     decisions: Mapping[str, str] | None = None,
 ) -> CompiledProcess:
-    """Without `process_id`, the file must have one executable process."""
+    """Compiles one process of a BPMN file. Without `process_id`, the file must have one executable process."""
     try:
         definitions = document.parse(xml)
-        found = [each for each in executable(definitions) if process_id in ("", each.id)]
+        found = [process for process in executable(definitions) if process_id in ("", process.id)]
         if len(found) != 1:
             what = f"{len(found)} executable processes match the process id"
             raise Unreadable(definitions.line, what, "set processId to the id of one of them")
@@ -87,7 +87,9 @@ def compile_process(
         return CompiledProcess(None, (error.finding,))
     except OverBudget as error:
         return CompiledProcess(None, (Finding(0, "", str(error), "split it into processes that call each other"),))
-    refusals, warnings = (tuple(sorted(set(each))[:_FINDINGS_MAX]) for each in (source.refusals, source.warnings))
+    refusals, warnings = (
+        tuple(sorted(set(findings))[:_FINDINGS_MAX]) for findings in (source.refusals, source.warnings)
+    )
     return CompiledProcess(None if refusals else definition, refusals, warnings)
 
 
@@ -104,8 +106,8 @@ class _Compiler:
             source.refuse(process, "its id is missing or not valid", "use letters, digits, _ and -")
         source.check_extensions(process)
         starts = self._scope(process, ROOT, 0)
-        found = (events.start_event(source, each) for each in process.all("startEvent"))
-        triggered: list[StartEvent] = [each for each in found if each is not None]
+        found = (events.start_event(source, event) for event in process.all("startEvent"))
+        triggered: list[StartEvent] = [start for start in found if start is not None]
         if not starts and not process.all("startEvent"):
             source.refuse(process, "the process has no element to start at", "add a start event")
         root = Node(ROOT, Kind.SCOPE, name=process.id, element="process", line=process.line, starts=starts, merge=True)
@@ -133,7 +135,7 @@ class _Compiler:
             self._bytes += len(msgspec.json.encode(node))
         edges = self._flows(container, members)
         self._links(members, edges)
-        incoming = Counter(edge.to for each in edges.values() for edge in each)
+        incoming = Counter(edge.to for outgoing in edges.values() for edge in outgoing)
         for element in members.values():
             self._connect(element, members, edges.get(element.id, []), incoming[element.id])
         for activity, handler in compensation.handlers(source, container, members).items():
@@ -159,7 +161,7 @@ class _Compiler:
         if element.tag in _GATEWAYS:
             fields |= {"kind": Kind.ROUTE, "split": _GATEWAYS[element.tag][1]}
         elif element.tag in events.SUPPORTED:
-            fields |= events.fields_of(source, element, in_event_subprocess=_by_event(container))
+            fields |= events.fields_of(source, element, in_event_subprocess=_is_event_subprocess(container))
         elif element.tag == "subProcess":
             fields |= {"kind": Kind.SCOPE, "starts": self._scope(element, element.id, depth + 1)}
         else:
@@ -169,6 +171,7 @@ class _Compiler:
         return Node(element.id, **common, **fields)
 
     def _flows(self, container: Element, members: Mapping[str, Element]) -> dict[str, list[Edge]]:
+        """Compiles a scope's sequence flows to edges, by the id of their source."""
         source = self._source
         edges: dict[str, list[Edge]] = {}
         flows = container.all("sequenceFlow")
@@ -184,7 +187,7 @@ class _Compiler:
                 what = "it leaves an end event" if start.tag == "endEvent" else f"it leads to a {end.tag}"
                 source.refuse(flow, what, "reconnect it")
                 continue
-            if _by_event(start) or _by_event(end):
+            if _is_event_subprocess(start) or _is_event_subprocess(end):
                 source.refuse(flow, "it connects an event subprocess", "remove it")
                 continue
             source.check_extensions(flow)
@@ -197,9 +200,9 @@ class _Compiler:
         return edges
 
     def _links(self, members: Mapping[str, Element], edges: dict[str, list[Edge]]) -> None:
-        """A link is a sequence flow that is not drawn."""
+        """Adds an edge from each link throw event to its catch event: a link is a sequence flow that is not drawn."""
         source, links = self._source, []
-        for event in (each for each in members.values() if each.tag.startswith("intermediate")):
+        for event in (member for member in members.values() if member.tag.startswith("intermediate")):
             trigger, definition = events.trigger_of(source, event)
             if trigger == "link":
                 links.append((definition.get("name") or event.get("name"), event))
@@ -214,20 +217,22 @@ class _Compiler:
                 source.refuse(event, "no catch event of its scope has this link name", "add one")
 
     def _connect(self, element: Element, members: Mapping[str, Element], edges: list[Edge], incoming: int) -> None:
+        """Sets the outgoing edges and the join of an element's node, and attaches a boundary event to its activity."""
         source = self._source
         if element.tag == "boundaryEvent":
             self._attach(element, members)
         if element.tag == "eventBasedGateway":
             self._check_race(element, members, edges)
-        if element.tag == "exclusiveGateway" and sum(not (each.when or each.default) for each in edges) > 1:
+        if element.tag == "exclusiveGateway" and sum(not (edge.when or edge.default) for edge in edges) > 1:
             source.warn(element, "several of its flows have no condition, and only the first can be taken", "add them")
         join = _GATEWAYS[element.tag][0] if element.tag in _GATEWAYS and incoming > 1 else Join.ANY
         needs_edge = bool(edges) and element.tag in ("exclusiveGateway", "inclusiveGateway")
         self._nodes[element.id] = replace(self._nodes[element.id], edges=tuple(edges), join=join, needs_edge=needs_edge)
 
     def _attach(self, event: Element, members: Mapping[str, Element]) -> None:
+        """Attaches a boundary event to its activity, and for an error event adds the catch."""
         source, host = self._source, members.get(event.reference("attachedToRef"))
-        if host is None or (host.tag in _NODES and host.tag not in _ACTIVITIES) or _by_event(host):
+        if host is None or (host.tag in _NODES and host.tag not in _ACTIVITIES) or _is_event_subprocess(host):
             source.refuse(event, "it is not attached to an activity of its scope", "attach it to a task or subprocess")
             return
         interrupting = event.flag("cancelActivity", default=True)
@@ -243,9 +248,10 @@ class _Compiler:
         self._nodes[host.id] = replace(node, catches=(*node.catches, catch))
 
     def _check_race(self, gateway: Element, members: Mapping[str, Element], edges: list[Edge]) -> None:
+        """Refuses the elements that cannot follow an event-based gateway, and a gateway that nothing follows."""
         if not edges:
             self._source.refuse(gateway, "no event follows it", "connect it to timer or message events")
-        hosts = {each.reference("attachedToRef") for each in members.values()}
+        hosts = {member.reference("attachedToRef") for member in members.values()}
         for target in (members[edge.to] for edge in edges):
             node = self._nodes[target.id]
             if events.trigger_of(self._source, target)[0] not in (*events.SUPPORTED["intermediateCatchEvent"], "none"):
@@ -255,40 +261,42 @@ class _Compiler:
                 self._source.refuse(target, "it cannot follow an event-based gateway", remedy)
 
     def _starts(self, container: Element, members: Mapping[str, Element], incoming: Counter[str]) -> tuple[str, ...]:
+        """Returns the ids of the elements at which a scope starts, and reports invalid start events."""
         source = self._source
-        starts = [each for each in members.values() if each.tag == "startEvent"]
+        starts = [member for member in members.values() if member.tag == "startEvent"]
         loose = [
-            each
-            for each in members.values()
-            if not incoming[each.id]
-            and each.tag not in ("startEvent", "boundaryEvent")
-            and not (_by_event(each) or each.flag("isForCompensation"))
-            and not (each.tag == "intermediateCatchEvent" and events.trigger_of(source, each)[0] == "link")
+            member
+            for member in members.values()
+            if not incoming[member.id]
+            and member.tag not in ("startEvent", "boundaryEvent")
+            and not (_is_event_subprocess(member) or member.flag("isForCompensation"))
+            and not (member.tag == "intermediateCatchEvent" and events.trigger_of(source, member)[0] == "link")
         ]
-        if _by_event(container) and (len(starts) != 1 or mappings.repetition(source, container)):
+        if _is_event_subprocess(container) and (len(starts) != 1 or mappings.repetition(source, container)):
             source.refuse(
                 container, "an event subprocess needs exactly one start event, and cannot repeat", "correct it"
             )
         if not starts:  # then every element without an incoming flow starts
-            return tuple(each.id for each in loose)
-        for each in loose:
-            source.warn(each, "no sequence flow leads to it, so it never runs", "connect or remove it")
-        if _by_event(container):
+            return tuple(member.id for member in loose)
+        for member in loose:
+            source.warn(member, "no sequence flow leads to it, so it never runs", "connect or remove it")
+        if _is_event_subprocess(container):
             return (starts[0].id,)
-        plain = [each for each in starts if events.trigger_of(source, each)[0] == events.NONE]
-        for each in plain[1:]:
-            source.refuse(each, "its scope has another start event without a trigger", "keep one of them")
-        for each in starts if container.tag == "subProcess" else ():
-            if events.trigger_of(source, each)[0] in ("timer", "message", "signal"):
-                source.refuse(each, "the start event of a subprocess cannot have a trigger", "use a boundary event")
-        return tuple(each.id for each in plain[:1])
+        plain = [start for start in starts if events.trigger_of(source, start)[0] == events.NONE]
+        for start in plain[1:]:
+            source.refuse(start, "its scope has another start event without a trigger", "keep one of them")
+        for start in starts if container.tag == "subProcess" else ():
+            if events.trigger_of(source, start)[0] in ("timer", "message", "signal"):
+                source.refuse(start, "the start event of a subprocess cannot have a trigger", "use a boundary event")
+        return tuple(start.id for start in plain[:1])
 
 
-def _by_event(element: Element) -> bool:
+def _is_event_subprocess(element: Element) -> bool:
     return element.tag == "subProcess" and element.flag("triggeredByEvent")
 
 
 def _unsupported(element: Element) -> str:
+    """Returns a phrase that names an unsupported element, or "" if it is supported."""
     if element.tag not in _NODES:
         return "this element"
     if element.tag == "eventBasedGateway" and (

@@ -35,9 +35,12 @@ def is_rest(owner: Element) -> bool:
 
 
 def work(source: Source, owner: Element, headers: Mapping[str, str]) -> Work:
+    """Compiles a REST connector's inputs, secrets and result settings to the work of the built-in worker."""
     inputs = (owner.extension("zeebe:ioMapping") or owner).all("zeebe:input")
     keys = {name: sorted(found) for name, found in _secret_keys(source, owner, inputs).items() if name in _FIELDS}
-    _warn(source, owner, {each.get("target"): each.get("source") for each in inputs}, secrets=any(keys.values()))
+    _warn(
+        source, owner, {mapping.get("target"): mapping.get("source") for mapping in inputs}, secrets=any(keys.values())
+    )
     settings = {"resultVariable": headers.get("resultVariable", "").strip()}
     for name in ("resultExpression", "errorExpression"):
         settings[name] = source.feel(owner, name, headers.get(name, ""))
@@ -51,7 +54,7 @@ def work(source: Source, owner: Element, headers: Mapping[str, str]) -> Work:
         **{name: templates.escape(text) for name, text in settings.items()},
     }
     secrets = {
-        f"{builtin.SECRET_HEADER}key:{key}": f"{connectors.SECRET}/{key}" for each in keys.values() for key in each
+        f"{builtin.SECRET_HEADER}key:{key}": f"{connectors.SECRET}/{key}" for used in keys.values() for key in used
     }
     return Work(Executor.BUILTIN, constant(connectors.REST_TASK), evaluation.value_of(template), secrets)
 
@@ -65,25 +68,26 @@ def backoff_ms(source: Source, owner: Element, headers: Mapping[str, str]) -> in
 
 
 def _secret_keys(source: Source, owner: Element, inputs: list[Element]) -> dict[str, set[str]]:
-    """The keys that the author has put into each local variable. So data in the body cannot ask for the password."""
+    """Returns the secret keys that the author put into each local variable, so body data cannot ask for a password."""
     found: dict[str, set[str]] = {}
-    for each in inputs:
-        text, keys = each.get("source"), found.setdefault(each.get("target").partition(".")[0], set())
+    for mapping in inputs:
+        text, keys = mapping.get("source"), found.setdefault(mapping.get("target").partition(".")[0], set())
         is_feel = text.startswith("=")
         names = set(_NAME.findall(_STRING.sub('""', text))) if is_feel else set()
         literals = _STRING.findall(text) if is_feel else [text]
         own = {key for literal in literals for key in connectors.secret_keys(literal)}
         if "secrets" in names or (not own and re.search(r"(?<![\w/.-])secrets\.", text)):
             remedy = 'write "{{secrets.KEY}}", with letters, digits, _ and - in KEY'
-            source.warn(owner, "this reference to a secret is not replaced", remedy, at=each)
+            source.warn(owner, "this reference to a secret is not replaced", remedy, at=mapping)
         keys.update(own, *(found.get(name, ()) for name in names))
         if len(keys) > _KEYS_MAX:
-            source.refuse(owner, f"it names more than {_KEYS_MAX} secrets", "use fewer", at=each)
+            source.refuse(owner, f"it names more than {_KEYS_MAX} secrets", "use fewer", at=mapping)
             return {}
     return found
 
 
 def _warn(source: Source, owner: Element, given: Mapping[str, str], *, secrets: bool) -> None:
+    """Warns about the connector's settings that will fail, are not applied, or could expose its secrets."""
     if not given.get("url"):
         source.warn(owner, "the REST connector has no URL, so it will fail", "add the input mapping url")
     for name in ("url", "authentication.oauthTokenEndpoint") if secrets else ():

@@ -1,4 +1,4 @@
-"""A parsed file while one of its processes is compiled: its index, its expressions and the findings about it."""
+"""Holds a parsed file while one of its processes is compiled: its index, expressions and findings."""
 
 from __future__ import annotations
 
@@ -48,7 +48,10 @@ def constant(value: object) -> Value:
 
 
 class Source:
-    """`owner` is the flow element that a finding is about. After a refusal, a method returns a placeholder."""
+    """Compiles a file's expressions and collects the findings about it.
+
+    `owner` is the flow element that a finding is about. After a refusal, a method returns a placeholder.
+    """
 
     def __init__(self, definitions: Element, forms: Mapping[str, str], decisions: Mapping[str, str]) -> None:
         self.refusals: list[Finding] = []
@@ -57,12 +60,14 @@ class Source:
         self._decision_files: dict[str, DecisionFile] = {}
         self.triggers: dict[Element, tuple[str, Element]] = {}  # a cache for `events`: each flow asks about its target
         self._language = definitions.get("expressionLanguage")
-        self._roots = {each.id: each for each in definitions.children if each.id}
-        tags = {name.partition(":")[0] for each in definitions.walk() for name in (each.tag, *each.attributes)}
+        self._roots = {child.id: child for child in definitions.children if child.id}
+        tags = {name.partition(":")[0] for item in definitions.walk() for name in (item.tag, *item.attributes)}
         self.camunda7 = "camunda" in tags and "zeebe" not in tags
         self.associated: dict[str, set[str]] = {}  # by element id; modelling tools put associations in any scope
-        for each in (each for each in definitions.walk() if each.tag == "association"):
-            self.associated.setdefault(each.reference("sourceRef"), set()).add(each.reference("targetRef"))
+        for association in (item for item in definitions.walk() if item.tag == "association"):
+            self.associated.setdefault(association.reference("sourceRef"), set()).add(
+                association.reference("targetRef")
+            )
         self._checked: dict[Value, str] = {}  # many events may share one message
         self._budget = Budget()
         self._costs: dict[Element, int] = {}
@@ -74,27 +79,29 @@ class Source:
         self.warnings.append(_finding(owner, message, remedy, at))
 
     def root_element(self, element_id: str) -> Element | None:
-        """A message, error or other child of `definitions`. Each reference rereads it, and counts toward the limit."""
+        """Returns a message, error or other child of `definitions`, or None. Each reference rereads it, and counts
+        toward the limit of work."""
         found = self._roots.get(element_id)
         if found is not None and found.tag != "process":
             if found not in self._costs:
-                sizes = (len(each.text) + sum(map(len, each.attributes.values())) for each in found.walk())
+                sizes = (len(item.text) + sum(map(len, item.attributes.values())) for item in found.walk())
                 self._costs[found] = sum(1 + size // 8 for size in sizes)
             self._budget.spend(self._costs[found])
         return found
 
     def check_extensions(self, owner: Element) -> None:
-        for name in (*filter(owner.get, owner.attributes), *(each.tag for each in owner.extensions())):
+        for name in (*filter(owner.get, owner.attributes), *(child.tag for child in owner.extensions())):
             if found := _OF_OTHER_ENGINES.fullmatch(name):
                 self.warn(owner, f"its {found[1][:60]} is for another engine, and is not applied")
-        for each in owner.extensions():
-            if each.tag in _REFUSED and (each.children or each.attributes or each.text):
-                what, remedy = _REFUSED[each.tag]
-                self.refuse(owner, f"{what} are not supported", remedy, at=each)
-            elif each.tag in _NOT_APPLIED and (each.children or each.attributes or each.text):
-                self.warn(owner, *_NOT_APPLIED[each.tag], at=each)
+        for extension in owner.extensions():
+            if extension.tag in _REFUSED and (extension.children or extension.attributes or extension.text):
+                what, remedy = _REFUSED[extension.tag]
+                self.refuse(owner, f"{what} are not supported", remedy, at=extension)
+            elif extension.tag in _NOT_APPLIED and (extension.children or extension.attributes or extension.text):
+                self.warn(owner, *_NOT_APPLIED[extension.tag], at=extension)
 
     def checked(self, owner: Element, what: str, value: Value, at: Element | None = None) -> Value:
+        """Returns the value, and refuses `owner` if it is an expression that cannot be parsed."""
         if value not in self._checked:
             try:
                 evaluation.check(value, self._budget)
@@ -107,7 +114,7 @@ class Source:
         return value
 
     def text(self, owner: Element, what: str, text: str, at: Element | None = None) -> Value:
-        """Fixed text, or FEEL after `=`, or in a file of Camunda 7 `${...}`."""
+        """Compiles fixed text, or FEEL after `=`, or `${...}` in a file of Camunda 7."""
         if text.lstrip().startswith("="):
             return self.checked(owner, what, Value(Language.FEEL, text.lstrip()[1:]), at)
         if self.camunda7 and _SIMPLE.search(text):
@@ -115,7 +122,7 @@ class Source:
         return constant(text)
 
     def name(self, owner: Element, what: str, text: str, at: Element | None = None) -> Value:
-        """As `text`, for a required name."""
+        """Compiles a required name like `text`, and refuses a fixed one that is missing or not valid."""
         value = self.text(owner, what, text, at)
         if value.language is not Language.JSON:
             return value
@@ -124,18 +131,18 @@ class Source:
         return constant(text)
 
     def expression(self, owner: Element, what: str, text: str, at: Element | None = None) -> Value:
-        """FEEL, with or without `=`, or `${...}`."""
+        """Compiles FEEL, with or without `=`, or `${...}`."""
         if _SIMPLE.match(text):
             return self.checked(owner, what, Value(Language.SIMPLE, text), at)
         return self.checked(owner, what, Value(Language.FEEL, text.removeprefix("=")), at)
 
     def feel(self, owner: Element, what: str, text: str) -> str:
-        """An optional expression of a connector, without its `=`."""
+        """Checks an optional FEEL expression of a connector, and returns its text without the `=`."""
         text = text.strip().removeprefix("=")
         return text and self.checked(owner, what, Value(Language.FEEL, text)).text
 
     def formal(self, owner: Element, what: str, element: Element | None) -> Value | None:
-        """The expression in a standard element such as `conditionExpression`. None if there is none."""
+        """Compiles the expression in a standard element such as `conditionExpression`, or returns None without one."""
         if element is None or not (element.text or element.get("camunda:resource")):
             return None
         marked = element.text.startswith("=") or _SIMPLE.match(element.text) is not None
@@ -149,6 +156,7 @@ class Source:
         return self.expression(owner, what, element.text, element)
 
     def decision(self, owner: Element, decision_id: str, result_variable: str) -> Value:
+        """Compiles a linked DMN decision, and refuses `owner` if its file cannot be read."""
         xml = self.decisions[decision_id]
         try:
             if xml not in self._decision_files:

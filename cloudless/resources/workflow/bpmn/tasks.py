@@ -1,4 +1,4 @@
-"""Tasks and call activities. Each function returns fields of the element's node."""
+"""Compiles BPMN tasks and call activities to the fields of their graph nodes."""
 
 from __future__ import annotations
 
@@ -34,19 +34,21 @@ _PERFORMER: Final = re.compile(r"(user|group)\((.+)\)")
 
 
 def worker(source: Source, owner: Element, holder: Element | None = None) -> dict[str, Any] | None:
-    """None if the element names no implementation. In Camunda 7, an event names it in its definition, `holder`."""
+    """Returns the node fields for a worker's task, or None if the element names no implementation. In Camunda 7, an
+    event names it in its definition, `holder`."""
     holder, definition = holder or owner, owner.extension("zeebe:taskDefinition")
     if definition is not None:
         return _job(source, owner, definition.get("type"), definition.get("retries"))
     if holder.get("camunda:type") == "external":
         return _job(source, owner, holder.get("camunda:topic"))
-    if name := next((each for each in (*_JAVA, "camunda:type") if holder.get(each)), ""):
+    if name := next((key for key in (*_JAVA, "camunda:type") if holder.get(key)), ""):
         source.refuse(owner, f"{name} runs Java code in the engine", "make it an external task, and write a worker")
         return {"kind": Kind.SET}
     return None
 
 
 def _job(source: Source, owner: Element, task_type: str, attempts: str = "", **more: str) -> dict[str, object]:
+    """Returns the node fields for a task type: a worker's task or the built-in REST connector, with retries."""
     if attempts.startswith("=") and not attempts.strip('=" ').isdecimal():
         source.warn(
             owner, f"the expression for retries is not applied, so it has {_ATTEMPTS} attempts", "write a number"
@@ -57,7 +59,7 @@ def _job(source: Source, owner: Element, task_type: str, attempts: str = "", **m
     if count is not None and not valid:
         source.refuse(owner, "retries is not a number", "write one such as 3")
     listed = owner.extension("zeebe:taskHeaders") or owner
-    headers = {each.get("key"): each.attributes.get("value", "") for each in listed.all("zeebe:header")}
+    headers = {header.get("key"): header.attributes.get("value", "") for header in listed.all("zeebe:header")}
     retries = max(int(valid[0]) - 1, 0) if valid else 0
     if task_type == rest_connector.TASK_TYPE:
         retry = Retry(retries, rest_connector.backoff_ms(source, owner, headers), factor_percent=100)
@@ -69,6 +71,7 @@ def _job(source: Source, owner: Element, task_type: str, attempts: str = "", **m
 
 
 def service(source: Source, owner: Element) -> dict[str, Any]:
+    """Compiles a service task to a worker's task, whose type is the element's id if it names none."""
     if (found := worker(source, owner)) is not None:
         return found
     source.warn(owner, "it names no task type, so its id is the task type", "set a task definition")
@@ -76,12 +79,13 @@ def service(source: Source, owner: Element) -> dict[str, Any]:
 
 
 def decision_id(called: Element) -> str:
-    """The id in a `zeebe:calledDecision`. Empty if there is none, or if a run computes it."""
+    """Returns the id in a `zeebe:calledDecision`, or "" if there is none or a run computes it."""
     found = re.fullmatch(r'=\s*"([^"\\]+)"|([^=].*)', called.get("decisionId"))
     return (found[1] or found[2]) if found else ""
 
 
 def business_rule(source: Source, owner: Element) -> dict[str, object]:
+    """Compiles a business rule task: it evaluates its linked DMN decision, or else becomes a worker's task."""
     called = owner.extension("zeebe:calledDecision") or owner
     decision = called.get("decisionId") or owner.get("camunda:decisionRef")
     if not decision:
@@ -101,6 +105,7 @@ def business_rule(source: Source, owner: Element) -> dict[str, object]:
 
 
 def script(source: Source, owner: Element) -> dict[str, object]:
+    """Compiles a script task: a worker's task if it names one, or else a FEEL or `${...}` expression."""
     if (found := worker(source, owner)) is not None:
         return found
     zeebe, body, language = owner.extension("zeebe:script"), owner.child("script"), owner.get("scriptFormat")
@@ -127,7 +132,7 @@ def script(source: Source, owner: Element) -> dict[str, object]:
 
 
 def message_of(source: Source, owner: Element, holder: Element) -> tuple[Value, Value | None]:
-    """The name and the correlation key of the message that `holder` refers to."""
+    """Returns the name and the correlation key of the message that `holder` refers to."""
     message = source.root_element(holder.reference("messageRef"))
     if message is None or message.tag != "message":
         source.refuse(owner, "it refers to no message", "choose a message with a name")
@@ -139,6 +144,7 @@ def message_of(source: Source, owner: Element, holder: Element) -> tuple[Value, 
 
 
 def receive(source: Source, owner: Element, holder: Element | None = None) -> dict[str, Any]:
+    """Compiles a receive task or a catching message event to a wait for its message."""
     if owner.flag("instantiate"):
         source.refuse(owner, "a receive task that starts the process is not supported", "use a message start event")
     name, key = message_of(source, owner, holder or owner)
@@ -148,7 +154,8 @@ def receive(source: Source, owner: Element, holder: Element | None = None) -> di
 
 
 def send(source: Source, owner: Element, holder: Element | None = None) -> dict[str, Any]:
-    """A worker sends it if there is a task type. Otherwise the engine publishes it, with the input mappings."""
+    """Compiles a send task or a throwing message event: a worker sends the message if there is a task type, and
+    otherwise the engine publishes it, with the input mappings."""
     if (found := worker(source, owner, holder)) is not None:
         return found
     holder = holder or owner
@@ -168,14 +175,15 @@ def send(source: Source, owner: Element, holder: Element | None = None) -> dict[
 
 
 def user(source: Source, owner: Element) -> dict[str, object]:
+    """Compiles a user task, with its assignee, candidates and form."""
     zeebe = owner.extension("zeebe:assignmentDefinition") or owner
     assignee, users, groups = (
         zeebe.get(name) or owner.get(f"camunda:{name}") or owner.get(f"other:{name}")
         for name in ("assignee", "candidateUsers", "candidateGroups")
     )
     people = {"user": _people(source, owner, users), "group": _people(source, owner, groups)}
-    for role in (each for each in owner.children if each.tag in ("humanPerformer", "potentialOwner", "performer")):
-        text = next((each.text for each in role.walk() if each.tag == "formalExpression"), "")
+    for role in (child for child in owner.children if child.tag in ("humanPerformer", "potentialOwner", "performer")):
+        text = next((item.text for item in role.walk() if item.tag == "formalExpression"), "")
         if not text:
             source.warn(owner, f"its {role.tag} names no user or group, and is not applied", "set an assignee", at=role)
         elif role.tag != "potentialOwner":
@@ -199,7 +207,7 @@ def user(source: Source, owner: Element) -> dict[str, object]:
     work = Work(
         Executor.HUMAN,
         constant("user"),
-        headers={each.get("key"): each.attributes.get("value", "") for each in listed}
+        headers={header.get("key"): header.attributes.get("value", "") for header in listed}
         | {name: value for name, value in headers.items() if value},
         assignee=_person(source, owner, "the assignee", assignee) if assignee else None,
         candidates=tuple(people["user"]),
@@ -209,17 +217,18 @@ def user(source: Source, owner: Element) -> dict[str, object]:
 
 
 def _people(source: Source, owner: Element, text: str) -> list[Value]:
+    """Compiles candidates from one expression or from names separated by commas."""
     names = [text] if text.startswith(("=", "${", "#{")) else filter(None, map(str.strip, text.split(",")))
     return [_person(source, owner, "a candidate", name) for name in names]
 
 
 def _person(source: Source, owner: Element, what: str, text: str) -> Value:
-    """Flowable writes `${...}` too."""
+    """Compiles a user or a group from a name or an expression. It accepts `${...}`, which Flowable writes too."""
     return (source.expression if text.startswith(("${", "#{")) else source.name)(owner, what, text)
 
 
 def call(source: Source, owner: Element) -> dict[str, Any]:
-    """Its task type is a process id, which `names.workflow_name` maps when the call starts."""
+    """Compiles a call activity. Its task type is a process id, which `names.workflow_name` maps when it starts."""
     zeebe = owner.extension("zeebe:calledElement") or owner
     called = zeebe.get("processId") or owner.get("calledElement")
     if not called.startswith(("=", "${", "#{")):
@@ -245,17 +254,17 @@ def call(source: Source, owner: Element) -> dict[str, Any]:
 
 
 def _passed(source: Source, owner: Element, direction: str) -> tuple[bool, tuple[Assignment, ...]]:
-    """Whether a call of Camunda 7 passes all variables in this direction, and those that it names."""
+    """Returns whether a Camunda 7 call passes all variables in this direction, and the assignments that it names."""
     everything, found = False, []
-    for each in (each for each in owner.extensions() if each.tag == f"camunda:{direction}"):
-        if each.get("variables") == "all":
+    for mapping in (extension for extension in owner.extensions() if extension.tag == f"camunda:{direction}"):
+        if mapping.get("variables") == "all":
             everything = True
-        elif each.get("businessKey"):
-            source.warn(owner, "the business key is not passed", "pass it as a variable", at=each)
+        elif mapping.get("businessKey"):
+            source.warn(owner, "the business key is not passed", "pass it as a variable", at=mapping)
         else:
-            text = each.get("sourceExpression") or f"${{{each.get('source')}}}"
-            value = source.text(owner, "the mapping", text, each)
-            found.append(mappings.assignment(source, owner, value, [each.get("target")]))
+            text = mapping.get("sourceExpression") or f"${{{mapping.get('source')}}}"
+            value = source.text(owner, "the mapping", text, mapping)
+            found.append(mappings.assignment(source, owner, value, [mapping.get("target")]))
     return everything, tuple(found)
 
 

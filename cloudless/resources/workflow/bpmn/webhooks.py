@@ -28,10 +28,13 @@ _EXPRESSIONS: Final = {
 
 
 def webhook_of(source: Source, owner: Element, node: Node) -> Webhook | None:
+    """Compiles an element's inbound webhook, or returns None if it has none that can be served."""
     listed = (owner.extension("zeebe:properties") or owner).all("zeebe:property")
-    if not any(each.get("name") == "inbound.type" for each in listed):
+    if not any(setting.get("name") == "inbound.type" for setting in listed):
         return None
-    given = {each.get("name").removeprefix("inbound."): each.get("value") for each in listed if each.get("value")}
+    given = {
+        setting.get("name").removeprefix("inbound."): setting.get("value") for setting in listed if setting.get("value")
+    }
     if given.get("type") != _TYPE:
         what = f"the inbound connector {given.get('type', '')[:100]} is not built in"
         source.warn(owner, what, "start the process or publish its message through the API")
@@ -54,6 +57,7 @@ def webhook_of(source: Source, owner: Element, node: Node) -> Webhook | None:
 
 
 def _target(source: Source, owner: Element, node: Node) -> dict[str, Any] | None:
+    """Returns the Webhook fields for its effect: a message to publish, {} to start a run, or None if unsupported."""
     trigger, definition = events.trigger_of(source, owner)
     if owner.tag == "receiveTask" or (trigger == "message" and owner.tag not in events.THROWING):
         name = tasks.message_of(source, owner, definition)[0]
@@ -70,6 +74,7 @@ def _ttl_ms(source: Source, owner: Element, given: Mapping[str, str]) -> int:
 
 
 def _expressions(source: Source, owner: Element, given: Mapping[str, str]) -> dict[str, Any]:
+    """Returns the Webhook fields that are FEEL expressions, and warns about response settings that are not applied."""
     given = {"resultExpression": given.get("variableMapping", ""), **given}  # its former name
     found = {field: source.feel(owner, name, given.get(name, "")) for field, name in _EXPRESSIONS.items()}
     if body := source.feel(owner, "responseBodyExpression", given.get("responseBodyExpression", "")):
@@ -82,7 +87,8 @@ def _expressions(source: Source, owner: Element, given: Mapping[str, str]) -> di
 
 
 def _protection(source: Source, owner: Element, given: Mapping[str, str]) -> dict[str, Any]:
-    """All of the model's checks or none, so that a webhook is never public with only a part of them."""
+    """Returns the Webhook fields for authentication: all of the model's checks or none, so that a webhook is never
+    public with only a part of them."""
     found, kind = {}, given.get("auth.type", "NONE")
     if kind == "BASIC":
         found = {"user": given.get("auth.username", ""), "password": given.get("auth.password", "")}
@@ -105,7 +111,8 @@ def _protection(source: Source, owner: Element, given: Mapping[str, str]) -> dic
 
 
 def _fixed(text: str) -> str:
-    """Empty for an expression or a malformed reference, whose own text must not become the credential."""
+    """Returns a setting's fixed text, or "" for an expression or a malformed reference to a secret, whose own text must
+    not become the credential."""
     if quoted := re.fullmatch(r'=\s*"([^"\\]*)"', text):
         text = quoted[1]
     return "" if text.startswith("=") or ("secrets." in text and not connectors.secret_keys(text)) else text

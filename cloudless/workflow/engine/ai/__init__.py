@@ -1,1 +1,1 @@
-"""The conversation of an `ai` step, and its mock provider."""
+"""Implements the conversation of an `ai` step, and its mock provider."""

@@ -1,4 +1,4 @@
-"""The conversation of one attempt of an `ai` step: what to ask, whether an answer counts, and how to ask again.
+"""Conducts one attempt of an `ai` step: what to ask, whether an answer counts, and how to ask again.
 
 The built-in worker and `workflow test` both drive it, so that they cannot differ.
 """
@@ -27,7 +27,7 @@ _FENCE: Final = re.compile(r"\A```[a-zA-Z]{0,10}\n(.*)```\Z", re.DOTALL)
 
 
 def as_text(value: object) -> str:
-    """A template that is one expression gives a value of any type."""
+    """Returns a template's value as text: a string as it is, nothing for null, and JSON for anything else."""
     return value if isinstance(value, str) else "" if value is None else json_values.encode(value)
 
 
@@ -44,7 +44,8 @@ def task_of(given: Mapping[str, Any]) -> Mapping[str, Any]:
 
 
 def _for_history(text: str) -> dict[str, object]:
-    """A small JSON answer is kept as a value, in which a mask finds fields. Of any other, the start is kept."""
+    """Returns a rejected answer for the history: small JSON as a value, in which a mask finds fields, else its
+    start."""
     if len(text) <= _REJECTED_BYTES_MAX:
         with contextlib.suppress(InvalidArgument):
             answer = json_values.decode(json_values.canonical(_FENCE.sub(r"\1", text.strip()) or "?", "the answer"))
@@ -58,7 +59,7 @@ def _for_history(text: str) -> dict[str, object]:
 
 
 class Conversation:
-    """`task` is the input of an `ai` task. Send `messages` and call `add_answer`, until it returns True."""
+    """Holds a conversation. `task` is an `ai` task's input. Send `messages` and call `add_answer` until it is True."""
 
     def __init__(self, task: Mapping[str, Any]) -> None:
         self.schema = task.get("schema")
@@ -78,7 +79,7 @@ class Conversation:
         self.info |= {"tries": 0, "promptTokens": 0, "completionTokens": 0}
 
     def add_answer(self, text: str, *, prompt_tokens: int, completion_tokens: int) -> bool:
-        """Whether the conversation has ended, with an `output` or after the last try."""
+        """Checks an answer, and returns whether the conversation has ended, with an `output` or after the last try."""
         self.info["tries"] += 1
         self.info["promptTokens"] += prompt_tokens
         self.info["completionTokens"] += completion_tokens
@@ -102,6 +103,7 @@ class Conversation:
 
     @property
     def rejection(self) -> str:
+        """Returns the message of the failure when no answer has matched the schema."""
         return f"none of {TRIES} answers matched the schema; the last one: {self.violation}"
 
 
@@ -117,7 +119,7 @@ class MockOutcome:
 
 
 def mocked(task: Mapping[str, Any], *, attempt: int, mode: str = "") -> MockOutcome:
-    """A whole attempt against the mock provider. `mode` replaces the provider's own."""
+    """Runs a whole attempt against the mock provider. `mode` replaces the provider's own."""
     talk, mode = Conversation(task), mode or task["provider"].get("mode") or mock_ai.GOOD
     while True:
         reply = mock_ai.reply(mode, talk.prompt, talk.schema, attempt=attempt)

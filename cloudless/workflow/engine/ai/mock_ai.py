@@ -1,4 +1,4 @@
-"""The `mock` provider of `ai` steps. Its answers follow from the prompt and the schema alone."""
+"""Implements the `mock` provider of `ai` steps. Its answers follow from the prompt and the schema alone."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ _SIZE_MAX: Final = 20_000  # values and characters that an example may have; a s
 
 @dataclass(frozen=True, slots=True)
 class Reply:
-    """What a server would answer after `delay_ms`. Tokens are counted as words."""
+    """Holds what a server would answer after `delay_ms`. Tokens are counted as words."""
 
     text: str = ""
     prompt_tokens: int = 0
@@ -33,7 +33,7 @@ class Reply:
 
 
 def reply(mode: str, prompt: str, schema: object, *, attempt: int) -> Reply:
-    """`schema` is None if the answer is plain text. `attempt` is the step's, from 1."""
+    """Returns the mock provider's reply. `schema` is None for plain text. `attempt` is the step's, from 1."""
     if mode == FAIL_ONCE and attempt <= 1:
         return Reply(unavailable=True)
     word = f"mock-{hashlib.sha256(prompt.encode()).hexdigest()[:8]}"
@@ -83,22 +83,23 @@ class _Example:
         return None
 
     def _take(self, count: float) -> int:
+        """Takes up to `count` from the example's remaining size, and returns how much it got."""
         taken = max(0, min(int(count), self._left))
         self._left -= taken
         return taken
 
     def _merged(self, schema: Mapping[str, Any]) -> dict[str, object] | None:
-        """The schema with one reference or combination resolved; None if it has none."""
-        keyword = next((each for each in ("$ref", "allOf", "anyOf", "oneOf") if each in schema), None)
+        """Returns the schema with one reference or combination resolved, or None if it has none."""
+        keyword = next((name for name in ("$ref", "allOf", "anyOf", "oneOf") if name in schema), None)
         if keyword is None:
             return None
         value = schema[keyword]
         parts = [self._target(value)] if keyword == "$ref" else value if keyword == "allOf" else value[:1]
-        merged = {key: each for key, each in schema.items() if key != keyword}
+        merged = {key: rule for key, rule in schema.items() if key != keyword}
         for part in parts:
-            for key, each in part.items() if isinstance(part, Mapping) else ():
+            for key, rule in part.items() if isinstance(part, Mapping) else ():
                 both = key in merged and key in ("properties", "required")
-                merged[key] = each if not both else merged[key] + each if key == "required" else merged[key] | each
+                merged[key] = rule if not both else merged[key] + rule if key == "required" else merged[key] | rule
         return merged
 
     def _target(self, reference: str) -> object:
@@ -110,10 +111,11 @@ class _Example:
 
 def _type_of(schema: Mapping[str, object]) -> str:
     kind = schema.get("type") or ("object" if "properties" in schema or "required" in schema else "string")
-    return str(next((each for each in kind if each != "null"), "null") if isinstance(kind, list) else kind)
+    return str(next((name for name in kind if name != "null"), "null") if isinstance(kind, list) else kind)
 
 
 def _number(schema: Mapping[str, Any], *, whole: bool) -> float:
+    """Returns a number that meets the schema's bounds and `multipleOf`."""
     low: float | None = schema.get("exclusiveMinimum", schema.get("minimum"))
     high: float | None = schema.get("exclusiveMaximum", schema.get("maximum"))
     if not whole and low is not None and high is not None and "multipleOf" not in schema:

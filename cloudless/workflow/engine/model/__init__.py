@@ -1,1 +1,1 @@
-"""What a workflow and a run consist of: the `graph`, the state of a `run`, its `events` and its `history`."""
+"""Defines what workflows and runs consist of: the `graph`, the state of a `run`, its `events` and its `history`."""

@@ -1,4 +1,4 @@
-"""The names by which coordinators, agents and policies know the built-in worker."""
+"""Defines the names by which coordinators, agents and policies know the built-in worker."""
 
 from __future__ import annotations
 
@@ -17,5 +17,7 @@ SECRET_HEADER: Final = "secret:"  # noqa: S105  in `Work.headers`: followed by a
 
 
 def is_worker(workload: str, spec: WorkloadSpec) -> bool:
-    """Whether the replicas of a workload get the credential of the built-in worker."""
-    return workload == NAME == spec.service_account and all(each.image == IMAGE for each in all_containers(spec))
+    """Returns whether the replicas of a workload get the credential of the built-in worker."""
+    return workload == NAME == spec.service_account and all(
+        container.image == IMAGE for container in all_containers(spec)
+    )

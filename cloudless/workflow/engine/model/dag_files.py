@@ -1,4 +1,4 @@
-"""What a DAG file states about its tasks beyond the graph. Each node keeps it in a variable."""
+"""Reads what a DAG file states about its tasks beyond the graph. Each node keeps that in a variable."""
 
 from __future__ import annotations
 
@@ -18,15 +18,15 @@ SETUPS: Final = "setups"  # of a task: the steps, separated by spaces, whose res
 
 
 def stated(node: Node, name: str) -> str:
-    """`dag` or `file` of the root, and `task` or `operator` of a step. Empty if no DAG file made the node."""
-    for value in (each.value for each in node.inputs):
+    """Returns a fact from the node's DAG file, such as the root's `dag` or a step's `operator`; "" if it has none."""
+    for value in (assignment.value for assignment in node.inputs):
         if value.language in (Language.JSON, Language.TEMPLATE) and value.text.startswith(f'{{"{VARIABLE}":{{'):
             return str(json_values.decode(value.text)[VARIABLE].get(name, ""))
     return ""
 
 
 def owner(node: Node) -> str:
-    """The step of the task that the node is, or is a part of."""
+    """Returns the id of the step of the task that the node is, or is a part of."""
     return (node.id.startswith(ADDED) and stated(node, PART_OF)) or node.id
 
 
@@ -40,12 +40,12 @@ def setups_of(node: Node) -> list[str]:
 
 def teardowns_of(graph: Graph, setups: Collection[str]) -> set[str]:
     teardowns = (node for node in graph.members.get(ROOT, ()) if stated(node, ROLE) == TEARDOWN)
-    return {node.id for node in teardowns if any(each in setups for each in setups_of(node))}
+    return {node.id for node in teardowns if any(setup in setups for setup in setups_of(node))}
 
 
 def surrounding(graph: Graph, steps: Collection[str]) -> set[str]:
     """Returns the setups and teardowns that must run again if these steps do, with the steps that prepare them."""
-    work = (graph.nodes[each] for each in steps if not stated(graph.nodes[each], ROLE))
-    setups = {each for node in work for each in setups_of(node)}
+    work = (graph.nodes[step] for step in steps if not stated(graph.nodes[step], ROLE))
+    setups = {setup for node in work for setup in setups_of(node)}
     found = setups and setups | teardowns_of(graph, setups)
     return {node.id for node in graph.members.get(ROOT, ()) if owner(node) in found}

@@ -1,4 +1,4 @@
-"""What can happen to a run. JSON fields hold canonical text (`json_values.canonical`). Events are not stored."""
+"""Defines the events that can happen to a run. Their JSON fields are canonical text. Events are not stored."""
 
 from __future__ import annotations
 
@@ -77,8 +77,9 @@ class Renew(Event):
 
 @dataclass(frozen=True, slots=True)
 class Complete(Event):
-    """The first result counts, even that of an earlier attempt. `attempt` 0 means the current one, here and below.
-    `info` is a small JSON object for the history, such as the location of logs, token counts or a comment."""
+    """Completes a task. The first result counts, even that of an earlier attempt. `attempt` 0 means the current one,
+    here and below. `info` is a small JSON object for the history, such as the location of logs, token counts or a
+    comment."""
 
     token: int
     attempt: int = 0
@@ -122,7 +123,7 @@ class Note(Event):
 
 @dataclass(frozen=True, slots=True)
 class Several(Event):
-    """Events about the tasks of one run, for the cost of one. Those about an attempt that has ended are left out."""
+    """Groups events about the tasks of one run, for the cost of one. Those about an ended attempt are left out."""
 
     events: tuple[Event, ...]
 
@@ -143,7 +144,7 @@ class Assign(Event):
 
 @dataclass(frozen=True, slots=True)
 class Deliver(Event):
-    """A message for a token that waits for it."""
+    """Delivers a message to a token that waits for it."""
 
     token: int
     payload: str = NULL

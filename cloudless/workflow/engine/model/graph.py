@@ -1,4 +1,4 @@
-"""The graph that YAML and BPMN compile to. Tokens move along its edges.
+"""Defines the graph that YAML and BPMN compile to. Tokens move along its edges.
 
 A graph is stored with its version of the workflow, so a later compiler cannot change a live run. Field names and enum
 values are therefore a stored format: add fields with defaults, and never change a name or a default.
@@ -23,7 +23,7 @@ ANY_CODE: Final = "*"
 
 
 class Stored(msgspec.Struct, frozen=True, omit_defaults=True):
-    """The base of what is stored as JSON."""
+    """Is the base class of all that is stored as JSON."""
 
 
 @members_since(17, "DMN")
@@ -84,7 +84,7 @@ class Timer(StrEnum):
 
 
 class Wait(Stored, frozen=True):
-    """A timer with its `time`, or a `message` with a correlation `key`."""
+    """Describes a timer with its `time`, or a `message` with a correlation `key`."""
 
     timer: Timer | None = None
     time: Value | None = None
@@ -191,7 +191,7 @@ class Pool(Stored, frozen=True):
 
 
 class OnError(StrEnum):
-    """What a failure does that is neither retried nor caught."""
+    """Says what a failure does that is neither retried nor caught."""
 
     FAIL = "fail"  # fails the step, and its scope
     INCIDENT = "incident"  # waits for an operator, unless it is a business error that an outer scope catches
@@ -290,12 +290,12 @@ class Node(Stored, frozen=True):
 
     @property
     def targets(self) -> tuple[str, ...]:
-        """The nodes that its edges and catches lead to."""
+        """Returns the nodes that its edges and catches lead to."""
         return (*(edge.to for edge in self.edges), *(catch.to for catch in self.catches if catch.to))
 
 
 class StartEvent(Stored, frozen=True):
-    """A message or a timer that starts a run at the node `at`; without one, at the usual start."""
+    """Describes a message or a timer that starts a run at the node `at`; without one, at the usual start."""
 
     wait: Wait
     at: str = ""
@@ -328,12 +328,13 @@ class Webhook(Stored, frozen=True):
 
     @property
     def credentials(self) -> tuple[str, ...]:
-        """They may refer to secrets. If all are empty, only operators may call it."""
+        """Returns the webhook's credentials, which may refer to secrets. If all are empty, only operators may call
+        it."""
         return self.user, self.password, self.api_key, self.hmac_key
 
 
 class Schedule(Stored, frozen=True):
-    """The first five fields and their values are those of a cron's schedule."""
+    """Describes a workflow's schedule. The first five fields and their values are those of a cron's."""
 
     cron: str
     time_zone: str = "UTC"
@@ -351,7 +352,7 @@ class Schedule(Stored, frozen=True):
 
 
 class Definition(Stored, frozen=True):
-    """`nodes` begin with the root."""
+    """Holds a compiled workflow. `nodes` begin with the root."""
 
     nodes: tuple[Node, ...]
     start_events: tuple[StartEvent, ...] = ()
@@ -371,7 +372,7 @@ class Definition(Stored, frozen=True):
 
 
 class Graph:
-    """A definition with its indexes. Compilers guarantee that it is well formed."""
+    """Holds a definition with its indexes. Compilers guarantee that it is well formed."""
 
     def __init__(self, definition: Definition) -> None:
         self.definition = definition
@@ -408,7 +409,7 @@ class Graph:
             self._sources.setdefault(target, []).append(node.id)
 
     def upstream(self, source: str, join: str) -> frozenset[str]:
-        """The nodes from which a token can reach `source` without passing `join`, and `source` itself."""
+        """Returns `source`, and the nodes from which a token can reach it without passing `join`."""
         if (source, join) not in self._upstream:
             found, todo = {source}, [source]
             while todo:
@@ -419,16 +420,16 @@ class Graph:
         return self._upstream[source, join]
 
     def width(self, node: Node) -> int:
-        """About the most tokens that one visit of the node has at a time, with one item for each fan-out inside."""
+        """Estimates the most tokens that one visit of the node has at a time, with one item for each fan-out inside."""
         if node.id not in self._widths:
             members = self.members.get(node.id, []) if node.kind is Kind.SCOPE else []
-            branches = sum(not each.needs for each in members) if node.dag else len(node.starts)
-            for each in members:
-                branches += max(len(self.dependents.get(each.id, ())) - 1, 0)
-                branches += max(len(each.edges) - 1, 0) if each.split is not Split.FIRST else 0
+            branches = sum(not member.needs for member in members) if node.dag else len(node.starts)
+            for member in members:
+                branches += max(len(self.dependents.get(member.id, ())) - 1, 0)
+                branches += max(len(member.edges) - 1, 0) if member.split is not Split.FIRST else 0
             widths = (
-                self.width(each) + bool(each.each or each.loop) + len(self.boundaries.get(each.id, ()))
-                for each in members
+                self.width(member) + bool(member.each or member.loop) + len(self.boundaries.get(member.id, ()))
+                for member in members
             )
             self._widths[node.id] = (
                 1 + len(self.event_starts.get(node.id, ())) + sum(sorted(widths, reverse=True)[:branches])
@@ -436,11 +437,11 @@ class Graph:
         return self._widths[node.id]
 
     def is_exit(self, node: Node) -> bool:
-        """Whether the node runs only when the run ends."""
-        return any(each.id == EXIT for each in (node, *self.scopes_of(node)))
+        """Returns whether the node runs only when the run ends."""
+        return any(scope.id == EXIT for scope in (node, *self.scopes_of(node)))
 
     def scopes_of(self, node: Node) -> Iterator[Node]:
-        """The scopes around a node, from the innermost to the root."""
+        """Yields the scopes around a node, from the innermost to the root."""
         while node.id != ROOT:
             node = self.nodes[node.scope]
             yield node
@@ -451,7 +452,8 @@ def edge_key(source: Node, position: int) -> str:
 
 
 def catch_key(source: Node) -> str:
-    """The `edge_key` of the source's catches. Only an inclusive join waits for them; a caught token passes another."""
+    """Returns the `edge_key` of a node's catches. Only an inclusive join waits for them; a caught token passes
+    others."""
     return f"catch:{source.id}"
 
 

@@ -1,4 +1,4 @@
-"""The records of what happened to a run. They are kept on disk, and no decision of `advance` depends on them."""
+"""Defines the records of what happened to a run. They are kept on disk, and no decision of `advance` needs them."""
 
 from __future__ import annotations
 
@@ -8,7 +8,8 @@ from cloudless.core.quick import quick_frozen
 
 
 class Type(StrEnum):
-    """The comments name the fields of `detail`. A record about a repeated node has `role` too: body or item."""
+    """Names the kinds of records. The comments name the fields of `detail`. A record about a repeated node has `role`
+    too: body or item."""
 
     RUN_QUEUED = "run.queued"
     RUN_STARTED = "run.started"

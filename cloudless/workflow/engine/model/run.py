@@ -1,4 +1,4 @@
-"""The state of a run, and how it is stored: as text parts by key, so that a log entry carries only those that changed.
+"""Defines the state of a run, which is stored as text parts by key, so that a log entry has only the changed ones.
 
     run           the header
     tID, eID      a token, an effect
@@ -89,7 +89,7 @@ class Status(StrEnum):
 
 
 class Stage(StrEnum):
-    """What the engine does with a token when it is ready. A resolved incident repeats its stage."""
+    """Says what the engine does with a token when it is ready. A resolved incident repeats its stage."""
 
     JOIN = "join"
     ENTER = "enter"
@@ -102,7 +102,7 @@ class Stage(StrEnum):
 
 
 class Failure(Stored, frozen=True):
-    """A business error is a result that a process expects: it is never retried."""
+    """Describes an error. A business error is a result that a process expects: it is never retried."""
 
     code: str
     message: str = ""
@@ -156,7 +156,7 @@ class Parent(Stored, frozen=True):
 
 
 class Origin(Stored, frozen=True):
-    """What is fixed when a run starts. `uid` is a UUID: unlike `id`, it is not used again after a restore."""
+    """Holds what is fixed when a run starts. `uid` is a UUID: unlike `id`, it is not used again after a restore."""
 
     id: int
     uid: str
@@ -207,7 +207,7 @@ class Header(Stored, frozen=True):
 
 
 class _Versioned(msgspec.Struct, frozen=True):
-    """The one field that the header has in every format."""
+    """Holds the one field that the header has in every format."""
 
     format: int = 0
 
@@ -243,7 +243,7 @@ Effect: TypeAlias = StartChild | CancelChild | NotifyParent | PublishMessage
 
 @dataclass(frozen=True, slots=True)
 class Run:
-    """Never change its mappings: successive states share them."""
+    """Holds the state of a run. Never change its mappings: successive states share them."""
 
     header: Header
     tokens: Mapping[int, Token]
@@ -256,14 +256,14 @@ class Run:
 
     @property
     def done(self) -> bool:
-        """Whether nothing more can happen to it, except a rerun."""
+        """Returns whether nothing more can happen to the run, except a rerun."""
         return self.header.phase.finished and not self.tokens and not self.outbox
 
     def value(self, token: int, name: str) -> str | None:
         return self.values.get(token, {}).get(name)
 
     def step_key(self, token: Token) -> str:
-        """The same for all attempts of one visit of a step, and for nothing else."""
+        """Returns a key that is the same for all attempts of one visit of a step, and for nothing else."""
         return step_key(self.header.origin, token)
 
 
@@ -272,7 +272,7 @@ def step_key(origin: Origin, token: Token) -> str:
 
 
 def ancestry(tokens: Mapping[int, Token], token_id: int) -> Iterator[int]:
-    """The ids from a token up to the root."""
+    """Yields the ids from a token up to the root."""
     while token_id:
         yield token_id
         token = tokens.get(token_id)
@@ -289,12 +289,12 @@ def visible_variables(run: Run, token_id: int = ROOT_TOKEN) -> dict[str, object]
 
 
 def task_input(run: Run, token: Token) -> str:
-    """What the executor of a work token gets, as JSON."""
+    """Returns what the executor of a work token gets, as JSON."""
     return run.value(token.id, INPUT) or json_values.encode(visible_variables(run, token.id))
 
 
 def output_of(run: Run) -> str:
-    """The output of a run that succeeded. Without one of its own, as in BPMN, it is the variables."""
+    """Returns the output of a run that succeeded. Without one of its own, as in BPMN, that is its variables."""
     return run.value(ROOT_TOKEN, OUTPUT) or json_values.encode(visible_variables(run))
 
 
@@ -310,14 +310,15 @@ def encode_part(part: Header | Token | Effect) -> str:
 
 
 def decode_header(parts: Mapping[str, str]) -> Header:
-    """Raises ValueError."""
+    """Decodes the header among a run's parts. Raises ValueError, also for a newer format."""
     if (found := _VERSIONED(parts[HEADER]).format) > FORMAT:
         raise ValueError(f"the run is stored in format {found}, which needs a newer version")
     return _HEADER(parts[HEADER])
 
 
 def decode(parts: Mapping[str, str], before: tuple[Mapping[str, str], Run] | None = None) -> Run:
-    """`before` is an earlier state of the run with its parts; only the parts that differ from those are decoded."""
+    """Decodes a run from its parts. With `before`, an earlier state and its parts, it decodes only those that
+    differ."""
     header = decode_header(parts)
     known, run = before or ({}, None)
     tokens, values, outbox = (dict(run.tokens), dict(run.values), dict(run.outbox)) if run else ({}, {}, {})
@@ -342,6 +343,7 @@ def decode(parts: Mapping[str, str], before: tuple[Mapping[str, str], Run] | Non
 
 
 def _set(mapping: dict[Any, Any], key: object, value: object) -> None:
+    """Sets a key of the mapping, or deletes it if the value is None."""
     if value is None:
         del mapping[key]
     else:

@@ -1,1 +1,1 @@
-"""The data of steps: its evaluation, its defaults, and the masking of sensitive values."""
+"""Handles the data of steps: its evaluation, its defaults, and the masking of sensitive values."""

@@ -28,13 +28,13 @@ _FEEL_CHAR_COST: Final = 10
 
 
 def value_of(template: object) -> Value:
-    """The value for JSON whose strings may hold expressions."""
+    """Returns JSON as a Value: a template if its strings hold expressions, and otherwise a constant."""
     language = Language.TEMPLATE if any(templates.strings(template)) else Language.JSON
     return Value(language, json_values.encode(template))
 
 
 def check(value: Value, budget: Budget | None = None) -> References:
-    """For compilers. Raises ExpressionError if the value can never be evaluated, and OverBudget."""
+    """Parses a value for a compiler, and returns what it refers to. Raises ExpressionError, OverBudget."""
     budget = budget or Budget()
     match value.language:
         case Language.JSON | Language.DMN:  # the DMN compiler checks each cell
@@ -43,13 +43,13 @@ def check(value: Value, budget: Budget | None = None) -> References:
             return _check_cel(value.text, budget)
         case Language.TEMPLATE:
             texts = templates.strings(json_values.decode(value.text))
-            expressions = dict.fromkeys(each for text in texts for each in templates.split(text)[1::2])
+            expressions = dict.fromkeys(expression for text in texts for expression in templates.split(text)[1::2])
             if len(expressions) > TEMPLATE_EXPRESSIONS_MAX or sum(map(len, expressions)) > TEMPLATE_CHARS_MAX:
                 raise ExpressionError(
                     f"a step can have {TEMPLATE_EXPRESSIONS_MAX} different expressions,"
                     f" of {TEMPLATE_CHARS_MAX:,} characters in all"
                 )
-            return References.union(_check_cel(each, budget) for each in expressions)
+            return References.union(_check_cel(expression, budget) for expression in expressions)
         case Language.FEEL | Language.SIMPLE:
             budget.spend(parse_cost(value.text))
             parse = feel_parser.parse if value.language is Language.FEEL else simple.parse
@@ -71,7 +71,7 @@ def _check_cel(text: str, budget: Budget) -> References:
 
 
 def evaluate(value: Value, context: Context) -> Any:
-    """A JSON value. Raises ExpressionError."""
+    """Evaluates a value in the context, which it charges for that, and returns JSON data. Raises ExpressionError."""
     if value.language is Language.JSON:
         return json_values.decode(value.text)
     allowance.spend(

@@ -1,4 +1,4 @@
-"""The defaults of a run's input."""
+"""Applies the defaults of a run's input."""
 
 from __future__ import annotations
 
@@ -6,9 +6,11 @@ from cloudless.workflow.engine.values import json_values
 
 
 def defaults_of(schema: object) -> dict[str, object]:
-    """The `default` of each top-level property of a JSON Schema."""
+    """Returns the `default` of each top-level property of a JSON Schema."""
     properties = schema.get("properties", {}) if isinstance(schema, dict) else {}
-    return {name: each["default"] for name, each in properties.items() if isinstance(each, dict) and "default" in each}
+    return {
+        name: field["default"] for name, field in properties.items() if isinstance(field, dict) and "default" in field
+    }
 
 
 def with_defaults(given: str, *, defaults: str) -> str:

@@ -23,7 +23,8 @@ class _Detail(msgspec.Struct):
 
 
 def expanded(text: str, run_uid: str, records: ItemRecords) -> str:
-    """References to the bucket stay, for the node. Raises InvalidArgument (InputTooLarge)."""
+    """Replaces the references to this run's large fan-outs by their outputs. Those to the bucket stay, for the node.
+    Raises InvalidArgument (InputTooLarge)."""
     lists, size_bytes = 0, len(text)
 
     def read(reference: large.Reference, depth: int) -> str:

@@ -21,7 +21,7 @@ _PATTERN_BYTES_MAX: Final = 64 * 2**20
 
 
 class Mask:
-    """Field names match at any depth, in any case. Call `learn` with all values before masking any."""
+    """Masks fields by name, at any depth and in any case. Call `learn` with all values before masking any."""
 
     def __init__(self, names: Iterable[str], patterns: Iterable[str] = ()) -> None:
         self._redacted = tuple(patterns)
@@ -45,16 +45,18 @@ class Mask:
                 self._pattern = None
 
     def _hidden(self, value: object, hidden: bool) -> Iterator[str]:
+        """Yields, as text, each string and number that lies below a masked field."""
         if isinstance(value, dict):
-            for name, each in value.items():
-                yield from self._hidden(each, hidden or name.casefold() in self._names)
+            for name, item in value.items():
+                yield from self._hidden(item, hidden or name.casefold() in self._names)
         elif isinstance(value, list):
-            for each in value:
-                yield from self._hidden(each, hidden)
+            for item in value:
+                yield from self._hidden(item, hidden)
         elif hidden and value is not None and not isinstance(value, bool):
             yield str(value)
 
     def text(self, text: str) -> str:
+        """Returns the text with the learnt values and the matches of the patterns masked."""
         return self._redact(self._without_copies(text))
 
     def _redact(self, text: str) -> str:
@@ -72,17 +74,19 @@ class Mask:
         return str(self._pattern.sub(MASKED, text))
 
     def json(self, text: str) -> str:
+        """Returns JSON text with its sensitive fields and values masked."""
         return json_values.encode(self.value(json_values.decode(text))) if self and text else text
 
     def _hides(self, field: str) -> bool:
         return field.casefold() in self._names or (field == redaction.UNSTRUCTURED and bool(self))
 
     def value(self, value: Any) -> Any:
+        """Returns a JSON value with its sensitive fields and values masked."""
         allowance.spend(1)
         if isinstance(value, dict):
-            return {self.text(name): MASKED if self._hides(name) else self.value(each) for name, each in value.items()}
+            return {self.text(name): MASKED if self._hides(name) else self.value(item) for name, item in value.items()}
         if isinstance(value, list):
-            return [self.value(each) for each in value]
+            return [self.value(item) for item in value]
         if isinstance(value, str):
             return self.text(value)
         if self._redacted and isinstance(value, int) and self._redact(str(value)) == MASKED:
@@ -101,7 +105,7 @@ def _any_of(values: Iterable[str]) -> object:
 
 
 def mask_of(graph: Graph, run: Run) -> Mask:
-    """It knows the values that the run holds now."""
+    """Returns the workflow's mask, which has learnt the values that the run holds now."""
     mask = Mask(graph.definition.mask, graph.definition.redact)
     for values in run.values.values() if mask else ():
         for name, text in values.items():

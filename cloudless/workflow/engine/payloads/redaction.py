@@ -49,9 +49,9 @@ def _cards(text: str) -> list[tuple[int, int]]:
 
 
 def _passes_luhn(number: str) -> bool:
-    """The check digit of ISO/IEC 7812-1."""
-    digits = [int(each) for each in reversed(number) if each.isdigit()]
-    return (sum(digits[::2]) + sum(sum(divmod(2 * each, 10)) for each in digits[1::2])) % 10 == 0
+    """Returns whether the number has a valid check digit by ISO/IEC 7812-1."""
+    digits = [int(char) for char in reversed(number) if char.isdigit()]
+    return (sum(digits[::2]) + sum(sum(divmod(2 * digit, 10)) for digit in digits[1::2])) % 10 == 0
 
 
 PATTERNS: Final[Mapping[str, Callable[[str], list[tuple[int, int]]]]] = {
@@ -63,9 +63,9 @@ PATTERNS: Final[Mapping[str, Callable[[str], list[tuple[int, int]]]]] = {
 
 
 def redact(text: str, patterns: Iterable[str], *, same_size: bool = False) -> str:
-    """`same_size`: each mask has as many bytes as the text that it hides."""
+    """Masks the matches of the named patterns. With `same_size`, each mask has as many bytes as what it hides."""
     wanted = set(patterns)
-    for name in (each for each in PATTERNS if each in wanted):  # a phone number may match a part of the others
+    for name in (known for known in PATTERNS if known in wanted):  # a phone number may match a part of the others
         parts, position = [], 0
         for start, end in PATTERNS[name](text):
             parts += [text[position:start], "*" * len(text[start:end].encode()) if same_size else MASKED]

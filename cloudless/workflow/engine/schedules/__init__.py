@@ -1,1 +1,1 @@
-"""When timers and scheduled runs are due, and which partitions they cover."""
+"""Computes when timers and scheduled runs are due, and which partitions they cover."""

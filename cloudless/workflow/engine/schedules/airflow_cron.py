@@ -1,4 +1,4 @@
-"""The due times of a cron expression as Airflow's timetables give them. They differ from a cron's near a clock change:
+"""Computes a cron expression's due times as Airflow does. They differ from a cron's near a clock change:
 
     the hour is `*`   the distance on the clock to the next match passes as elapsed time
     otherwise         a skipped time moves on by the length of the gap; a repeated time runs only the second time
@@ -20,7 +20,7 @@ _CHANGE_MS: Final = 3 * 3_600_000  # longer than any gap or overlap
 
 
 def next_due(schedule: Schedule, after_ms: int) -> int | None:
-    """As `cron.next_due`."""
+    """Returns the first due time after `after_ms` by Airflow's rules, or None if there is none."""
     expression, zone = cron.expanded(schedule.cron), schedule.time_zone or "UTC"
     _, hour, *days = expression.split()
     due_ms, from_ms = _following(expression, zone, after_ms), max(after_ms - _CHANGE_MS, 0)
@@ -28,7 +28,7 @@ def next_due(schedule: Schedule, after_ms: int) -> int | None:
         return due_ms
     if hour == "*" and set(days) != {"*"}:  # a change on one of the days between shifts the next match
         from_ms = _match_before(expression, zone, from_ms - from_ms % _CHANGE_MS)
-    if len({cron.utc_offset_ms(zone, each) for each in (from_ms, after_ms, due_ms)}) > 1:
+    if len({cron.utc_offset_ms(zone, time_ms) for time_ms in (from_ms, after_ms, due_ms)}) > 1:
         due_ms = from_ms
         while due_ms is not None and due_ms <= after_ms:
             due_ms = _following(expression, zone, due_ms)
@@ -42,6 +42,7 @@ def _match_before(expression: str, zone: str, at_ms: int) -> int:
 
 @lru_cache(4096)
 def _following(expression: str, zone: str, at_ms: int) -> int | None:
+    """Returns the due time that Airflow computes from `at_ms` in one step, or None."""
     offset_ms = cron.utc_offset_ms(zone, at_ms)
     wall_ms = cron.next_due(Schedule(expression, "UTC"), at_ms + offset_ms)
     if wall_ms is None:

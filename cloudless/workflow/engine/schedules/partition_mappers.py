@@ -36,7 +36,8 @@ Format = Annotated[str, msgspec.Meta(max_length=64, pattern=r"^([^%]|%-?[aAbBdfF
 
 
 class Mapper(msgspec.Struct, frozen=True, rename="camel", forbid_unknown_fields=True):
-    """A stored format; docs/pipelines.md describes the fields. Without any, a key stays as it is."""
+    """Describes a mapping of keys. It is a stored format; see docs/pipelines.md. Without fields, a key stays as it
+    is."""
 
     allowed: tuple[Key, ...] | None = None
     key: Key = ""
@@ -58,39 +59,40 @@ class Mapper(msgspec.Struct, frozen=True, rename="camel", forbid_unknown_fields=
         cron.zone_of(self.time_zone)
         if sum(map(bool, (self.key, self.chain, self.parts, self.start_of))) > 1:
             raise ValueError("key, chain, parts and startOf are mutually exclusive")
-        if not self.start_of and any(each in _UNITS for each in (self.fan_out, self.wait_for)):
+        if not self.start_of and any(window in _UNITS for window in (self.fan_out, self.wait_for)):
             raise ValueError("a period in fanOut or waitFor needs startOf")
         if self.size() > _MAPPERS_MAX:
             raise ValueError(f"more than {_MAPPERS_MAX} mappers are nested")
 
     def size(self) -> int:
-        return 1 + sum(each.size() for each in (*self.chain, *self.parts))
+        return 1 + sum(mapper.size() for mapper in (*self.chain, *self.parts))
 
     def is_complete(self, arrived: Collection[str], window: frozenset[str]) -> bool:
+        """Returns whether enough of the window's keys have arrived."""
         needed = self.minimum if self.minimum > 0 else len(window) + self.minimum
         return len(window.intersection(arrived)) >= needed
 
 
 @lru_cache(256)
 def parse(text: str) -> Mapper:
-    """Raises msgspec.ValidationError."""
+    """Parses a mapper from JSON. Raises msgspec.ValidationError."""
     return msgspec.json.decode(text, type=Mapper)
 
 
 def apply(mapper: Mapper, key: str) -> tuple[list[str], frozenset[str]]:
-    """The keys of the runs, and the written keys that each waits for. Raises ValueError."""
+    """Maps a written key. Returns the keys of the runs, and the written keys that each waits for. Raises ValueError."""
     try:
         keys = list(dict.fromkeys(_mapped(mapper, key)))
         if isinstance(mapper.wait_for, tuple) or not mapper.wait_for:
             window = frozenset(mapper.wait_for)
         else:
             times = _members(mapper, key, mapper.wait_for)
-            window = frozenset(_local(mapper, each).strftime(mapper.input_format) for each in times)
+            window = frozenset(_local(mapper, time).strftime(mapper.input_format) for time in times)
     except (OverflowError, re.error) as error:  # a year out of range; a directive that a format repeats
         raise ValueError(str(error)) from None
     if len(keys) > mapper.max_keys:
         raise ValueError(f"it maps to {len(keys)} keys, and the limit is {mapper.max_keys}")
-    if not all(0 < len(each) <= KEY_CHARS_MAX for each in keys):
+    if not all(0 < len(mapped) <= KEY_CHARS_MAX for mapped in keys):
         raise ValueError(f"it maps to a key that is empty or longer than {KEY_CHARS_MAX} characters")
     if mapper.minimum > len(window):
         raise ValueError(f"the minimum is {mapper.minimum}, but only {len(window)} keys are awaited")
@@ -105,8 +107,8 @@ def _mapped(mapper: Mapper, key: str) -> list[str]:
     ]
     for link in mapper.chain:
         sources, keys = keys, []
-        for each in sources:
-            keys += _mapped(link, each)
+        for source in sources:
+            keys += _mapped(link, source)
             if len(keys) > KEYS_MAX:
                 raise ValueError(f"it maps to more than {KEYS_MAX} keys")
     if isinstance(mapper.fan_out, tuple) or not mapper.fan_out:
@@ -114,13 +116,14 @@ def _mapped(mapper: Mapper, key: str) -> list[str]:
             raise ValueError("fanOut follows a chain that gives several keys")
         return list(mapper.fan_out) or keys
     form = mapper.fan_out_format or _FORMATS[_UNITS[mapper.fan_out]]
-    return [_text(each, form) for each in _members(mapper, key, mapper.fan_out)]
+    return [_text(time, form) for time in _members(mapper, key, mapper.fan_out)]
 
 
 def _joined(mapper: Mapper, key: str) -> str:
+    """Splits a key at the delimiter, maps each part with its own mapper, and joins the results."""
     if len(parts := key.split(mapper.delimiter)) != len(mapper.parts):
         raise ValueError(f"it has {len(parts)} parts instead of {len(mapper.parts)}")
-    mapped = [found for each in map(_mapped, mapper.parts, parts) for found in each]
+    mapped = [found for keys in map(_mapped, mapper.parts, parts) for found in keys]
     if len(mapped) != len(parts):
         raise ValueError("one of its parts maps to several keys")
     return mapper.delimiter.join(mapped)
@@ -135,7 +138,7 @@ def _period_key(mapper: Mapper, key: str) -> str:
 
 
 def _local(mapper: Mapper, time: datetime) -> datetime:
-    """A local time that is repeated or skipped means the later instant."""
+    """Converts a time to the mapper's zone. A local time that is repeated or skipped means the later instant."""
     zone = cron.zone_of(mapper.time_zone)
     if time.tzinfo is None:
         time = max(time.replace(tzinfo=zone, fold=fold).astimezone(UTC) for fold in (0, 1))
@@ -153,7 +156,7 @@ def _period_start(mapper: Mapper, key: str) -> datetime:
 
 
 def _members(mapper: Mapper, key: str, period: str) -> Iterator[datetime]:
-    """The local times in the period that begins with the key's own, or with `backward` ends there."""
+    """Yields the local times in the period that begins with the key's own, or with `backward` ends there."""
     time, unit = _period_start(mapper, key).replace(tzinfo=None), _UNITS[period]
     if period in _MONTHS and time.day != 1:
         raise ValueError(f"a {period} cannot begin on {time.date()}")

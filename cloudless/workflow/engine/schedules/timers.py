@@ -28,12 +28,12 @@ _EXPECTED: Final = {
 
 
 def check(timer: Timer, value: Any) -> None:
-    """For compilers. Raises ExpressionError for a constant that is no such timer."""
+    """Raises ExpressionError for a constant that is no such timer. Compilers call it."""
     due_ms(timer, value, since_ms=CHECKED_FROM_MS, fired=0)
 
 
 def duration_ms(text: str) -> int:
-    """The duration must not depend on the calendar. Raises ExpressionError."""
+    """Parses a duration into milliseconds. Raises ExpressionError if it is negative or depends on the calendar."""
     check(Timer.AFTER, text)
     duration = _duration(text.strip())
     if duration is None or duration.months or duration.microseconds < 0:
@@ -42,7 +42,7 @@ def duration_ms(text: str) -> int:
 
 
 def due_ms(timer: Timer, value: object, *, since_ms: int, fired: int) -> int | None:
-    """When a timer that has fired `fired` times is due next, counted from `since_ms`; None: never again. Raises
+    """Returns when a timer that has fired `fired` times is due next, counted from `since_ms`; None: never again. Raises
     ExpressionError for a value that is no such timer."""
     if not isinstance(value, str) or len(value) > _CHARS_MAX:
         raise _invalid(timer)
@@ -82,7 +82,7 @@ def _instant(text: str, timer: Timer) -> datetime:
 
 
 def _after(start: datetime, duration: Duration, times: int = 1) -> datetime:
-    """Whole days follow the clock of the zone, so that a daily timer keeps its hour."""
+    """Adds a duration `times` times. Whole days follow the clock of the zone, so a daily timer keeps its hour."""
     rest = timedelta(microseconds=duration.microseconds * times)
     start = iso8601.add_months(start, duration.months * times)
     if duration.microseconds % (86_400 * 10**6):
@@ -91,7 +91,8 @@ def _after(start: datetime, duration: Duration, times: int = 1) -> datetime:
 
 
 def _repeating(text: str, since: datetime, fired: int) -> datetime | None:
-    """`R[count]/[start/]period`. With a start, it is due then, even if that has passed, and whole periods later."""
+    """Returns the next due time of `R[count]/[start/]period`, or None. With a start, it is due then, even if that has
+    passed, and whole periods later."""
     found = _REPEATING.fullmatch(text)
     period = found and iso8601.duration(found[3])
     if found is None or not period:
@@ -113,7 +114,8 @@ def _repeating(text: str, since: datetime, fired: int) -> datetime | None:
 
 
 def _cron(text: str, since: datetime) -> datetime | None:
-    """Six fields are Spring's, as Camunda reads them: seconds come first, and both day fields must match."""
+    """Returns the next match of a cron expression. Six fields are Spring's, as Camunda reads them: seconds come first,
+    and both day fields must match."""
     if len(text.split()) != 6:
         if cron.problem(text) is not None:
             raise _invalid(Timer.CYCLE)

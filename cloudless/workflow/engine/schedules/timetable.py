@@ -1,4 +1,4 @@
-"""The due times and data intervals of a workflow's schedule: a cron expression, a period or a list, within bounds."""
+"""Computes the due times and data intervals of a workflow's schedule: a cron expression, a period or a list."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ class RunDates(NamedTuple):
 
 
 def as_cron(schedule: Schedule) -> spec.Schedule:
-    """The part that workflows share with cron workloads."""
+    """Returns the part of the schedule that workflows share with cron workloads."""
     concurrency, missed = spec.ConcurrencyPolicy(schedule.concurrency), spec.MissedRuns(schedule.missed)
     return spec.Schedule(schedule.cron, schedule.time_zone, concurrency, missed, suspend=schedule.suspend)
 
@@ -56,13 +56,13 @@ def _next_match(schedule: Schedule, after_ms: int) -> int | None:
 
 
 def due_times(schedule: Schedule, *, after_ms: int, until_ms: int) -> Iterator[int]:
-    """Oldest first, up to and including `until_ms`."""
+    """Yields the due times after `after_ms`, oldest first, up to and including `until_ms`."""
     while (due_ms := next_due(schedule, after_ms)) is not None and due_ms <= until_ms:
         yield (after_ms := due_ms)
 
 
 def newest_due(schedule: Schedule, *, after_ms: int, until_ms: int, limit: int) -> tuple[int, ...]:
-    """The last `limit` of `due_times`, at a cost that does not depend on the length of the range."""
+    """Returns the last `limit` of `due_times`, at a cost that does not depend on the length of the range."""
     after_ms, until_ms = max(after_ms, schedule.start_ms - 1), min(until_ms, schedule.end_ms or until_ms)
     if times := schedule.times_ms:
         end = bisect_right(times, until_ms)
@@ -77,13 +77,14 @@ def newest_due(schedule: Schedule, *, after_ms: int, until_ms: int, limit: int) 
 
 
 def interval(schedule: Schedule, at_ms: int) -> tuple[int, int]:
-    """The last two due times up to `at_ms`. It ignores the bounds, so that the first run has a whole interval too."""
+    """Returns the last two due times up to `at_ms`. It ignores the bounds, so the first run has a whole interval
+    too."""
     end_ms = last_due(schedule, at_ms)
     return last_due(schedule, end_ms - 1), end_ms
 
 
 def run_dates(schedule: Schedule, due_ms: int) -> RunDates:
-    """Of the scheduled run or backfill run at a due time, by the schedule's timetable."""
+    """Returns the logical date and data interval of the scheduled or backfill run at a due time."""
     start_ms, end_ms = due_ms - schedule.window_ms, due_ms
     if schedule.intervals_ms:
         position = bisect_right(schedule.times_ms, due_ms) - 1
@@ -96,7 +97,8 @@ def run_dates(schedule: Schedule, due_ms: int) -> RunDates:
 
 
 def manual_interval(schedule: Schedule, date_ms: int) -> tuple[int, ...]:
-    """Of a run for a date that a user gave. For listed times, only the timetable's code knows the interval."""
+    """Returns the data interval of a run for a user's date; empty for listed times, where only the timetable knows
+    it."""
     if schedule.times_ms:
         return ()
     if schedule.timetable == DATA_INTERVAL and not schedule.every_ms:
@@ -105,8 +107,8 @@ def manual_interval(schedule: Schedule, date_ms: int) -> tuple[int, ...]:
 
 
 def first_due_from(schedule: Schedule, logical_ms: int) -> int | None:
-    """The first due time whose logical date is not before `logical_ms`. A period counts from there. It ignores the
-    bounds."""
+    """Returns the first due time whose logical date is not before `logical_ms`. A period counts from there. It ignores
+    the bounds."""
     if schedule.intervals_ms:
         listed = zip(schedule.times_ms, schedule.intervals_ms, strict=True)
         return next((due_ms for due_ms, (start_ms, _) in listed if start_ms >= logical_ms), None)
@@ -119,7 +121,7 @@ def first_due_from(schedule: Schedule, logical_ms: int) -> int | None:
 
 
 def zone_of_days(schedule: Schedule) -> str:
-    """The zone of a day that a user names. A DAG's `ds` is a day in UTC, whatever the zone of its timetable."""
+    """Returns the zone of a day that a user names. A DAG's `ds` is a day in UTC, whatever the zone of its timetable."""
     return schedule.time_zone if schedule.timetable in ("", PARTITION) else "UTC"
 
 
@@ -128,7 +130,7 @@ def _period_start(schedule: Schedule, at_ms: int) -> int:
 
 
 def last_due(schedule: Schedule, at_ms: int) -> int:
-    """0 if there is none. It bisects, because an expression can have a month of due minutes before a long gap."""
+    """Returns the last due time up to `at_ms`, or 0. It bisects, as a month of due minutes may precede a long gap."""
     if schedule.timetable == ONCE:
         return schedule.start_ms if schedule.start_ms <= at_ms else 0
     if schedule.every_ms:
@@ -150,7 +152,7 @@ def last_due(schedule: Schedule, at_ms: int) -> int:
 
 
 def instant(text: str, time_zone: str, *, last: bool = False) -> int:
-    """A time, or the first or `last` millisecond of a day. Raises InvalidArgument."""
+    """Parses a time, or a day as its first or `last` millisecond. Raises InvalidArgument."""
     try:
         whole_day = len(text) <= len("2026-01-31")
         found = datetime.combine(date.fromisoformat(text), time()) if whole_day else datetime.fromisoformat(text)
@@ -166,7 +168,8 @@ def instant(text: str, time_zone: str, *, last: bool = False) -> int:
 
 
 def run_time(schedule: Schedule | None, text: str) -> int:
-    """The time of a run for a date: a day means its first due time, or else its start. Raises InvalidArgument."""
+    """Returns the time of a run for a date: a day means its first due time, or else its start. Raises
+    InvalidArgument."""
     if schedule is None:
         return instant(text, "UTC")
     first_ms, last_ms = (instant(text, zone_of_days(schedule), last=last) for last in (False, True))

@@ -19,19 +19,20 @@ class Branch(NamedTuple):
 
 
 def note_stopped(draft: RunDraft) -> None:
-    """Call before the root's tokens are cancelled."""
+    """Records where the run's top-level branches are. Call it before the root's tokens are cancelled."""
     if draft.graph.root.dag or draft.header.ending is not None:
         return
-    tokens = (each for each in draft.steps_in(ROOT_TOKEN) if each.role is not Role.HOOK)
-    found = [[each.node, each.via if each.stage is Stage.JOIN else ""] for each in tokens]
+    tokens = (token for token in draft.steps_in(ROOT_TOKEN) if token.role is not Role.HOOK)
+    found = [[token.node, token.via if token.stage is Stage.JOIN else ""] for token in tokens]
     draft.put(ROOT_TOKEN, STOPPED, json_values.encode([_visit(draft), found]) if found else None)
 
 
 def take_stopped(draft: RunDraft) -> list[Branch]:
-    """A coordinator of an earlier release leaves the value behind when it reruns, so it counts for one visit only."""
+    """Returns and clears the recorded branches. They count for one visit only, because a coordinator of an earlier
+    release leaves the value behind when it reruns."""
     visit, found = json_values.decode(draft.values(ROOT_TOKEN).get(STOPPED, "[0,[]]"))
     draft.put(ROOT_TOKEN, STOPPED, None)
-    return [Branch(*each) for each in found] if visit == _visit(draft) else []
+    return [Branch(*fields) for fields in found] if visit == _visit(draft) else []
 
 
 def _visit(draft: RunDraft) -> int:

@@ -25,44 +25,49 @@ from cloudless.workflow.engine.values import json_values
 
 
 def calling(run: Run | None, token_id: int, attempt: int) -> Token | None:
-    """The token, if that attempt is still waiting for its called run."""
+    """Returns the token if that attempt is still waiting for its called run, and otherwise None."""
     token = None if run is None else run.tokens.get(token_id)
     return token if token is not None and (token.status, token.attempt) == (Status.RUNNING, attempt) else None
 
 
 def parent_of(graph: Graph, run: Run, token: Token) -> Parent:
-    """For the run that the token starts. Raises ResourceExhausted."""
+    """Returns the Parent record for the run that the token starts. Raises ResourceExhausted if calls nest too deep."""
     above = run.header.origin.parent or Parent(0, 0, 0, depth=0)
     if above.depth >= limits.CALL_DEPTH_MAX:
         raise ResourceExhausted(f"calls are nested more than {limits.CALL_DEPTH_MAX} deep", reason="CallTooDeep")
-    catches = (catch for each in ancestry(run.tokens, token.id) for catch in graph.nodes[run.tokens[each].node].catches)
+    catches = (
+        catch for ancestor in ancestry(run.tokens, token.id) for catch in graph.nodes[run.tokens[ancestor].node].catches
+    )
     scopes = graph.scopes_of(graph.nodes[token.node])
-    inside = {start.caught_error for each in scopes for start in graph.event_starts.get(each.id, ())} - {""}
+    inside = {start.caught_error for scope in scopes for start in graph.event_starts.get(scope.id, ())} - {""}
     caught = tuple(sorted({*above.caught, *inside, *(code for catch in catches for code in catch.codes)}))
-    own = ((each.caught_escalation, each.interrupting) for _, each in escalations.catchers(graph, run.tokens, token.id))
+    own = (
+        (event.caught_escalation, event.interrupting) for _, event in escalations.catchers(graph, run.tokens, token.id)
+    )
     escalated = tuple(dict.fromkeys((*own, *above.escalations)))
     return Parent(run.id, token.id, token.attempt, above.depth + 1, caught, escalated)
 
 
 def input_of(run: Run, token: Token) -> str:
-    """Raises InvalidArgument."""
+    """Returns the input of the called workflow as canonical JSON. Raises InvalidArgument."""
     return json_values.canonical(task_input(run, token), "the input of the called workflow")
 
 
 def refusal(token: Token, error: CloudlessError) -> events.Fail:
+    """Returns the event that fails the calling token with this error, as an incident if a limit was reached."""
     limit = isinstance(error, ResourceExhausted) or error.reason in ("ValueTooLarge", "ValueTooDeep")
     return events.Fail(token.id, token.attempt, Failure(error.reason, error.message), incident=limit)
 
 
 def notice(child: Run, token: Token, effect: NotifyParent) -> events.Event | None:
-    """The event for the calling token. None after a rerun, which notifies when it ends."""
+    """Returns the event for the calling token, or None after a rerun, which notifies when it ends."""
     if effect.escalation:
         return events.Escalate(token.id, effect.escalation)
     return result_of(child, token) if child.header.phase.finished else None
 
 
 def result_of(child: Run, token: Token) -> events.Event:
-    """The event that reports a finished run to the calling token."""
+    """Returns the event that reports a finished run to the calling token."""
     header = child.header
     if header.phase is Phase.SUCCEEDED:
         try:

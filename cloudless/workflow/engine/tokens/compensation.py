@@ -1,4 +1,4 @@
-"""Compensation, by the rules of Camunda 8.
+"""Implements compensation by the rules of Camunda 8.
 
 A scope's token counts the completions of activities that have a handler. A scope that completes passes its counts to
 the one around it, and one that is cancelled drops them. A throw event uses up the counts of its scope: it starts all
@@ -28,14 +28,15 @@ def note_completion(draft: RunDraft, token: Token) -> None:
 
 
 def throw(draft: RunDraft, token: Token) -> None:
+    """Starts the handlers of the completed activities that a throw event names, as its children."""
     graph, wanted, scope = draft.graph, draft.node(token).compensates, draft.tokens[token.parent]
-    in_event_subprocess = any(graph.nodes[each].opens_scope for each in draft.node(scope).starts)
+    in_event_subprocess = any(graph.nodes[start].opens_scope for start in draft.node(scope).starts)
     owed = [
         (owner, activity, count)
         for owner in ((scope.id, scope.parent) if in_event_subprocess else (scope.id,))
         for name, count in _counts(draft, owner).items()
         if (activity := graph.nodes.get(name)) is not None and activity.undone_by  # the run may have been migrated
-        if any(each.id == wanted for each in (activity, *graph.scopes_of(activity)))
+        if any(scope_node.id == wanted for scope_node in (activity, *graph.scopes_of(activity)))
     ]
     draft.require_tokens(sum(count for _, _, count in owed))
     for owner, activity, count in owed:

@@ -1,4 +1,4 @@
-"""A run while `advance` changes it. It copies on write, and collects the changed parts and the history."""
+"""Holds a run while `advance` changes it. It copies on write, and collects the changed parts and the history."""
 
 from __future__ import annotations
 
@@ -88,18 +88,18 @@ class RunDraft:
 
     @property
     def hidden_entry(self) -> str:
-        """The hidden node at which the run started, as for direct inference; else empty."""
-        return next((each for each in self.origin.at if self.graph.nodes[each].hidden), "")
+        """Returns the hidden node at which the run started, as for direct inference, or an empty string."""
+        return next((start for start in self.origin.at if self.graph.nodes[start].hidden), "")
 
     def children(self, token_id: int) -> list[Token]:
-        return [self.tokens[each] for each in self._children.get(token_id, ())]
+        return [self.tokens[child] for child in self._children.get(token_id, ())]
 
     def steps_in(self, token_id: int) -> list[Token]:
-        """The children that keep a scope or body open."""
-        return [each for each in self.children(token_id) if each.role is not Role.WATCH]
+        """Returns the children that keep a scope or body open."""
+        return [child for child in self.children(token_id) if child.role is not Role.WATCH]
 
     def is_empty(self, token_id: int) -> bool:
-        return all(self.tokens[each].role is Role.WATCH for each in self._children.get(token_id, ()))
+        return all(self.tokens[child].role is Role.WATCH for child in self._children.get(token_id, ()))
 
     def spawn(self, node: str, parent: int, **fields: Any) -> Token:
         self._last_id += 1
@@ -124,6 +124,7 @@ class RunDraft:
         return after
 
     def _touch(self, token: Token) -> None:
+        """Marks a token as changed, and counts the bytes that writing it takes."""
         allowance.spend(_CHANGE_UNITS + len(self.tokens) // 64)
         size = _TOKEN_BYTES + json_values.size(token.node + token.task_type + token.key + token.holder)
         if token.candidates or token.failure:
@@ -142,11 +143,12 @@ class RunDraft:
 
     @property
     def hooks(self) -> int:
+        """Returns the number of live hook tokens."""
         return len(self._children.get(0, ())) - (ROOT_TOKEN in self.tokens)
 
     @property
     def live_tokens(self) -> int:
-        """Without the root and the hooks."""
+        """Returns the number of tokens, without the root and the hooks."""
         return len(self.tokens) - len(self._children.get(0, ()))
 
     def require_tokens(self, more: int) -> None:
@@ -175,10 +177,11 @@ class RunDraft:
 
     def _growth(self, token_id: int, name: str, text: str | None) -> int:
         before = self.values(token_id).get(name)
-        return sum(sign * (len(name) + json_values.size(each)) for sign, each in ((1, text), (-1, before)) if each)
+        return sum(sign * (len(name) + json_values.size(value)) for sign, value in ((1, text), (-1, before)) if value)
 
     def require_room(self, writes: Sequence[tuple[int, str, str]], *, other_bytes: int = 0) -> None:
-        """`other_bytes`: what the same stage writes besides these values."""
+        """Raises Blocked if these writes would exceed a size limit. `other_bytes`: what the stage writes besides
+        them."""
         growths = [(name, self._growth(token_id, name, text)) for token_id, name, text in writes]
         counted = sum(growth for name, growth in growths if name.startswith(_COUNTED))
         if counted > 0 and self._variable_bytes + counted > limits.VARIABLES_BYTES_MAX:
@@ -200,6 +203,7 @@ class RunDraft:
         self.header = replace(self.header, **fields)
 
     def send(self, effect: Effect) -> None:
+        """Adds an effect on another run to the outbox."""
         self._last_id += 1
         self.outbox[self._last_id] = effect
 
@@ -221,6 +225,7 @@ class RunDraft:
 
     @property
     def spent(self) -> bool:
+        """Returns whether this call of `advance` has used up its budget of bytes or cost."""
         return self.written_bytes > limits.BYTES_PER_ADVANCE or self.cost > limits.COST_PER_ADVANCE
 
     @property
@@ -228,7 +233,7 @@ class RunDraft:
         return bool(self._changed_tokens)
 
     def finish(self, *, paused: bool, earliest_ms: int) -> Advanced:
-        """`earliest_ms`: when a paused run resumes; no run is woken earlier."""
+        """Returns the new run with its changed parts and history. No run is woken or resumed before `earliest_ms`."""
         before = self._before
         times = [time for token in self.tokens.values() for time in (token.due_ms, token.deadline_ms) if time]
         self.set_header(
@@ -243,9 +248,9 @@ class RunDraft:
             value_bytes=self._value_bytes,
         )
         parts: dict[str, tuple[Any, Any]] = {HEADER: (before.header, self.header)}
-        parts |= {f"t{each}": (before.tokens.get(each), self.tokens.get(each)) for each in self._changed_tokens}
-        for each in before.outbox.keys() ^ self.outbox.keys():
-            parts[f"e{each}"] = before.outbox.get(each), self.outbox.get(each)
+        parts |= {f"t{key}": (before.tokens.get(key), self.tokens.get(key)) for key in self._changed_tokens}
+        for effect in before.outbox.keys() ^ self.outbox.keys():
+            parts[f"e{effect}"] = before.outbox.get(effect), self.outbox.get(effect)
         for owner, name in self._changed_values:
             parts[f"{owner}/{name}"] = before.value(owner, name), self.values(owner).get(name)
         differing = [(key, parts[key][1]) for key in sorted(parts) if parts[key][0] != parts[key][1]]

@@ -1,4 +1,4 @@
-"""Escalations. The nearest catch event takes one, also in a calling run. One that nothing catches has no effect."""
+"""Handles escalations. The nearest catch event takes one, also in a calling run. An uncaught one has no effect."""
 
 from __future__ import annotations
 
@@ -15,26 +15,27 @@ from cloudless.workflow.engine.values.json_values import NULL
 
 
 def catchers(graph: Graph, tokens: Mapping[int, Token], token_id: int) -> Iterator[tuple[Token, Node]]:
-    """The catch events around a token in order of precedence, each with the token of its scope or activity."""
-    chain = [tokens[each] for each in ancestry(tokens, token_id)]
+    """Yields the catch events around a token in order of precedence, each with the token of its scope or activity."""
+    chain = [tokens[ancestor] for ancestor in ancestry(tokens, token_id)]
     for inner, outer in pairwise((chain[0], *chain)):
         starts = graph.event_starts.get(outer.node, []) if outer.role is not Role.BODY else []
-        interrupted = any(each.interrupting and each.scope == inner.node for each in starts)
-        inside = [] if interrupted else [each for each in starts if each.scope != inner.node]
+        interrupted = any(start.interrupting and start.scope == inner.node for start in starts)
+        inside = [] if interrupted else [start for start in starts if start.scope != inner.node]
         attached = graph.boundaries.get(outer.node, []) if outer.role is not Role.ITEM else []
         for group in (inside, attached):
-            ordered = sorted(group, key=lambda each: each.caught_escalation == ANY_CODE)
-            yield from ((outer, each) for each in ordered if each.caught_escalation)
+            ordered = sorted(group, key=lambda event: event.caught_escalation == ANY_CODE)
+            yield from ((outer, event) for event in ordered if event.caught_escalation)
 
 
 def throw(draft: RunDraft, token: Token) -> None:
-    """The throw event goes on, unless the catch event interrupts it."""
+    """Throws the token's escalation. The throw event goes on, unless the catch event interrupts it."""
     _escalate(draft, token, Scope(draft, token).name(draft.node(token).escalation, "escalation code") or token.node)
     if token.id in draft.tokens:
         draft.update(token, stage=Stage.COMPLETE)
 
 
 def from_child(draft: RunDraft, event: events.Escalate) -> None:
+    """Throws, at the calling token, an escalation that comes from the called run."""
     token = draft.tokens[event.token]
     try:
         _escalate(draft, token, event.code)

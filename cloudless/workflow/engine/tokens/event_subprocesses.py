@@ -1,4 +1,4 @@
-"""Event subprocesses: scopes that an event starts while the scope around them is open.
+"""Implements event subprocesses: scopes that an event starts while the scope around them is open.
 
 For a timer, message or signal, that outer scope's token has a watch token of the start event. Errors and escalations
 look for their start event when they are thrown.
@@ -14,36 +14,38 @@ from cloudless.workflow.engine.tokens.draft import RunDraft
 
 
 def listening(draft: RunDraft, scope: Token) -> Sequence[Node]:
-    """The start events that may fire in the scope. After an interrupting one, none may."""
+    """Returns the start events that may fire in the scope. After an interrupting one, none may."""
     starts = draft.graph.event_starts.get(scope.node, ())
     if not starts or scope.role is Role.BODY or scope.status is not Status.OPEN:
         return ()
-    interrupting = {each.scope for each in starts if each.interrupting}
-    return () if any(each.node in interrupting for each in draft.children(scope.id)) else starts
+    interrupting = {start.scope for start in starts if start.interrupting}
+    return () if any(child.node in interrupting for child in draft.children(scope.id)) else starts
 
 
 def arm(draft: RunDraft, scope: Token) -> None:
+    """Spawns a watch token for each of the scope's timer, message and signal start events that lacks one."""
     if starts := listening(draft, scope):
-        armed = {each.node for each in draft.children(scope.id)}
+        armed = {child.node for child in draft.children(scope.id)}
         for start in starts:
             if start.wait is not None and start.id not in armed:
                 draft.spawn(start.id, scope.id, role=Role.WATCH, stage=Stage.ATTEMPT)
 
 
 def disarm(draft: RunDraft, scope: Token) -> None:
-    """The scope's last step has ended, so nothing may start in it while its run pauses."""
-    for each in draft.children(scope.id):
-        if draft.node(each).opens_scope:
-            draft.remove(each)
+    """Removes a scope's watch tokens after its last step, so that nothing starts in it while its run pauses."""
+    for child in draft.children(scope.id):
+        if draft.node(child).opens_scope:
+            draft.remove(child)
 
 
 def for_error(draft: RunDraft, scope: Token, code: str) -> Node | None:
+    """Returns the start event in the scope that catches this error code, or else any code, or None."""
     starts = listening(draft, scope)
-    return next((each for wanted in (code, ANY_CODE) for each in starts if each.caught_error == wanted), None)
+    return next((start for wanted in (code, ANY_CODE) for start in starts if start.caught_error == wanted), None)
 
 
 def pass_payload(draft: RunDraft, start: Token) -> None:
-    """The subprocess's token holds the event's payload until its start event has a token."""
+    """Moves the event's payload from the subprocess's token to the token of its start event."""
     if draft.node(start).opens_scope:
         draft.put(start.id, OUTPUT, draft.values(start.parent).get(INPUT))
         draft.put(start.parent, INPUT, None)

@@ -24,7 +24,7 @@ def error_json(failure: Failure | None) -> str | None:
 
 
 def fire(draft: RunDraft, token: Token, event: str, failure: Failure | None = None) -> None:
-    """`offered` concerns each task, so also each item of a fan-out. The other events concern the whole step."""
+    """Starts the node's hooks for an event. `offered` concerns each task and item; the others, the whole step."""
     if token.role in (Role.WATCH, Role.HOOK) or (token.role is Role.ITEM and event != "offered"):
         return
     if token.id == ROOT_TOKEN and draft.hidden_entry:
@@ -43,7 +43,7 @@ def failed(draft: RunDraft, token: Token, hook: Node, cause: Failure) -> None:
     """Records an abandoned hook. A notification's node id begins with its step's id."""
     failure = Failure(cause.code, cause.message[:_MESSAGE_CHARS_MAX], node=hook.id.rpartition(":")[0])
     draft.record(Type.HOOK_FAILED, token, error=error_json(failure))
-    others = [each for each in draft.header.undelivered if each.node != failure.node]
+    others = [earlier for earlier in draft.header.undelivered if earlier.node != failure.node]
     draft.set_header(warnings=draft.header.warnings + 1, undelivered=(*others, failure)[-UNDELIVERED_MAX:])
 
 
@@ -60,6 +60,7 @@ def _start(draft: RunDraft, node: Node, scope: Scope) -> None:
 
 
 def _fact(draft: RunDraft, token: Token, event: str, failure: Failure | None) -> dict[str, object]:
+    """Returns the `event` object that a hook's expressions read."""
     node = draft.node(token)
     return {
         "type": event,

@@ -37,7 +37,7 @@ _OUTPUT_OVERHEAD_BYTES: Final = 48  # of removing or adding one output's part, a
 
 
 class Tally(Stored, frozen=True):
-    """Its size hardly depends on the number of items, because the end of each one writes it."""
+    """Counts a fan-out's finished items. Its size hardly depends on their number, as the end of each writes it."""
 
     done: bytes = b""  # compressed: a bit for each item that needs no rerun
     skipped: int = 0
@@ -58,6 +58,7 @@ class KeptItems(Stored, frozen=True):
 
 
 def are_independent(draft: RunDraft, body: Token) -> bool:
+    """Returns whether the body is a fan-out whose items are tracked singly, so that a rerun can keep finished ones."""
     node = draft.node(body)
     if body.role is not Role.BODY or node.each is None or node.each.into or node.each.collect or node.merge:
         return False
@@ -82,6 +83,7 @@ def drop_outputs(draft: RunDraft, body: Token) -> None:
 
 
 def note_done(draft: RunDraft, body: Token, item: Token, output: str, *, skipped: bool) -> None:
+    """Records a finished item and its output in the body's tally. Drops the stored outputs once they are too large."""
     tally, name = tally_of(draft, body), f"{ITEM_OUTPUT}{item.index}"
     bits, output_bytes = tally.bits | 1 << item.index, tally.output_bytes + json_values.size(output) + 1
     is_large = tally.large or output_bytes >= limits.VALUE_BYTES_MAX
@@ -96,14 +98,15 @@ def note_done(draft: RunDraft, body: Token, item: Token, output: str, *, skipped
     if is_large:
         drop_outputs(draft, body)
     done = zlib.compress(bits.to_bytes(bits.bit_length() // 8 + 1, "little"))
-    bucket = tally.bucket or any(each.bucket for each in large.references(output))
+    bucket = tally.bucket or any(reference.bucket for reference in large.references(output))
     draft.put(
         body.id, TALLY, _text(Tally(done, tally.skipped + skipped, output_bytes, is_large, bucket, tally.earlier))
     )
 
 
 def named_in(draft: RunDraft, token: Token, failure: Failure) -> Failure:
-    """An item's failure as that of its step. A mask could not find a value in it once the list is gone."""
+    """Returns an item's failure as its step's, naming the item by index, and by value unless the workflow masks data. A
+    mask could not find the value in it once the list is gone."""
     if token.role is not Role.ITEM:
         return failure
     value, definition = item_at(draft.values(token.parent)[ITEMS], token.index), draft.graph.definition
@@ -113,7 +116,7 @@ def named_in(draft: RunDraft, token: Token, failure: Failure) -> Failure:
 
 
 def reference(draft: RunDraft, body: Token) -> str:
-    """Stands in for the list of outputs."""
+    """Returns the reference that stands in for the body's list of outputs."""
     tally = tally_of(draft, body)
     return large.Reference(draft.origin.uid, body.total, (*tally.earlier, body.id), bucket=tally.bucket).text()
 
@@ -123,12 +126,12 @@ def _digest(draft: RunDraft, body: Token) -> str:
 
 
 def _fits(draft: RunDraft, tally: Tally, outputs: int) -> bool:
-    """A cancellation ends all fan-outs at once, and must still fit into one log entry."""
+    """Returns whether the outputs still fit into this log entry, in which a cancellation ends all fan-outs at once."""
     return draft.written_bytes + tally.output_bytes + _OUTPUT_OVERHEAD_BYTES * outputs < limits.CHANGE_BYTES_MAX
 
 
 def keep(draft: RunDraft, body: Token) -> None:
-    """Call when a step fails or is cancelled. Only a top-level step can be rerun."""
+    """Saves the finished items of a top-level fan-out for a rerun. Call it when the step fails or is cancelled."""
     if body.parent != ROOT_TOKEN or TALLY not in draft.values(body.id):
         return
     tally, outputs = tally_of(draft, body), _outputs(draft, body)
@@ -140,7 +143,7 @@ def keep(draft: RunDraft, body: Token) -> None:
 
 
 def plan_rerun(draft: RunDraft, node: str, *, resumes: bool) -> None:
-    """`resumes`: the node's next visit leaves out the items that are done."""
+    """Makes the node's next visit leave out the finished items if it `resumes`, and otherwise forgets them."""
     if resumes and KEPT_ITEMS + node in draft.values(ROOT_TOKEN):
         draft.put(ROOT_TOKEN, RESUMES + node, "true")
     else:
@@ -149,7 +152,7 @@ def plan_rerun(draft: RunDraft, node: str, *, resumes: bool) -> None:
 
 
 def resume(draft: RunDraft, body: Token) -> None:
-    """Call when a body has got its list. Results for another list do not count."""
+    """Restores the kept items into a body that has just got its list, unless they are of another list."""
     values = draft.values(ROOT_TOKEN)
     kept = (
         msgspec.json.decode(values[KEPT_ITEMS + body.node], type=KeptItems) if RESUMES + body.node in values else None

@@ -20,7 +20,7 @@ _STRICT: Final = (Trigger.ALL_SUCCEEDED, Trigger.NONE_FAILED, Trigger.NONE_FAILE
 
 
 def triggered(trigger: Trigger, states: Sequence[str | None]) -> StepState | None:
-    """The state that a step takes, given those of the steps that it needs; None: it must wait."""
+    """Returns the state that a step takes, given those of the steps that it needs, or None if it must wait."""
     succeeded = sum(state == StepState.SUCCEEDED for state in states)
     failed = sum(state in _FAILED for state in states)
     skipped = sum(state == StepState.SKIPPED for state in states)
@@ -52,21 +52,21 @@ def triggered(trigger: Trigger, states: Sequence[str | None]) -> StepState | Non
 
 
 def decided(graph: Graph, node: Node, values: Mapping[str, str]) -> StepState | None:
-    """Like `triggered`, from the values of the node's scope. As in Airflow, a task needs all of its setups to have
-    succeeded whatever its trigger rule, and a teardown needs one."""
+    """Returns a node's state like `triggered`, from the values of its scope. As in Airflow, a task needs all of its
+    setups to have succeeded whatever its trigger rule, and a teardown needs one."""
     state = triggered(node.trigger, [values.get(STEP_STATE + need) for need in node.needs])
     if state is None or node.trigger is Trigger.ALWAYS:
         return state
-    setups = [values.get(STEP_STATE + each) for each in dag_files.setups_of(node)]
+    setups = [values.get(STEP_STATE + setup) for setup in dag_files.setups_of(node)]
     if StepState.SUCCEEDED in setups and dag_files.stated(node, dag_files.ROLE) == dag_files.TEARDOWN:
         return None if _is_still_used(graph, node, values) else state
-    if any(each in _FAILED for each in setups):
+    if any(setup in _FAILED for setup in setups):
         return StepState.UPSTREAM_FAILED
     return StepState.SKIPPED if StepState.SKIPPED in setups else state
 
 
 def _is_still_used(graph: Graph, teardown: Node, values: Mapping[str, str]) -> bool:
-    """After a clear, a task between a setup and its teardown can be unfinished although its dependents have ended."""
+    """Returns whether a task between the teardown and its setups is unfinished, as it can be after a clear."""
     before, todo = set[str](), [teardown.id]
     for name in todo:
         todo += (new := set(graph.nodes[name].needs) - before)
@@ -78,8 +78,11 @@ def _is_still_used(graph: Graph, teardown: Node, values: Mapping[str, str]) -> b
 
 def waiting_for(graph: Graph, node: Node) -> list[Node]:
     """Returns the steps that the node's end may decide: its dependents, and the teardowns of its setups."""
-    after_setups = (each for setup in dag_files.setups_of(node) for each in graph.dependents.get(setup, ()))
-    return [*graph.dependents.get(node.id, ()), *(each for each in after_setups if each.trigger is Trigger.ALL_DONE)]
+    after_setups = (dependent for setup in dag_files.setups_of(node) for dependent in graph.dependents.get(setup, ()))
+    return [
+        *graph.dependents.get(node.id, ()),
+        *(dependent for dependent in after_setups if dependent.trigger is Trigger.ALL_DONE),
+    ]
 
 
 def doomed(graph: Graph, states: Mapping[str, str | None]) -> set[str]:
@@ -94,8 +97,8 @@ def doomed(graph: Graph, states: Mapping[str, str | None]) -> set[str]:
 
 
 def joined(graph: Graph, node: Node, siblings: Sequence[Token]) -> list[Token]:
-    """The tokens that pass the join together, one for each edge; empty: it must wait. `siblings` are all tokens of
-    its scope."""
+    """Returns the tokens that pass the join together, one for each edge, or none if it must wait. `siblings` are all
+    tokens of its scope."""
     arrived: dict[str, Token] = {}
     for token in siblings:
         if token.node == node.id and token.stage is Stage.JOIN:

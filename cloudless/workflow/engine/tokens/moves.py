@@ -93,12 +93,13 @@ def _join(draft: RunDraft, token: Token) -> None:
 
 
 def pass_join(draft: RunDraft, token: Token) -> bool:
+    """Merges the tokens at a join into one that goes on, if they are complete, and returns whether they were."""
     siblings = draft.steps_in(token.parent)
     draft.cost += len(siblings) // 4
     passing = joins.joined(draft.graph, draft.node(token), siblings)
-    for each in passing:
-        if each.incident:
-            draft.record(Type.INCIDENT_RESOLVED, each, action='"retry"', incident=str(each.incident))
+    for arrived in passing:
+        if arrived.incident:
+            draft.record(Type.INCIDENT_RESOLVED, arrived, action='"retry"', incident=str(arrived.incident))
     for other in passing[1:]:
         draft.remove(other)
     if passing:
@@ -127,7 +128,7 @@ def visit(draft: RunDraft, token: Token) -> Token:
 
 def arm_boundaries(draft: RunDraft, token: Token, *, every: bool = True) -> None:
     """Arms the unarmed boundary events; without `every`, only interrupting ones."""
-    armed = {each.node for each in draft.children(token.id)}
+    armed = {child.node for child in draft.children(token.id)}
     for boundary in draft.graph.boundaries.get(token.node, ()):
         if boundary.wait is not None and boundary.id not in armed and (boundary.interrupting or every):
             draft.spawn(boundary.id, token.id, role=Role.WATCH, stage=Stage.ATTEMPT)
@@ -153,6 +154,7 @@ def _enter(draft: RunDraft, token: Token) -> None:
 
 
 def _begin(draft: RunDraft, token: Token) -> None:
+    """Sets the token's input variables, and moves it on to its attempt."""
     node, scope = draft.node(token), Scope(draft, token)
     if token.id == ROOT_TOKEN and draft.hidden_entry:  # its input is not the workflow's
         draft.update(token, stage=Stage.ATTEMPT)
@@ -165,6 +167,7 @@ def _begin(draft: RunDraft, token: Token) -> None:
 
 
 def _attempt(draft: RunDraft, token: Token) -> None:
+    """Starts the token's attempt, or makes it wait for a slot if its node has a pool."""
     if (pool := draft.node(token).pool) is not None:
         draft.update(token, status=Status.POOLED, task_type=pool.name, holder="", attempt_ms=draft.now_ms)
     else:
@@ -207,6 +210,7 @@ def start_attempt(draft: RunDraft, token: Token) -> None:
 
 
 def _offer(draft: RunDraft, token: Token, work: Work) -> Token:
+    """Starts a work attempt: evaluates its type, assignees and input, and offers it to its executor."""
     task_type, holder, candidates = token.task_type, "", token.candidates
     if token.role is not Role.HOOK:
         scope = Scope(draft, draft.update(token, attempt=token.attempt + 1))
@@ -232,7 +236,7 @@ def _offer(draft: RunDraft, token: Token, work: Work) -> Token:
         holder=holder,
         candidates=candidates,
     )
-    people = {name: encode(each) for name, each in (("holder", holder), ("candidates", list(candidates))) if each}
+    people = {name: encode(value) for name, value in (("holder", holder), ("candidates", list(candidates))) if value}
     draft.record(Type.ATTEMPT_STARTED, token, type=encode(task_type), **people)
     if work.executor is Executor.CALL:
         draft.send(StartChild(token.id, token.attempt))
@@ -240,14 +244,14 @@ def _offer(draft: RunDraft, token: Token, work: Work) -> Token:
 
 
 def _require_readable(draft: RunDraft, text: str, reader: Executor | None) -> None:
-    """Nobody must get the reference to a large output in place of its value."""
+    """Raises Blocked if the text refers to a large output that this reader would not get the value of."""
     found, remedy = large.references(text), ""
-    if any(each.run != draft.origin.uid for each in found):
+    if any(reference.run != draft.origin.uid for reference in found):
         remedy = "it cannot leave the run that made it, so merge it there"
     elif found and reader is Executor.JOB:
         if large.references(encode(json_values.decode(text) | {"input": None})):
             remedy = "pass it in the step's input, not in a command or variable"
-    elif any(each.bucket for each in found):
+    elif any(reference.bucket for reference in found):
         remedy = "it is in the bucket, so pass it in the input of a job"
     elif found and reader is not Executor.WORKER:
         remedy = "pass it in the input of a job or a worker"
@@ -257,7 +261,9 @@ def _require_readable(draft: RunDraft, text: str, reader: Executor | None) -> No
 
 def _names(scope: Scope, values: Sequence[Value]) -> list[str]:
     results = [scope.value(value, "assignees") for value in values]
-    names = [as_name(name, "assignees") for each in results for name in (each if isinstance(each, list) else [each])]
+    names = [
+        as_name(name, "assignees") for result in results for name in (result if isinstance(result, list) else [result])
+    ]
     if len(names) > limits.CANDIDATES_MAX or (values and not names):  # an empty list would allow every user
         raise Blocked("ExpressionFailed", f"assignees: name 1 to {limits.CANDIDATES_MAX}")
     return names
@@ -282,6 +288,7 @@ def arm(draft: RunDraft, token: Token, wait: Wait) -> Token:
 
 
 def _open(draft: RunDraft, token: Token, node: Node) -> Token:
+    """Opens a scope: starts its first steps, and arms its event subprocesses."""
     starts = (token.id == ROOT_TOKEN and draft.origin.at) or node.starts
     draft.require_tokens(len(starts) + len(draft.graph.event_starts.get(node.id, ())))
     members = draft.graph.members.get(node.id, ())
@@ -304,6 +311,7 @@ def forget_steps(draft: RunDraft, scope: int, nodes: Sequence[Node]) -> None:
 
 
 def _close(draft: RunDraft, token: Token) -> None:
+    """Ends a scope whose steps have ended: fails it if one has failed, and otherwise computes its output."""
     node = draft.node(token)
     if node.dag and token.failure is not None and (not node.last_steps_decide or _last_step_failed(draft, token)):
         outcomes.fail_attempt(draft, token, token.failure)
@@ -330,6 +338,7 @@ def _last_step_failed(draft: RunDraft, scope: Token) -> bool:
 
 
 def _complete(draft: RunDraft, token: Token) -> None:
+    """Checks a token's output, sets its output variables, and publishes its message."""
     node = draft.node(token)
     if token.id == ROOT_TOKEN:
         outcomes.end_run(draft, Phase.SUCCEEDED)
@@ -354,7 +363,7 @@ def _complete(draft: RunDraft, token: Token) -> None:
         message = PublishMessage(name, key, scope.json(publish.payload, "payload"), publish.ttl_ms, publish.signal)
         _require_readable(draft, message.payload, None)
         message_bytes = size(encode_part(message))
-        waiting = [len(each.payload) for each in draft.outbox.values() if isinstance(each, PublishMessage)]
+        waiting = [len(effect.payload) for effect in draft.outbox.values() if isinstance(effect, PublishMessage)]
         draft.cost += len(waiting) // 8
         if len(waiting) >= limits.TOKENS_MAX or sum(waiting) > limits.RUN_BYTES_MAX:
             raise Blocked("TooManyMessages", "the run publishes messages faster than they are delivered", incident=True)
@@ -370,6 +379,7 @@ def _complete(draft: RunDraft, token: Token) -> None:
 
 
 def _check(draft: RunDraft, token: Token, node: Node) -> bool:
+    """Evaluates the node's checks and records the results. Returns False, and fails the step, if one has failed."""
     if not node.checks:
         return True
     scope, first = Scope(draft, token), PREVIOUS + node.id not in draft.values(ROOT_TOKEN)
@@ -395,7 +405,8 @@ def _check(draft: RunDraft, token: Token, node: Node) -> bool:
 
 
 def _leave(draft: RunDraft, token: Token) -> None:
-    """A token without an output was skipped, or has a failure that its scope tolerates."""
+    """Ends a token, and starts tokens on the edges that it takes. A token without an output was skipped, or has a
+    failure that its scope tolerates."""
     node, output = draft.node(token), draft.values(token.id).get(OUTPUT)
     state = StepState.SUCCEEDED if output else StepState.FAILED if token.failure else StepState.SKIPPED
     if token.role is Role.ITEM:
@@ -425,6 +436,7 @@ def _leave(draft: RunDraft, token: Token) -> None:
 
 
 def _taken(draft: RunDraft, token: Token, node: Node) -> list[int]:
+    """Returns the positions of the edges that the token takes. Raises Blocked if it needs one and none holds."""
     taken: list[int] = []
     for position, edge in enumerate(node.edges):
         if edge.default or (taken and node.split is not Split.ALL):

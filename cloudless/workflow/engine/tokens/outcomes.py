@@ -1,4 +1,4 @@
-"""How a token ends: success, cancellation, and failure with its retries, catches and incidents."""
+"""Ends tokens: by success, cancellation, or failure with its retries, catches and incidents."""
 
 from __future__ import annotations
 
@@ -127,7 +127,7 @@ def close_if_empty(draft: RunDraft, scope: Token) -> None:
 
 
 def start_event_subprocess(draft: RunDraft, scope: Token, start: Node, payload: str) -> None:
-    """An interrupting one ends all else in the scope. The scope's own boundary events stay armed."""
+    """Starts an event subprocess. An interrupting one ends all else in the scope, except its boundary events."""
     for child in draft.children(scope.id) if start.interrupting else ():
         if child.role is not Role.WATCH or not draft.node(child).host:
             discard(draft, child, StepState.CANCELLED)
@@ -183,7 +183,7 @@ def end_run(draft: RunDraft, phase: Phase, failure: Failure | None = None) -> No
 
 
 def backoff_ms(retry: Retry, failures: int) -> int:
-    """The delay after the `failures`th failure."""
+    """Returns the delay after the `failures`th failure."""
     power = min(failures - 1, 64)
     delay_ms: int = retry.delay_ms * retry.factor_percent**power // 100**power
     return min(delay_ms, max(retry.max_delay_ms, retry.delay_ms))
@@ -212,7 +212,7 @@ def fail_attempt(
 
 
 def blocked(draft: RunDraft, token: Token, cause: Blocked) -> None:
-    """The engine itself could not move the token. A retry would fail in the same way."""
+    """Fails a token that the engine itself could not move, or raises an incident. A retry would fail the same way."""
     token = draft.tokens[token.id]
     failure = _located(cause.failure, token)
     if token.role is Role.WATCH:
@@ -229,6 +229,7 @@ def blocked(draft: RunDraft, token: Token, cause: Blocked) -> None:
 
 
 def give_up(draft: RunDraft, token: Token, failure: Failure, payload: str = json_values.NULL) -> None:
+    """Handles a failure that is not retried: skips, catches, tolerates or propagates it, or raises an incident."""
     failure, node = _located(failure, token), draft.node(token)
     if token.role is Role.HOOK:
         hooks.failed(draft, token, node, failure)
@@ -277,17 +278,19 @@ def raise_incident(draft: RunDraft, token: Token, failure: Failure) -> None:
 
 
 def _located(failure: Failure, token: Token) -> Failure:
+    """Returns the failure with the token's node as its origin, unless it has one, and with its message truncated."""
     return replace(failure, node=failure.node or token.node, message=failure.message[: limits.MESSAGE_CHARS_MAX])
 
 
 def _catch_of(draft: RunDraft, token: Token, failure: Failure) -> Catch | None:
     if token.role is Role.ITEM or token.stage is Stage.LEAVE:  # the body catches; a caught step cannot catch again
         return None
-    catches = [each for each in draft.node(token).catches if failure.business or not each.business_only]
-    return next((each for code in (failure.code, ANY_CODE) for each in catches if code in each.codes), None)
+    catches = [catch for catch in draft.node(token).catches if failure.business or not catch.business_only]
+    return next((catch for code in (failure.code, ANY_CODE) for catch in catches if code in catch.codes), None)
 
 
 def _take(draft: RunDraft, token: Token, catch: Catch, failure: Failure, payload: str) -> None:
+    """Continues a failed token by its catch: at the catch's target, or as a success with the catch's output."""
     if catch.to:
         discard(draft, token, StepState.FAILED, failure)
         caught = draft.spawn(catch.to, token.parent)
@@ -305,7 +308,7 @@ def _take(draft: RunDraft, token: Token, catch: Catch, failure: Failure, payload
 
 def _throw(draft: RunDraft, token: Token, failure: Failure, payload: str) -> bool:
     """Passes a business error to the nearest scope or caller that catches it. False: there is none."""
-    for outer in [draft.tokens[each] for each in ancestry(draft.tokens, token.parent)]:
+    for outer in [draft.tokens[ancestor] for ancestor in ancestry(draft.tokens, token.parent)]:
         if (start := event_subprocesses.for_error(draft, outer, failure.code)) is not None:
             discard(draft, token, StepState.FAILED, failure)
             start_event_subprocess(draft, outer, start, payload)

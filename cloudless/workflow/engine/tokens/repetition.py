@@ -1,4 +1,4 @@
-"""Fan-out and loops. A body token has one item token for each element or round."""
+"""Implements fan-outs and loops. A body token has one item token for each element or round."""
 
 from __future__ import annotations
 
@@ -90,7 +90,7 @@ def _fan_out(draft: RunDraft, body: Token, each: Each) -> None:
 
 
 def _collected(draft: RunDraft, body: Token, each: Each) -> str | None:
-    """The output of a fan-out whose items have ended; None: it is skipped, as all of them were."""
+    """Returns the output of a fan-out whose items have ended, or None if it is skipped, as all of them were."""
     node, values, tally = draft.node(body), draft.values(body.id), items.tally_of(draft, body)
     if node.skip_on and tally.skipped == body.total:
         return None
@@ -109,12 +109,12 @@ def _collected(draft: RunDraft, body: Token, each: Each) -> str | None:
 
 
 def _queue_room(draft: RunDraft, body: Token) -> int:
-    """How many more items may wait for workers of one type. A longer queue would make none of them faster."""
+    """Returns how many more items may wait for workers of one type. A longer queue would make none of them faster."""
     work = draft.node(body).work
     if work is None or not _has_one_queue(work) or not items.are_independent(draft, body):
         return limits.TOKENS_MAX
     waiting = (Status.QUEUED, Status.READY, Status.POOLED)
-    return limits.QUEUED_ITEMS_MAX - sum(each.status in waiting for each in draft.children(body.id))
+    return limits.QUEUED_ITEMS_MAX - sum(child.status in waiting for child in draft.children(body.id))
 
 
 def _has_one_queue(work: Work) -> bool:
@@ -123,14 +123,14 @@ def _has_one_queue(work: Work) -> bool:
 
 
 def refill(draft: RunDraft, leased: Token) -> None:
-    """A worker has taken a task, so the queue of its fan-out has room."""
+    """Makes a fan-out start further items, after a worker has leased one from its queue."""
     body = draft.tokens[leased.parent] if leased.role is Role.ITEM else None
     if body is not None and body.status is Status.OPEN and body.count < body.total:
         draft.update(body, status=Status.READY, stage=Stage.REPEAT)
 
 
 def _room(draft: RunDraft, body: Token) -> int:
-    """How many more items fit. An item of a scope counts with the tokens that its steps may still need."""
+    """Returns how many more items fit. An item of a scope counts with the tokens that its steps may still need."""
     graph, taken = draft.graph, draft.live_tokens
     if graph.repeats_scopes:
         draft.cost += len(draft.tokens) // 4
@@ -192,7 +192,7 @@ def leave(draft: RunDraft, item: Token, state: StepState) -> None:
 
 
 def _counts(body: Token, *, active: int) -> dict[str, object]:
-    """The variables of a completion condition, under their names in the BPMN specification and in Camunda 7."""
+    """Returns the variables of a completion condition, under their names in the BPMN specification and Camunda 7."""
     counts = {"Instances": body.total, "ActiveInstances": active, "CompletedInstances": body.count - active}
     return {"numberOfTerminatedInstances": 0} | {
         prefix + name: count for prefix in ("numberOf", "nrOf") for name, count in counts.items()

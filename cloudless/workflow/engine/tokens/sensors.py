@@ -1,4 +1,4 @@
-"""Sensors: tasks that are repeated until they are ready. Between attempts a sensor is only a timer."""
+"""Implements sensors: tasks that are repeated until they are ready. Between attempts a sensor is only a timer."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ EVERY_MS_MIN: Final = 1000
 
 
 def rejection(draft: RunDraft, token: Token, output: str) -> Failure | None:
-    """Why an attempt's output does not end the step; None if it does."""
+    """Returns why an attempt's output does not end the sensor's step, or None if it does."""
     sensor = draft.node(token).sensor
     if sensor is None or sensor.until is None:
         return None
@@ -28,7 +28,7 @@ def rejection(draft: RunDraft, token: Token, output: str) -> Failure | None:
 
 
 def keep_checkpoint(draft: RunDraft, token: Token, payload: str) -> bool:
-    """False: the run has no room for it, and the step has an incident."""
+    """Keeps the payload's checkpoint for the next attempt. Returns False, after an incident, if it does not fit."""
     match json_values.decode(payload):
         case {"error": {"checkpoint": checkpoint}}:
             text = json_values.encode(checkpoint)

@@ -11,7 +11,7 @@ NODES_MAX: Final = 32  # the newest entries of each list
 
 
 def fan_out_of(run: Run | RunDraft, token: Token) -> Token | None:
-    """The body of the nearest fan-out that the token belongs to."""
+    """Returns the body of the nearest fan-out that the token belongs to, or None."""
     found: Token | None = token
     while found is not None and found.role is not Role.BODY:
         found = run.tokens.get(found.parent) if found.parent != found.id else None
@@ -19,12 +19,13 @@ def fan_out_of(run: Run | RunDraft, token: Token) -> Token | None:
 
 
 def failed(draft: RunDraft, token: Token, host: str) -> Token:
+    """Adds `host` to the nodes on which the token has failed."""
     return draft.update(token, failed_on=(*token.failed_on, host)[-NODES_MAX:]) if host else token
 
 
 def completed(draft: RunDraft, token: Token, host: str) -> None:
-    """The success proves the step sound, which counts against each other node that failed it. It clears `host`."""
+    """Marks the other nodes that failed this now successful step as suspects in its fan-out, and clears `host`."""
     if host and (body := fan_out_of(draft, token)) is not None:
-        suspects = tuple(each for each in (*body.failed_on, *dict.fromkeys(token.failed_on)) if each != host)
+        suspects = tuple(suspect for suspect in (*body.failed_on, *dict.fromkeys(token.failed_on)) if suspect != host)
         if suspects != body.failed_on:
             draft.update(body, failed_on=suspects[-NODES_MAX:])

@@ -1,4 +1,4 @@
-"""The two limits of an attempt: one while it waits for a node or a worker, and one while it runs."""
+"""Applies the two limits of an attempt: one while it waits for a node or a worker, and one while it runs."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ _WAITS_FOR: Final = {
 
 
 def _wait_ms(node: Node) -> int:
-    """0: the node's attempts do not wait, or have no limits."""
+    """Returns how long an attempt may wait to begin, or 0 if the node's attempts do not wait or have no limit."""
     if node.work is None or node.work.executor not in _WAITS_FOR:
         return 0
     least_ms = JOB_WAIT_MS if node.timeout_ms and node.work.executor is Executor.JOB else 0
@@ -26,12 +26,14 @@ def _wait_ms(node: Node) -> int:
 
 
 def offered(draft: RunDraft, token: Token) -> Token:
+    """Sets the deadline of an offered attempt: for its start if it has to wait, and otherwise for its end."""
     if wait_ms := _wait_ms(draft.node(token)):
         return draft.update(token, pending=True, remaining_ms=0, deadline_ms=draft.now_ms + wait_ms)
     return began(draft, token)
 
 
 def began(draft: RunDraft, token: Token) -> Token:
+    """Sets the deadline of an attempt that has begun to run."""
     timeout_ms = draft.node(token).timeout_ms
     since_ms = max(draft.now_ms, token.attempt_ms)  # this clock may be far behind the one that offered the attempt
     return draft.update(token, pending=False, remaining_ms=0, deadline_ms=since_ms + timeout_ms if timeout_ms else 0)

@@ -1,4 +1,4 @@
-"""Scoped variables: what a token's expressions see, and where its assignments go."""
+"""Implements scoped variables: what a token's expressions see, and where its assignments go."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ _decode_items: Final = lru_cache(8)(json_values.decode)  # each item reads the l
 
 
 class Scope:
-    """The `Context` of a token. `extra` hides its variables, and `facts` its facts."""
+    """Implements the `Context` of a token. `extra` hides its variables, and `facts` its facts."""
 
     def __init__(self, draft: RunDraft, token: Token, **facts: object) -> None:
         self.now_ms = draft.now_ms
@@ -151,7 +151,8 @@ class Scope:
         return text
 
     def passed_on(self, value: Value | None, what: str) -> str:
-        """As `json`. If the value is too large with the lists of fan-outs in it, it gets references to them."""
+        """Evaluates a value as `json` does. If it is too large with the lists of fan-outs, it gets references to
+        them."""
         try:
             return self.json(value, what)
         except Blocked as cause:
@@ -166,7 +167,8 @@ class Scope:
                 self._by_reference = False
 
     def name(self, value: Value | None, what: str) -> str:
-        """Short text, such as a task type or a correlation key. A whole number counts as its digits."""
+        """Evaluates a value to short text, such as a task type or a correlation key. A whole number counts as its
+        digits."""
         return "" if value is None else as_name(self.value(value, what), what)
 
     def assignments(self, assignments: Sequence[Assignment], *, fresh: bool = False) -> dict[str, Any]:
@@ -181,8 +183,8 @@ class Scope:
                 value = {target[0]: _with_field(self._or_none(target[0]) if target[1:] else None, target[1:], value)}
             elif not isinstance(value, dict):
                 raise Blocked("ExpressionFailed", "variables: the value is not an object")
-            for name, each in value.items():
-                text = stored(each, f"variable {name[:60]}")  # before a later assignment can double it
+            for name, assigned in value.items():
+                text = stored(assigned, f"variable {name[:60]}")  # before a later assignment can double it
                 self.charge(len(text) // _BYTES_PER_COST)
             found |= own or value
             self.extra |= value
@@ -196,7 +198,7 @@ class Scope:
 
 
 def item_at(items: str, index: int) -> object:
-    """`items` is a list, or a reference to one."""
+    """Returns the item at `index` of a JSON list, or a reference to it if `items` refers to a large list."""
     value = _decode_items(items)
     reference = large.reference_of(value)
     return value[index] if reference is None else reference.element(index).value()
@@ -210,7 +212,7 @@ def _with_field(base: object, path: Sequence[str], value: object) -> object:
 
 
 def run_facts(origin: Origin) -> dict[str, object]:
-    """The value of `run` in expressions."""
+    """Returns the value of `run` in expressions."""
     date, time = timestamp(origin.date_ms + origin.utc_offset_ms)[:10], timestamp(origin.date_ms)
     same = {name: getattr(origin, name) for name in ("uid", "namespace", "workflow", "actor", "cause", "key")}
     start, end = map(timestamp, origin.interval_ms) if origin.interval_ms else (time, time)
@@ -242,6 +244,7 @@ def as_name(value: object, what: str) -> str:
 
 
 def stored(value: Any, what: str) -> str:
+    """Returns a value as JSON text. Raises Blocked if it is invalid or exceeds a limit."""
     try:
         return json_values.checked(value, what)
     except InvalidArgument as error:
@@ -251,12 +254,12 @@ def stored(value: Any, what: str) -> str:
 def assign(
     draft: RunDraft, token_id: int, variables: Mapping[str, object], *, local: bool, other_bytes: int = 0
 ) -> None:
-    """Sets all or none: on the token if `local`, else on the nearest token that has the variable, or on the root."""
+    """Sets all variables or none: on the token if `local`, else on the nearest token that has each, or on the root."""
     chain = [token_id] if local else list(ancestry(draft.tokens, token_id))
     writes = []
     for name, value in variables.items():
         key = VARIABLE + as_name(name, "a variable's name")
-        owner = next((each for each in chain if key in draft.values(each)), chain[-1])
+        owner = next((holder for holder in chain if key in draft.values(holder)), chain[-1])
         writes.append((owner, key, stored(value, f"variable {name[:60]}")))
     draft.require_room(writes, other_bytes=other_bytes)
     draft.cost += 5 * len(writes)
@@ -265,5 +268,5 @@ def assign(
 
 
 def fields_of(text: str | None) -> Mapping[str, Any]:
-    """The fields of a JSON object; nothing for another value."""
+    """Returns the fields of a JSON object, and nothing for another value."""
     return json_values.decode(text) if text and text[0] == "{" else {}

@@ -1,1 +1,1 @@
-"""The effect of each event: `handlers` for executors and timers, `interventions` and `migration` for operators."""
+"""Applies events to a run: `handlers` for executors and timers, `interventions` and `migration` for operators."""

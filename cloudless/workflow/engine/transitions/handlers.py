@@ -1,4 +1,4 @@
-"""What the events of executors, timers and messages do to a run. A refusal raises a CloudlessError."""
+"""Applies the events of executors, timers and messages to a run. A refusal raises a CloudlessError."""
 
 from __future__ import annotations
 
@@ -38,11 +38,13 @@ _ACTIVE = (Status.QUEUED, Status.RUNNING, Status.WAITING)
 def start(draft: RunDraft, event: events.Start) -> None:
     root, at = draft.graph.root, event.origin.at
     nodes = draft.graph.nodes
-    if unknown := [each for each in at if each not in nodes or nodes[each].scope != ROOT or each == EXIT]:
+    if unknown := [
+        node_id for node_id in at if node_id not in nodes or nodes[node_id].scope != ROOT or node_id == EXIT
+    ]:
         raise InvalidArgument(f"the workflow has no top-level step {unknown[0][:60]!r}", reason="StepNotFound")
     if not at and not root.dag and not root.starts:
         raise FailedPrecondition("only a message or a timer starts this workflow", reason="NoManualStart")
-    own_entry = any(draft.graph.nodes[each].hidden for each in at)
+    own_entry = any(draft.graph.nodes[node_id].hidden for node_id in at)
     given = inputs.with_defaults(event.input, defaults="" if own_entry else draft.graph.definition.input_defaults)
     if root.schema and not own_entry and (why := schemas.violation(root.schema, given)) is not None:
         raise InvalidArgument(f"the input does not match the workflow's schema: {why}", reason="InvalidInput")
@@ -75,7 +77,7 @@ def token_of(draft: RunDraft, token_id: int) -> Token:
 
 
 def _task(draft: RunDraft, token_id: int, attempt: int, *, any_attempt: bool = False) -> tuple[Token, Work]:
-    """The token and its work, if the attempt is still wanted."""
+    """Returns a task's token and its work. Raises FailedPrecondition unless the attempt is still wanted."""
     token = token_of(draft, token_id)
     work = draft.node(token).work
     if work is None or token.role is Role.BODY:
@@ -164,13 +166,14 @@ def complete(draft: RunDraft, event: events.Complete) -> None:
 
 
 def _resume(draft: RunDraft, token: Token, output: str) -> None:
+    """Gives a token its output, and makes it ready to complete."""
     draft.put(token.id, OUTPUT, output)
     draft.update(token, status=Status.READY, stage=Stage.COMPLETE, due_ms=0, deadline_ms=0)
     _disarm(draft, token)
 
 
 def _disarm(draft: RunDraft, token: Token) -> None:
-    """The result has come first, so no boundary event may interrupt the step while its run pauses."""
+    """Removes the token's boundary events, so that none interrupts a step with a result while its run pauses."""
     for watch in draft.children(token.id):
         draft.remove(watch)
 
@@ -180,10 +183,10 @@ def _holder(token: Token) -> str | None:
 
 
 def _ends_survivor(draft: RunDraft, token_id: int, attempt: int) -> bool:
-    """Whether the attempt was lost before. Its end then changes nothing else."""
+    """Forgets the attempt if it is one that was lost before, and returns whether it was."""
     token = token_of(draft, token_id)
     if attempt in token.survivors:
-        draft.update(token, survivors=tuple(each for each in token.survivors if each != attempt))
+        draft.update(token, survivors=tuple(survivor for survivor in token.survivors if survivor != attempt))
     return attempt in token.survivors
 
 
@@ -291,6 +294,7 @@ def tick(draft: RunDraft, _: events.Tick) -> None:
 
 
 def _due(draft: RunDraft, token: Token) -> None:
+    """Handles a token whose time is due: ends its backoff, loses its lease, or fires its timer."""
     if token.status is Status.BACKOFF:
         draft.update(token, status=Status.READY, due_ms=0)
     elif token.status is Status.RUNNING:
@@ -321,6 +325,7 @@ def _require_room_to_fire(draft: RunDraft, token: Token) -> None:
 
 
 def _fire(draft: RunDraft, token: Token, payload: str) -> None:
+    """Fires a timer or message: completes a wait step, or triggers a boundary event, race or event subprocess."""
     if token.role is not Role.WATCH:
         _resume(draft, token, payload)
         return

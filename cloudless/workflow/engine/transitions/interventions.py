@@ -1,4 +1,4 @@
-"""What operators do to a run: cancel it, resolve an incident, set variables, move tokens, run steps again."""
+"""Applies what operators do to a run: cancel it, resolve an incident, set variables, move tokens, rerun steps."""
 
 from __future__ import annotations
 
@@ -123,8 +123,8 @@ def _node(draft: RunDraft, node_id: str) -> Node:
 def move(draft: RunDraft, event: events.Move) -> None:
     _require_unfinished(draft)
     _require_started(draft)
-    cancelled = [token_of(draft, each) for each in event.cancel]
-    started = [_node(draft, each) for each in event.start]
+    cancelled = [token_of(draft, token_id) for token_id in event.cancel]
+    started = [_node(draft, node_id) for node_id in event.start]
     if draft.live_tokens + len(started) > limits.TOKENS_MAX + len(cancelled):
         raise ResourceExhausted(f"a run can have {limits.TOKENS_MAX} live tokens", reason="TooManyTokens")
     if any(token.id == ROOT_TOKEN or token.role in (Role.WATCH, Role.HOOK) for token in cancelled):
@@ -147,7 +147,7 @@ def move(draft: RunDraft, event: events.Move) -> None:
 
 
 def _scope_for(draft: RunDraft, node: Node, chosen: int) -> Token:
-    """The token of the node's scope. One is opened if there is none."""
+    """Returns the token of the node's scope, and opens one if there is none."""
     scope = draft.graph.nodes[node.scope]
     found = [
         token
@@ -170,7 +170,7 @@ def _scope_for(draft: RunDraft, node: Node, chosen: int) -> Token:
 
 
 def _cancel_upwards(draft: RunDraft, token: Token) -> None:
-    """A scope that loses its last token to an operator is cancelled too: it has not done its work."""
+    """Cancels a token, and each scope around it that thereby loses its last token."""
     parent = draft.tokens[token.parent]
     if token.role is not Role.ITEM and draft.node(parent).dag:
         draft.update(parent, failure=parent.failure or Failure("Cancelled", "the step was cancelled", node=token.node))
@@ -183,10 +183,10 @@ def _cancel_upwards(draft: RunDraft, token: Token) -> None:
 
 
 def rerun(draft: RunDraft, event: events.Rerun, *, migrated: bool = False) -> None:
-    """`migrated`: the new version may lack the step that failed."""
+    """Runs top-level steps again in the same run. `migrated`: the new version may lack the step that failed."""
     root = draft.graph.root
     _require_started(draft)
-    nodes = [_node(draft, each) for each in dict.fromkeys(event.nodes)]
+    nodes = [_node(draft, node_id) for node_id in dict.fromkeys(event.nodes)]
     if nested := [node.id for node in nodes if node.scope != ROOT or node.host]:
         raise InvalidArgument(f"{nested[0]} is not a top-level step", reason="NotTopLevel", remedy="name its scope")
     if draft.hidden_entry or not (draft.header.started_ms or marking.applies(draft)):
@@ -197,7 +197,7 @@ def rerun(draft: RunDraft, event: events.Rerun, *, migrated: bool = False) -> No
         )
     stopped = branches.take_stopped(draft)
     starts = [Branch(node.id) for node in nodes] or _unsuccessful(draft, stopped)
-    nodes = [draft.graph.nodes[each] for each in dict.fromkeys(start.node for start in starts)]
+    nodes = [draft.graph.nodes[node_id] for node_id in dict.fromkeys(start.node for start in starts)]
     if not nodes and not _exit_failed(draft) and not (migrated and root.dag and draft.header.failure):
         raise FailedPrecondition(
             "no step of the run failed", reason="NothingToRerun", remedy="name a step to start from, with --from"
@@ -228,29 +228,32 @@ def rerun(draft: RunDraft, event: events.Rerun, *, migrated: bool = False) -> No
 
 
 def _exit_failed(draft: RunDraft) -> bool:
-    """Whether only the exit steps have failed the run. They run again at each end."""
+    """Returns whether only the exit steps have failed the run. They run again at each end."""
     failed = draft.graph.nodes.get(draft.header.failure.node) if draft.header.failure else None
     return failed is not None and draft.graph.is_exit(failed)
 
 
 def _unsuccessful(draft: RunDraft, stopped: Sequence[Branch]) -> list[Branch]:
+    """Returns where a rerun starts by default: at the steps that failed or did not finish."""
     graph, failure = draft.graph, draft.header.failure
     if graph.root.dag:
         settled = (StepState.SUCCEEDED, StepState.SKIPPED, StepState.RUNNING)
         states = {node.id: draft.values(ROOT_TOKEN).get(STEP_STATE + node.id) for node in graph.members.get(ROOT, ())}
         pending = () if draft.header.phase.finished else (None,)
-        abandoned = {each for each in states if ABANDONED + each in draft.values(ROOT_TOKEN)}
-        return [Branch(x) for x, state in states.items() if state not in (*settled, *pending) or x in abandoned]
+        abandoned = {name for name in states if ABANDONED + name in draft.values(ROOT_TOKEN)}
+        return [
+            Branch(name) for name, state in states.items() if state not in (*settled, *pending) or name in abandoned
+        ]
     if failure is None or _exit_failed(draft):
         return []
-    found = [_resumed(draft, each) for each in stopped]
+    found = [_resumed(draft, branch) for branch in stopped]
     if failure.node and (failed := _resumed(draft, Branch(failure.node))) not in found:
         found.insert(0, failed)
     return found
 
 
 def _resumed(draft: RunDraft, branch: Branch) -> Branch:
-    """The top-level place at which a branch goes on, also in a new version."""
+    """Returns the top-level place at which a branch goes on, also in a new version."""
     graph = draft.graph
     node = graph.nodes.get(branch.node)
     if node is None or (branch.via and (node.scope != ROOT or branch.via not in graph.incoming.get(node.id, ()))):
@@ -261,20 +264,21 @@ def _resumed(draft: RunDraft, branch: Branch) -> Branch:
             remedy="name the steps to start from, with --from",
         )
     node = graph.nodes[node.host] if node.host else node
-    return Branch(next(each.id for each in (node, *graph.scopes_of(node)) if each.scope == ROOT), branch.via)
+    return Branch(next(outer.id for outer in (node, *graph.scopes_of(node)) if outer.scope == ROOT), branch.via)
 
 
 def _with_downstream(draft: RunDraft, nodes: Sequence[Node]) -> list[Node]:
     found, todo = {node.id: node for node in nodes}, list(nodes)
     while todo:
-        new = [each for each in draft.graph.dependents.get(todo.pop().id, ()) if each.id not in found]
-        found |= {each.id: each for each in new}
+        new = [dependent for dependent in draft.graph.dependents.get(todo.pop().id, ()) if dependent.id not in found]
+        found |= {dependent.id: dependent for dependent in new}
         todo += new
-    found |= {each: draft.graph.nodes[each] for each in sorted(dag_files.surrounding(draft.graph, found))}
+    found |= {node_id: draft.graph.nodes[node_id] for node_id in sorted(dag_files.surrounding(draft.graph, found))}
     return list(found.values())
 
 
 def _revive(draft: RunDraft) -> Token:
+    """Makes a finished run run again, and returns its new root token."""
     timeout_ms, now_ms = draft.graph.root.timeout_ms, draft.now_ms
     draft.set_header(phase=Phase.RUNNING, ended_ms=0, failure=None)
     draft.put(ROOT_TOKEN, OUTPUT, None)
@@ -287,7 +291,7 @@ def _revive(draft: RunDraft) -> Token:
 
 
 def remaining_failure(draft: RunDraft, scope: Token) -> Failure | None:
-    """The failure of a step that is not rerun and still fails its scope."""
+    """Returns the failure of a step that is not rerun and still fails its scope, or None."""
     values = draft.values(scope.id)
     for node in draft.graph.members[scope.node]:
         state = values.get(STEP_STATE + node.id)

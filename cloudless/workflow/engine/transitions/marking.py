@@ -34,6 +34,7 @@ _UNFINISHED: Final = (None, StepState.RUNNING)
 
 
 def applies(draft: RunDraft) -> bool:
+    """Returns whether the run is of a DAG file and is not running its exit steps."""
     return draft.header.ending is None and bool(dag_files.stated(draft.graph.root, "dag"))
 
 
@@ -52,12 +53,12 @@ def mark(draft: RunDraft, phase: Phase, failure: Failure | None, *, with_teardow
 
 
 def time_out(draft: RunDraft) -> None:
-    """After `dagrun_timeout`, Airflow skips every unfinished task, also running ones and teardowns."""
+    """Skips every unfinished task, also running ones and teardowns, as Airflow does after `dagrun_timeout`."""
     _abandon(draft, _unfinished(draft), StepState.SKIPPED)
 
 
 def _unfinished(draft: RunDraft) -> list[Node]:
-    """The step that only computes the run's result belongs to no task, and is left out."""
+    """Returns the unfinished steps, without the one that only computes the run's result and belongs to no task."""
     values, nodes = draft.values(ROOT_TOKEN), draft.graph.members.get(ROOT, ())
     tasks = (node for node in nodes if not node.hidden and not dag_files.owner(node).startswith(dag_files.ADDED))
     return [node for node in tasks if values.get(STEP_STATE + node.id) in _UNFINISHED]
@@ -69,7 +70,7 @@ def _abandon(draft: RunDraft, nodes: Sequence[Node], if_running: StepState) -> N
     before = {name: values.get(STEP_STATE + name) for name in draft.graph.nodes}
     states = dict.fromkeys(joins.doomed(draft.graph, before), StepState.UPSTREAM_FAILED)
     states |= {name: StepState.FAILED for name, token in tokens.items() if token.status is Status.INCIDENT}
-    states |= {dag_files.owner(draft.node(each)): if_running for each in tokens.values() if _runs(draft, each)}
+    states |= {dag_files.owner(draft.node(token)): if_running for token in tokens.values() if _runs(draft, token)}
     for node in nodes:
         state = states.get(node.id) or states.get(dag_files.owner(node), StepState.SKIPPED)
         if (token := tokens.get(node.id)) is not None:
@@ -85,8 +86,8 @@ def _abandon(draft: RunDraft, nodes: Sequence[Node], if_running: StepState) -> N
 
 
 def _runs(draft: RunDraft, token: Token) -> bool:
-    """Whether Airflow would call the task running, deferred, up for reschedule or awaiting input."""
+    """Returns whether Airflow would call the task running, deferred, up for reschedule or awaiting input."""
     if token.role is Role.BODY:
-        return any(_runs(draft, each) for each in draft.steps_in(token.id))
+        return any(_runs(draft, item) for item in draft.steps_in(token.id))
     idle = token.status in (Status.QUEUED, Status.POOLED, Status.BACKOFF, Status.INCIDENT) or not token.visit
     return not idle or sensors.is_waiting(draft.node(token), token)

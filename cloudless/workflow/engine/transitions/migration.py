@@ -67,7 +67,7 @@ def _misfit(why: str, remedy: str) -> FailedPrecondition:
 
 
 def _shape(node: Node) -> tuple[object, ...]:
-    """What the tokens and the result of a node rely on."""
+    """Returns the traits of a node that its tokens and its result rely on."""
     wait = node.wait and (node.wait.timer is None, node.host, node.interrupting)
     race = node.split is Split.RACE and node.targets
     scope = node.scope, node.dag, node.keeps_steps, node.opens_scope, node.compensates is None
@@ -80,7 +80,7 @@ def _check_run(draft: RunDraft, event: events.Migrate) -> None:
     interventions.require_no_exit(draft)
     if _shape(draft.graph.root) != _shape(event.source.root):
         raise _misfit("its steps are ordered in another way", _NEW_RUN)
-    starts = [draft.graph.nodes.get(each) for each in draft.origin.at]
+    starts = [draft.graph.nodes.get(node_id) for node_id in draft.origin.at]
     if any(node is None or node.hidden or node.scope != ROOT for node in starts):
         raise _misfit("the step at which it began is gone", _NEW_RUN)
 
@@ -105,7 +105,7 @@ def _update_input(draft: RunDraft, source: Graph) -> None:
 
 
 def _scopes(draft: RunDraft) -> Iterator[tuple[int, str]]:
-    """The tokens that hold the results of steps, with their nodes."""
+    """Yields the tokens that hold the results of steps, with their nodes."""
     yield ROOT_TOKEN, ROOT
     for token in draft.tokens.values():
         if token.id != ROOT_TOKEN and token.role is not Role.BODY and draft.node(token).keeps_steps:
@@ -128,7 +128,7 @@ def _check_results(draft: RunDraft, source: Graph, owner: int, scope: str) -> No
         if old is None or state not in (StepState.SUCCEEDED, StepState.RUNNING):
             continue
         added = sorted(set(node.needs) - set(old.needs))
-        needed = [values.get(STEP_STATE + each) for each in node.needs]
+        needed = [values.get(STEP_STATE + need) for need in node.needs]
         if added and joins.triggered(node.trigger, needed) is not StepState.RUNNING:
             why = f"has begun without {added[0]}, which it now needs"
         elif state == StepState.SUCCEEDED and _shape(node) != _shape(old):
@@ -136,18 +136,19 @@ def _check_results(draft: RunDraft, source: Graph, owner: int, scope: str) -> No
         elif state == StepState.SUCCEEDED and node.schema not in ("", old.schema):
             why = "" if _matches(node, values.get(STEP_OUTPUT + node.id)) else "has an output that its schema refuses"
         if why:
-            top = next(each.id for each in (node, *draft.graph.scopes_of(node)) if each.scope == ROOT)
+            top = next(outer.id for outer in (node, *draft.graph.scopes_of(node)) if outer.scope == ROOT)
             raise _misfit(f"step {node.id} {why}", f"rerun it with --latest --from {top}")
 
 
 def _matches(node: Node, output: str | None) -> bool:
+    """Returns whether a kept output, or each item's output of a fan-out, matches the node's schema."""
     value = json_values.decode(output or json_values.NULL)
-    outputs = [each for each in value if each is not None] if node.each and isinstance(value, list) else [value]
-    return not any(schemas.violation(node.schema, json_values.encode(each)) for each in outputs)
+    outputs = [item for item in value if item is not None] if node.each and isinstance(value, list) else [value]
+    return not any(schemas.violation(node.schema, json_values.encode(item)) for item in outputs)
 
 
 def _update_variables(draft: RunDraft, source: Graph) -> None:
-    """A variable gets its new initial value, unless the run has assigned another."""
+    """Gives each variable its new initial value, unless the run has assigned another."""
     root = draft.tokens[ROOT_TOKEN]
     if draft.graph.root.inputs == source.root.inputs or root.stage in (Stage.ENTER, Stage.BEGIN):
         return
@@ -158,7 +159,9 @@ def _update_variables(draft: RunDraft, source: Graph) -> None:
     initial = {name: json_values.encode(value) for name, value in old.items()}
     try:
         new, values = Scope(draft, root).assignments(draft.graph.root.inputs), draft.values(ROOT_TOKEN)
-        wanted = {name: each for name, each in new.items() if values.get(VARIABLE + name) in (None, initial.get(name))}
+        wanted = {
+            name: value for name, value in new.items() if values.get(VARIABLE + name) in (None, initial.get(name))
+        }
         assign(draft, ROOT_TOKEN, wanted, local=True)
     except Blocked as cause:
         raise _misfit(cause.failure.message, "correct spec.vars") from None
@@ -185,7 +188,7 @@ def _continue(draft: RunDraft, event: events.Migrate, token: Token) -> None:
 
 
 def _arm_new_events(draft: RunDraft, source: Graph, token: Token) -> None:
-    """One that the old version had too is armed, or has fired."""
+    """Arms the events that the new version adds around a token. One that the old had too is armed, or has fired."""
     watched = list(event_subprocesses.listening(draft, token))
     if token.role in (Role.STEP, Role.BODY) and token.stage in (Stage.BEGIN, Stage.ATTEMPT, Stage.REPEAT):
         watched += draft.graph.boundaries.get(token.node, ())
@@ -196,7 +199,7 @@ def _arm_new_events(draft: RunDraft, source: Graph, token: Token) -> None:
 
 
 def _restarts(node: Node, token: Token) -> bool:
-    """A job and a built-in task are made from both the token's input and the version, so the two must agree. What a
-    worker, a person or a called run has already got stays with them."""
+    """Returns whether a changed task must start again: a queued one, or a running job or built-in task, which is made
+    from both the token's input and the version. What a worker, a user or a called run has got stays with them."""
     ours = node.work is not None and node.work.executor in (Executor.JOB, Executor.BATCH, Executor.BUILTIN)
     return token.status is Status.QUEUED or (token.status is Status.RUNNING and ours)

@@ -1,1 +1,1 @@
-"""The JSON values of a run: their canonical text, templates and schemas."""
+"""Handles the JSON values of a run: their canonical text, templates and schemas."""

@@ -17,7 +17,7 @@ class OverBudget(Exception):
 
 
 class Budget:
-    """What it counts follows from the definition alone, whatever the caches hold."""
+    """Counts the cost of checks. The count follows from the definition alone, whatever the caches hold."""
 
     def __init__(self) -> None:
         self._cost = 0

@@ -1,4 +1,4 @@
-"""JSON values as a run stores them: canonical text, so that equal values have equal bytes on every coordinator."""
+"""Encodes a run's JSON values as canonical text, so that equal values have equal bytes on every coordinator."""
 
 from __future__ import annotations
 
@@ -17,12 +17,12 @@ _CACHED_FROM_CHARS: Final = 1024
 
 
 def encode(value: Any) -> str:
-    """Raises ValueError or TypeError for what JSON cannot hold."""
+    """Returns a value's canonical text. Raises ValueError or TypeError for what JSON cannot hold."""
     return bounded_json.dumps(_ENCODER, value)
 
 
 def decode(text: str) -> Any:
-    """The value of canonical text. Large values are shared between callers, so never change a result."""
+    """Parses canonical text. Large values are shared between callers, so never change a result."""
     allowance.spend(len(text) // bounded_json.CHARS_PER_UNIT)
     return _decode_large(text) if len(text) >= _CACHED_FROM_CHARS else json.loads(text)
 
@@ -33,11 +33,12 @@ def _decode_large(text: str) -> object:
 
 
 def size(text: str) -> int:
+    """Returns the text's size in bytes of UTF-8."""
     return len(text) if text.isascii() else len(text.encode())
 
 
 def canonical(text: str | bytes, what: str) -> str:
-    """The canonical form of JSON text from outside; empty text is null. Raises InvalidArgument, naming `what`."""
+    """Returns the canonical form of external JSON text; empty text is null. Raises InvalidArgument, naming `what`."""
     if len(text) > 8 * VALUE_BYTES_MAX:  # room for indentation and escapes
         raise _too_large(what, len(text))
     text = text.removeprefix("\ufeff") if isinstance(text, str) else text
@@ -53,7 +54,7 @@ def canonical(text: str | bytes, what: str) -> str:
 
 
 def checked(value: Any, what: str) -> str:
-    """The canonical text of a value within the limits. Raises InvalidArgument, naming `what`."""
+    """Returns a value's canonical text. Raises InvalidArgument, naming `what`, if it is invalid or beyond a limit."""
     try:
         text = encode(value)
         length = size(text)
@@ -70,10 +71,10 @@ def checked(value: Any, what: str) -> str:
 
 def _depth(value: object) -> int:
     depth, level = 0, [value]
-    while level := [each for each in level if isinstance(each, dict | list | tuple)]:
+    while level := [item for item in level if isinstance(item, dict | list | tuple)]:
         allowance.spend(len(level) // 4)
         depth += 1
-        level = [child for each in level for child in (each.values() if isinstance(each, dict) else each)]
+        level = [child for item in level for child in (item.values() if isinstance(item, dict) else item)]
     return depth
 
 

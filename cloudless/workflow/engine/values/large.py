@@ -1,4 +1,4 @@
-"""References to outputs that are too large for a run's state: `{"$large": {...}}` stands in for the value.
+"""Defines `{"$large": {...}}`, the reference that stands in for an output too large for a run's state.
 
 The outputs of a fan-out's items are in the run's history on disk, and a job's own large output is in the bucket. The
 reference is replaced when a job or a worker reads its input. This is a stored format.
@@ -23,7 +23,7 @@ _Count = Annotated[int, msgspec.Meta(ge=0, lt=2**31)]
 
 
 class Reference(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_fields=True):
-    """A step can output anything that looks like one, so readers trust no field."""
+    """Locates a large output. A step can output anything that looks like a reference, so readers trust no field."""
 
     run: str  # its uid; no other run can read the value
     items: _Count = 0  # 0: the value is not a list
@@ -43,7 +43,7 @@ class Reference(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_
 
     @property
     def length(self) -> int:
-        """0: it is not known to be a list."""
+        """Returns the length of the referenced list, or 0 if the value is not known to be a list."""
         return self.items if self.index is None else 0
 
 
@@ -64,24 +64,25 @@ def _parsed(text: str) -> Reference | None:
 
 
 def references(text: str) -> list[Reference]:
-    """Those in canonical JSON."""
-    return [each for each in map(_parsed, _IN_TEXT.findall(text)) if each] if _OPENING in text else []
+    """Returns the references in canonical JSON."""
+    return [reference for reference in map(_parsed, _IN_TEXT.findall(text)) if reference] if _OPENING in text else []
 
 
 def replaced(text: str, read: Callable[[Reference], str]) -> str:
-    """Canonical JSON, with what `read` gives for each reference."""
-    return _IN_TEXT.sub(lambda found: read(each) if (each := _parsed(found[0])) else found[0], text)
+    """Returns canonical JSON with each reference replaced by what `read` gives for it."""
+    return _IN_TEXT.sub(lambda found: read(reference) if (reference := _parsed(found[0])) else found[0], text)
 
 
 def decode(text: str) -> Any:
-    """The value for expressions, which must not take a reference for a map."""
+    """Parses JSON for expressions, with each reference as a LargeValue, so that none is taken for a map."""
     value = json_values.decode(text)
     return opaque(value) if _OPENING in text else value
 
 
 def opaque(value: Any) -> object:
+    """Returns the value with each reference in it replaced by a LargeValue."""
     if isinstance(value, list):
-        return [opaque(each) for each in value]
+        return [opaque(item) for item in value]
     if (found := reference_of(value)) is not None:
         return LargeValue(value, found.length, may_be_null=found.index is not None)
-    return {key: opaque(each) for key, each in value.items()} if isinstance(value, dict) else value
+    return {key: opaque(item) for key, item in value.items()} if isinstance(value, dict) else value

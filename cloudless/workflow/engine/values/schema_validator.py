@@ -1,5 +1,5 @@
-"""The validator of `jsonschema`, made to count its work. The keywords whose time the library does not bound are
-replaced: it matches patterns with backtracking, and compares each item of a list with each other."""
+"""Makes the validator of `jsonschema` count its work. The keywords whose time the library does not bound are replaced:
+it matches patterns with backtracking, and compares each item of a list with each other."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ _WORK: Final[ContextVar[_Work]] = ContextVar("schema_work")
 
 
 def matches(pattern: str, text: str, meter: Meter) -> bool:
-    """RE2 spells ECMAScript's `\\u00e9` as `\\x{00e9}`."""
+    """Returns whether the text matches a schema's pattern, after converting ECMAScript's Unicode escapes for RE2."""
     meter.text(len(pattern))
     if "\\u" in pattern:
         meter.spend(len(pattern) // 4)
@@ -69,11 +69,11 @@ def _additional_properties(validator: Any, rule: Any, instance: Any, schema: dic
 
 
 def _identity(value: object, meter: Meter) -> str:
-    """Equal for equal values: 1.0 is 1, and true is not. It is text, since an author could choose numbers whose
-    hashes collide."""
+    """Returns a text that is equal for equal JSON values: 1.0 is 1, and true is not. It is text, since an author could
+    choose numbers whose hashes collide."""
     meter.spend(1)
     if isinstance(value, list):
-        text = f"[{','.join(_identity(each, meter) for each in value)}]"
+        text = f"[{','.join(_identity(item, meter) for item in value)}]"
     elif isinstance(value, dict):
         text = f"{{{','.join(f'{key!r}:{_identity(value[key], meter)}' for key in sorted(value))}}}"
     else:
@@ -85,7 +85,7 @@ def _identity(value: object, meter: Meter) -> str:
 def _unique_items(_validator: object, unique: bool, instance: object, _schema: object) -> _Errors:
     if not unique or not isinstance(instance, list):
         return
-    if len({_identity(each, _WORK.get().meter) for each in instance}) < len(instance):
+    if len({_identity(item, _WORK.get().meter) for item in instance}) < len(instance):
         yield ValidationError("")
 
 
@@ -94,13 +94,13 @@ def _enum(_validator: object, allowed: list[object], instance: object, _schema: 
     if isinstance(instance, str):
         found = instance in allowed
     else:
-        found = _identity(instance, meter) in (_identity(each, meter) for each in allowed)
+        found = _identity(instance, meter) in (_identity(option, meter) for option in allowed)
     if not found:
         yield ValidationError("")
 
 
 def _multiple_of(validator: Any, factor: float, instance: Any, _schema: object) -> _Errors:
-    """By their decimal digits: 19.99 is a multiple of 0.01."""
+    """Checks `multipleOf` by decimal digits, so that 19.99 is a multiple of 0.01."""
     if validator.is_type(instance, "number"):
         texts = repr(instance), repr(factor)
         _WORK.get().meter.spend(10 + len(texts[0]) + len(texts[1]))
@@ -122,7 +122,7 @@ def _metered(name: str, keyword: _Keyword) -> _Keyword:
         if name.endswith(("$ref", "Ref")):
             cost += _REFERENCE_COST + len(rule) // 2
         elif name == "dependentRequired":
-            cost += sum(1 + len(each) for each in rule.values())
+            cost += sum(1 + len(names) for names in rule.values())
         surcharge = _REFERENCE_COST + _entries(instance) if rescans else 0
         work.meter.spend(cost + surcharge**2 // 50)
         if work.depth >= _DEPTH_MAX:
@@ -158,7 +158,7 @@ _library_is_valid: Final = _Validator.is_valid
 
 
 def _evolve(self: Any, *, schema: Any, _resolver: Any = None) -> object:
-    """The library's version switches class when a subschema has `$schema`."""
+    """Returns a metered validator for a subschema. The library's version would switch class for a `$schema`."""
     work = _WORK.get()
     work.meter.spend(_SUBSCHEMA_COST + _entries(schema) // 4 + work.surcharge)
     schema = _NOTHING if schema is False else schema
@@ -186,7 +186,7 @@ META: Final = validator(Draft202012Validator.META_SCHEMA)
 
 
 def first_error(checker: Any, instance: Any, meter: Meter) -> ValidationError | None:
-    """Raises ExpressionError."""
+    """Returns the instance's first validation error, or None, and charges the meter. Raises ExpressionError."""
     token = _WORK.set(_Work(meter))
     try:
         return next(checker.iter_errors(instance), None)

@@ -39,7 +39,7 @@ _Path = tuple[str, ...]
 
 
 def check(schema: object, budget: Budget | None = None) -> str:
-    """The canonical text of a schema. Raises ExpressionError and OverBudget."""
+    """Validates a schema, and returns its canonical text. Raises ExpressionError and OverBudget."""
     try:
         text = json_values.checked(schema, "the schema")
     except InvalidArgument as error:
@@ -48,7 +48,7 @@ def check(schema: object, budget: Budget | None = None) -> str:
 
 
 def violation(schema: str, value: str, charge: Callable[[int], None] | None = None) -> str | None:
-    """Why the value does not match the schema, or None. Both are canonical JSON. The text quotes only the schema."""
+    """Returns why the value does not match the schema, quoting only the schema, or None. Both are canonical JSON."""
     allowance.spend(len(schema) // 8)  # it may have left the cache
     meter = Meter(COST_MAX)
     try:
@@ -69,6 +69,7 @@ def violation(schema: str, value: str, charge: Callable[[int], None] | None = No
 
 
 def _library() -> Any:
+    """Imports and returns `schema_validator`. Raises ExpressionError if jsonschema is not installed."""
     try:
         from cloudless.workflow.engine.values import schema_validator
     except ImportError:
@@ -77,6 +78,7 @@ def _library() -> Any:
 
 
 def _rule(error: Any) -> str:
+    """Describes the rule that a validation error violates, without quoting the value."""
     keyword, rule = error.validator, error.validator_value
     if keyword == "required":
         rule = [name for name in rule if name not in error.instance]
@@ -98,13 +100,14 @@ def subschemas(schema: object, path: _Path = ()) -> Iterator[tuple[_Path, object
         if keyword in _HOLD_ONE:
             yield from subschemas(held, (*path, keyword))
         elif isinstance(held, list if keyword in _HOLD_LIST else dict if keyword in _HOLD_MAP else ()):
-            for key, each in held.items() if isinstance(held, dict) else enumerate(held):
-                yield from subschemas(each, (*path, keyword, str(key)))
+            for key, subschema in held.items() if isinstance(held, dict) else enumerate(held):
+                yield from subschemas(subschema, (*path, keyword, str(key)))
 
 
 @lru_cache(128)
 def _loaded(text: str) -> tuple[Any, frozenset[str]]:
-    """The validator, and the names of all properties."""
+    """Parses a schema, and returns its validator and all property names. Raises ExpressionError if it is
+    unsupported."""
     if json_values.size(text) > BYTES_MAX:
         raise ExpressionError(f"the schema is larger than {BYTES_MAX // 1024} KiB")
     schema = json.loads(text)
@@ -120,7 +123,7 @@ def _loaded(text: str) -> tuple[Any, frozenset[str]]:
         if isinstance(part, dict) and (problem := _unsupported(path, part, parts)):
             raise ExpressionError(f"{_place(path)}: {problem}")
     if isinstance(schema, dict):
-        schema = {key: each for key, each in schema.items() if key != "$id"}
+        schema = {key: rule for key, rule in schema.items() if key != "$id"}
     names = frozenset(path[-1] for path in parts if path[-2:-1] == ("properties",))
     return _library().validator(schema), names
 
@@ -130,7 +133,7 @@ def _place(path: _Path) -> str:
 
 
 def _unsupported(path: _Path, part: dict[str, object], parts: dict[_Path, object]) -> str | None:
-    if keyword := next((each for each in _REFUSED if each in part), None):
+    if keyword := next((name for name in _REFUSED if name in part), None):
         return f"{keyword} is not supported; {_REFUSED[keyword]}"
     if "$id" in part and path:
         return "$id is supported only at the top; refer to a part as #/$defs/NAME"
@@ -138,7 +141,7 @@ def _unsupported(path: _Path, part: dict[str, object], parts: dict[_Path, object
         return "only JSON Schema 2020-12 is supported; remove $schema"
     if "$ref" in part:
         start, _, pointer = str(part["$ref"]).partition("#")
-        first, *steps = (each.replace("~1", "/").replace("~0", "~") for each in unquote(pointer).split("/"))
+        first, *steps = (step.replace("~1", "/").replace("~0", "~") for step in unquote(pointer).split("/"))
         if start or first or tuple(steps) not in parts:
             return "$ref must point to a part of this schema, such as #/$defs/NAME"
     return None
@@ -146,7 +149,7 @@ def _unsupported(path: _Path, part: dict[str, object], parts: dict[_Path, object
 
 @lru_cache(128)
 def _check_keywords(text: str) -> int:
-    """Returns its cost."""
+    """Checks a schema against the meta-schema and compiles its patterns. Returns the cost. Raises ExpressionError."""
     _loaded(text)
     library, schema, meter = _library(), json_values.decode(text), Meter(2 * COST_MAX)
     try:

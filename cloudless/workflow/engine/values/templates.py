@@ -1,4 +1,4 @@
-"""Templates: JSON whose strings hold `${{ CEL }}`. Keys are never templates, and a value is never read as one.
+"""Fills templates: JSON whose strings hold `${{ CEL }}`. Keys are never templates, and no value is read as one.
 
 A string that is one expression keeps the type of its value. Within other text, a value that is no string appears as
 JSON. `$${{` is a literal `${{`.
@@ -30,12 +30,12 @@ def has_expression(text: str) -> bool:
 
 
 def escape(text: str) -> str:
-    """The template that gives exactly this text."""
+    """Returns the template that gives exactly this text."""
     return text.replace(OPEN, _LITERAL)
 
 
 def split(text: str) -> tuple[str, ...]:
-    """Literal text and expressions in turn; first and last are literal. Raises ExpressionError."""
+    """Splits a text into literals and expressions in turn; first and last are literal. Raises ExpressionError."""
     return _split_cached(text) if len(text) <= _CACHED_CHARS_MAX else _split(text)
 
 
@@ -59,7 +59,7 @@ _split_cached: Final = lru_cache(2048)(_split)
 
 
 def _end(text: str, at: int) -> int:
-    """The position of the closing `}}`, ignoring any in maps, strings and comments."""
+    """Returns the position of the closing `}}`, ignoring any in maps, strings and comments."""
     depth = 0
     while found := _MARK.search(text, at):
         mark, at = found[0], found.end()
@@ -84,10 +84,10 @@ def _string_end(text: str, at: int, opening: str) -> int:
 
 
 def url(text: str) -> str:
-    """The template for a URL: its values are percent-encoded, and cannot choose the server. A URL that is one
-    expression is left as it is. Raises ExpressionError."""
+    """Returns the template for a URL, in which values are percent-encoded and cannot choose the server. A URL that is
+    one expression is left as it is. Raises ExpressionError."""
     parts = split(text)
-    if len(parts) == 1 or _is_one(parts):
+    if len(parts) == 1 or _is_single_expression(parts):
         return text
     if not _ORIGIN.match(parts[0]):
         raise ExpressionError(
@@ -97,7 +97,7 @@ def url(text: str) -> str:
     return "".join(f"{OPEN} urlEncode({part}\n) }}}}" if at % 2 else escape(part) for at, part in enumerate(parts))
 
 
-def _is_one(parts: tuple[str, ...]) -> bool:
+def _is_single_expression(parts: tuple[str, ...]) -> bool:
     return len(parts) == 3 and not parts[0] and not parts[2]
 
 
@@ -105,24 +105,24 @@ def strings(template: object) -> Iterator[str]:
     """Yields the strings that need template expansion."""
     todo = [template]
     while todo:
-        each = todo.pop()
-        if isinstance(each, str) and OPEN in each:
-            yield each
-        elif isinstance(each, dict | list | tuple):
-            todo += reversed(each.values() if isinstance(each, dict) else each)
+        part = todo.pop()
+        if isinstance(part, str) and OPEN in part:
+            yield part
+        elif isinstance(part, dict | list | tuple):
+            todo += reversed(part.values() if isinstance(part, dict) else part)
 
 
 def fill(template: object, interpreter: Interpreter, meter: Meter, depth: int = 0) -> object:
-    """Raises ExpressionError."""
+    """Returns the template with its expressions evaluated. Raises ExpressionError."""
     meter.spend(1)
     if isinstance(template, dict):
-        return {key: fill(each, interpreter, meter, meter.descend(depth)) for key, each in template.items()}
+        return {key: fill(item, interpreter, meter, meter.descend(depth)) for key, item in template.items()}
     if isinstance(template, list):
-        return [fill(each, interpreter, meter, meter.descend(depth)) for each in template]
+        return [fill(item, interpreter, meter, meter.descend(depth)) for item in template]
     if not isinstance(template, str) or OPEN not in template:
         return template
     meter.text(len(template))
     parts = split(template)
-    if _is_one(parts):
+    if _is_single_expression(parts):
         return meter.json(interpreter.run(parts[1]), to_result)
-    return "".join(functions.as_text(meter, interpreter.run(p)) if at % 2 else p for at, p in enumerate(parts))
+    return "".join(functions.as_text(meter, interpreter.run(part)) if at % 2 else part for at, part in enumerate(parts))

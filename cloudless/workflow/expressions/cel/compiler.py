@@ -23,7 +23,7 @@ _OPERATORS: Final = frozenset({"!_", "-_", "_[_]", "_[?_]", *(f"_{sign}_" for si
 
 
 class Program(NamedTuple):
-    """The tree has the node kinds of `syntax`, plus local, fact and table."""
+    """Holds a resolved expression. Its tree has the node kinds of `syntax`, plus local, fact and table."""
 
     tree: Tree
     references: References
@@ -32,7 +32,7 @@ class Program(NamedTuple):
 
 @lru_cache(2048)
 def compiled(text: str) -> Program:
-    """Raises ExpressionError."""
+    """Parses an expression and resolves its names, with a cache. Raises ExpressionError."""
     resolver = _Resolver()
     tree = resolver.resolve(syntax.parse(text), frozenset())
     found = resolver.found
@@ -51,7 +51,9 @@ class _Resolver:
             return self._name(value, local)
         if kind == "fold":
             inner = local | set(value)
-            return Tree(kind, value, tuple(self.resolve(p, inner if at > 1 else local) for at, p in enumerate(parts)))
+            return Tree(
+                kind, value, tuple(self.resolve(part, inner if at > 1 else local) for at, part in enumerate(parts))
+            )
         if kind == "method":
             if parts[0].kind == "name" and parts[0].value in _NAMESPACES and parts[0].value not in local:
                 value, parts = f"{parts[0].value}.{value}", parts[1:]
@@ -84,7 +86,7 @@ class _Resolver:
             return
         shown = name.lstrip(".")[:60]
         if name not in ARITIES:
-            close = difflib.get_close_matches(name[:60], [each for each in ARITIES if "@" not in each], 1)
+            close = difflib.get_close_matches(name[:60], [known for known in ARITIES if "@" not in known], 1)
             advice = f"; did you mean {'x' if close[0][0] == '.' else ''}{close[0]}()?" if close else ""
             raise ExpressionError(f"there is no function {shown} with these arguments{advice}")
         if len(parts) not in ARITIES[name]:
@@ -94,6 +96,7 @@ class _Resolver:
             regexes.compiled(parts[1].value, self.meter)
 
     def _note(self, tree: Tree) -> None:
+        """Records the variable or step that the tree selects. Raises ExpressionError for a field that no step has."""
         if (name := field_of(tree)) is None:
             return
         owner = tree.parts[0]
@@ -104,7 +107,7 @@ class _Resolver:
 
 
 def field_of(tree: Tree) -> str | None:
-    """The field that the tree selects, if the expression spells it out."""
+    """Returns the field that the tree selects, if the expression spells it out."""
     if tree.kind in ("select", "has"):
         return str(tree.value)
     if tree.kind == "call" and tree.value in ("_[_]", "_[?_]", "_?._"):

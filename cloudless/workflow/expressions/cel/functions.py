@@ -1,4 +1,4 @@
-"""CEL's functions and strict operators. Each charges its cost before it runs."""
+"""Implements CEL's functions and strict operators. Each charges its cost before it runs."""
 
 from __future__ import annotations
 
@@ -56,7 +56,7 @@ _LIBRARY_COST: Final = 15
 
 
 def call(name: str, arguments: Sequence[object], meter: Meter) -> Any:
-    """Raises ExpressionError."""
+    """Calls a function or operator, here or else in the library. Raises ExpressionError."""
     own = _OWN.get(name)
     result = NotImplemented if own is None else own(meter, *arguments)
     if result is NotImplemented and len(arguments) == 2:
@@ -65,7 +65,7 @@ def call(name: str, arguments: Sequence[object], meter: Meter) -> Any:
 
 
 def _binary(name: str, left: Any, right: Any, meter: Meter) -> object:
-    """The frequent cases, for which a call of the library would take most of the time."""
+    """Computes the frequent binary operations without the slow library, or returns NotImplemented."""
     kind, other = type(left), type(right)
     if name in _ORDERS and kind in NUMBERS and other in NUMBERS:
         return _ORDERS[name](left, right)
@@ -85,7 +85,7 @@ def _binary(name: str, left: Any, right: Any, meter: Meter) -> object:
 
 
 def mismatch(name: str, arguments: Sequence[object]) -> ExpressionError:
-    types = [type_name(each) for each in arguments]
+    types = [type_name(argument) for argument in arguments]
     if name[0] != "_":
         return ExpressionError(f"{name.strip('._').replace('@', '')} is not defined for ({', '.join(types)})")
     advice = ""
@@ -98,20 +98,20 @@ def mismatch(name: str, arguments: Sequence[object]) -> ExpressionError:
 
 def _library_call(name: str, arguments: Sequence[Any], meter: Meter) -> Any:
     takes_list = name in (".join", ".format", "math.@min", "math.@max")
-    flat = [each for value in arguments for each in (value if takes_list and type(value) is list else (value,))]
+    flat = [scalar for value in arguments for scalar in (value if takes_list and type(value) is list else (value,))]
     meter.spend(_LIBRARY_COST + 2 * len(flat))
-    if not all(type(each) in _SCALARS for each in flat):
+    if not all(type(scalar) in _SCALARS for scalar in flat):
         raise mismatch(name, arguments)
-    if any(type(each) is int and not -(2**63) <= each < 2**63 for each in flat):
+    if any(type(scalar) is int and not -(2**63) <= scalar < 2**63 for scalar in flat):
         raise ExpressionError("an integer does not fit in 64 bits")
-    meter.spend(sum(len(each) for each in flat if type(each) in (str, bytes)) // 16)
+    meter.spend(sum(len(scalar) for scalar in flat if type(scalar) in (str, bytes)) // 16)
     _pay_for_growth(name, arguments, meter)
-    if any("\0" in each for each in flat if type(each) is str):  # the library would end the string there
+    if any("\0" in scalar for scalar in flat if type(scalar) is str):  # the library would end the string there
         raise ExpressionError(f"{name.strip('._')} cannot take a string that has the character U+0000")
     if name.startswith(".get") and list(map(type, arguments)) == [datetime, str]:
         meter.spend(_LIBRARY_COST)
         arguments = (arguments[0], _offset(*arguments))
-    wrappers = tuple(type_name(each) if type(each) in _PASSED_AS_TEXT else "" for each in arguments)
+    wrappers = tuple(type_name(value) if type(value) in _PASSED_AS_TEXT else "" for value in arguments)
     data = {key: str(to_json(v)) if wrap else v for key, v, wrap in zip("abcd", arguments, wrappers, strict=False)}
     try:
         value = _program(name, wrappers).eval(data=data)
@@ -122,13 +122,13 @@ def _library_call(name: str, arguments: Sequence[Any], meter: Meter) -> Any:
         return UInt(result) if kind == "UINT" else bytes(result) if kind == "BYTES" else result
     if "No matching overloads" in result:
         raise mismatch(name, arguments)
-    why = next((each for each in _SAFE_ERRORS if each in result), "an argument is not valid")
+    why = next((cause for cause in _SAFE_ERRORS if cause in result), "an argument is not valid")
     raise ExpressionError(f"{name.strip('._')} failed for ({', '.join(map(type_name, arguments))}): {why}")
 
 
 def _pay_for_growth(name: str, arguments: Sequence[object], meter: Meter) -> None:
-    """For the functions whose work or result can exceed the size of their arguments."""
-    first, second, third = (each if type(each) is str else "" for each in (*arguments, "", "")[:3])
+    """Charges the meter for the functions whose work or result can exceed the size of their arguments."""
+    first, second, third = (value if type(value) is str else "" for value in (*arguments, "", "")[:3])
     if name in (".indexOf", ".lastIndexOf", ".split", ".replace"):
         meter.spend(len(first) * len(second) // 500)
     if name in (".split", ".replace"):
@@ -142,7 +142,7 @@ def _pay_for_growth(name: str, arguments: Sequence[object], meter: Meter) -> Non
 
 
 def _offset(moment: datetime, zone: str) -> str:
-    """The library would use the rules of the host, which differ between coordinators."""
+    """Returns a zone's UTC offset at a moment. The library would use the host's rules, which differ between hosts."""
     if re.fullmatch(r"[-+]?[0-9]{2}:[0-9]{2}", zone):
         return zone
     try:
@@ -154,6 +154,7 @@ def _offset(moment: datetime, zone: str) -> str:
 
 @lru_cache(512)
 def _program(name: str, wrappers: tuple[str, ...]) -> Any:
+    """Compiles the library's program that applies one function to the variables a to d."""
     names = [f"{wrapper}({key})" for key, wrapper in zip("abcd", wrappers, strict=False)]
     name = {"math.@min": "math.least", "math.@max": "math.greatest"}.get(name, name)
     if name[0] == "_":
@@ -175,7 +176,7 @@ def _in(meter: Meter, value: object, container: object) -> bool:
     if type(container) is dict:
         return key_of(value, meter) in container
     if type(container) is list:
-        return any(equal(value, each, meter) for each in container)
+        return any(equal(value, item, meter) for item in container)
     raise ExpressionError(f"in needs a list or a map, not {type_name(container)}")
 
 
@@ -212,7 +213,7 @@ def _url_encode(meter: Meter, value: object) -> str:
 
 
 def as_text(meter: Meter, value: object) -> str:
-    """A value as it appears within a longer string."""
+    """Returns a value as it appears within a longer string."""
     value = meter.json(value, to_json) if type(value) not in (list, dict) else value
     return value if type(value) is str else json_text(meter, value)
 

@@ -30,7 +30,7 @@ class Interpreter:
         self._locals: dict[str, Any] = {}
 
     def run(self, text: str) -> Any:
-        """A CEL value. Raises ExpressionError."""
+        """Evaluates an expression to a CEL value. Raises ExpressionError."""
         allowance.spend(len(text))  # it may have left the cache
         return self._value(compiled(text).tree)
 
@@ -39,7 +39,8 @@ class Interpreter:
         return _KINDS[tree.kind](self, tree)
 
     def _attempt(self, tree: Tree) -> object:
-        """The value, or the error: logical operators and macros go on after one."""
+        """Evaluates a tree, and returns its value or its error, because logical operators and macros go on after
+        one."""
         try:
             return self._value(tree)
         except LimitExceeded:
@@ -79,7 +80,7 @@ class Interpreter:
         return self._read["", tree.value]
 
     def _select(self, tree: Tree) -> Any:
-        """`a.b`, `has(a.b)`, `a[b]`, `a.?b` and `a[?b]`."""
+        """Evaluates `a.b`, `has(a.b)`, `a[b]`, `a.?b` and `a[?b]`."""
         source, indexed = tree.parts[0], tree.kind == "call"
         optional = indexed and tree.value != "_[_]"
         owner = _ABSENT if source.kind == "table" else self._value(source)
@@ -147,6 +148,7 @@ class Interpreter:
         return functions.call("_+_", (left, right), self._meter)
 
     def _otherwise(self, tree: Tree) -> object:
+        """Evaluates `a.or(b)` and `a.orValue(b)`."""
         maybe = self._value(tree.parts[0])
         if type(maybe) is not Maybe:
             raise ExpressionError(f"{tree.value[1:]} needs an optional, as in a.?b{tree.value}(c)")

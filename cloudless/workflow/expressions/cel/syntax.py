@@ -20,8 +20,9 @@ _Message = dict[int, list[Any]]
 
 
 class Tree(NamedTuple):
-    """`kind` is constant, name, select, has, call, method, list, map or fold. A map's `parts` are keys and values in
-    turn. A fold's `value` names its item and its accumulator; its parts are range, start, condition, step, result."""
+    """Represents a syntax node. `kind` is constant, name, select, has, call, method, list, map or fold. A map's `parts`
+    are keys and values in turn. A fold's `value` names its item and its accumulator; its parts are range, start,
+    condition, step, result."""
 
     kind: str
     value: Any = None
@@ -40,7 +41,8 @@ def environment() -> Any:
 
 
 def parse(text: str) -> Tree:
-    """Raises ExpressionError. The type checker is not used: all inputs are dynamic, and its time is not bounded."""
+    """Parses an expression, without the type checker: all inputs are dynamic, and its time is not bounded. Raises
+    ExpressionError."""
     if len(text) > CHARS_MAX:
         raise ExpressionError(f"the expression has {len(text):,} characters; the limit is {CHARS_MAX:,}")
     if not text.strip():
@@ -59,7 +61,7 @@ def parse(text: str) -> Tree:
 
 
 def _message(data: bytes) -> _Message:
-    """The fields by number. The library ships no Python classes for its messages, so all fields are unknown ones."""
+    """Returns a protobuf message's fields by number, because the library ships no Python classes for its messages."""
     fields: _Message = {}
     for field in UnknownFieldSet(Empty.FromString(data)):  # type: ignore[attr-defined]  # iterable by index
         fields.setdefault(field.field_number, []).append(field.data)
@@ -76,7 +78,7 @@ def _tree(data: bytes, depth: int) -> Tree:
         return str(fields.get(field, [b""])[0].decode())
 
     def trees(*numbers: int, of: _Message = fields) -> tuple[Tree, ...]:
-        return tuple(_tree(each, depth + 1) for field in numbers for each in of.get(field, ()))
+        return tuple(_tree(part, depth + 1) for field in numbers for part in of.get(field, ()))
 
     match number:
         case 3:
@@ -90,7 +92,7 @@ def _tree(data: bytes, depth: int) -> Tree:
         case 7 if 2 not in fields:
             return Tree("list", None, trees(1))
         case 8 if 1 not in fields:
-            entries = [_message(each) for each in fields.get(2, ())]
+            entries = [_message(entry) for entry in fields.get(2, ())]
             if not any(5 in entry for entry in entries):
                 return Tree("map", None, tuple(part for entry in entries for part in trees(3, 4, of=entry)))
         case 9:

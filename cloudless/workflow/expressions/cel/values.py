@@ -1,4 +1,4 @@
-"""CEL's values in Python: those of JSON, with bytes, datetime, timedelta and the classes here."""
+"""Represents CEL's values in Python: those of JSON, with bytes, datetime, timedelta and the classes here."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ class UInt(int):
 
 @dataclass(frozen=True, slots=True)
 class Maybe:
-    """An optional value, as `a.?b` gives."""
+    """Holds an optional value, as `a.?b` gives."""
 
     present: bool = False
     value: Any = None
@@ -31,7 +31,7 @@ class TypeName:
 
 @dataclass(frozen=True, slots=True)
 class BoolKey:
-    """A bool as the key of a map, where Python would take true for 1."""
+    """Wraps a bool as the key of a map, where Python would take true for 1."""
 
     value: bool
 
@@ -83,7 +83,7 @@ def equal(left: Any, right: Any, meter: Meter, depth: int = 0) -> bool:
         if len(left) != len(right):
             return False
         meter.text(sum(16 + (len(key) if type(key) is str else 0) for key in left))
-        return all(key in right and equal(each, right[key], meter, depth) for key, each in left.items())
+        return all(key in right and equal(item, right[key], meter, depth) for key, item in left.items())
     if kind is Maybe:
         return left.present == right.present and equal(left.value, right.value, meter, meter.descend(depth))
     if kind in (str, bytes):
@@ -92,7 +92,7 @@ def equal(left: Any, right: Any, meter: Meter, depth: int = 0) -> bool:
 
 
 def to_json(value: Any) -> Any:
-    """For `Meter.json`; as the specification maps CEL to JSON."""
+    """Converts a value that JSON lacks as the CEL specification says, for `Meter.json`."""
     match value:
         case UInt():
             return int(value)
@@ -111,5 +111,5 @@ def to_json(value: Any) -> Any:
 
 
 def to_result(value: object) -> object:
-    """As `to_json`, for the result of a whole expression."""
+    """Converts a value like `to_json`, but a LargeValue to its reference, for the result of a whole expression."""
     return value.reference if type(value) is LargeValue else to_json(value)

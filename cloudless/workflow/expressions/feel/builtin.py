@@ -37,9 +37,10 @@ SIGNATURES: Final[dict[str, list[Signature]]] = {}
 
 
 def builtin(name: str, parameters: str = "") -> Callable[[_F], _F]:
-    """`parameters` is `name:type, ...`; `?` after a type makes it optional; for `...` and `*` see `spread`. The
-    function takes the meter first. It may raise ValueError or ArithmeticError for null."""
-    pairs = [each.split(":") for each in parameters.split(", ") if each]
+    """Returns a decorator that declares a built-in function, which takes the meter first, and may raise ValueError or
+    ArithmeticError for null. `parameters` is `name:type, ...`; `?` after a type makes it optional; for `...` and `*`
+    see `spread`."""
+    pairs = [parameter.split(":") for parameter in parameters.split(", ") if parameter]
 
     def declare(function: _F) -> _F:
         names, types = tuple(pair[0] for pair in pairs), tuple(_TYPES[pair[1].rstrip("?.*")] for pair in pairs)
@@ -61,12 +62,12 @@ def call(name: str, values: list[Any], names: Sequence[str], meter: Meter) -> An
             arguments = [values]
         elif names:
             given = dict(zip(names, values, strict=True))
-            arguments = [given.get(each) for each in signature.names[: len(values)]]
+            arguments = [given.get(parameter) for parameter in signature.names[: len(values)]]
         elif signature.spread and len(values) > 1:
             arguments = [values]
         arguments = [_converted(value, types) for value, types in zip(arguments, signature.types, strict=False)]
         if all(type(value) in types for value, types in zip(arguments, signature.types, strict=False)):
-            meter.spend(sum(len(each) // (32 if type(each) is str else 4) for each in arguments if _has_size(each)))
+            meter.spend(sum(len(arg) // (32 if type(arg) is str else 4) for arg in arguments if _has_size(arg)))
             try:
                 return signature.function(meter, *arguments)
             except ExpressionError:
@@ -81,7 +82,7 @@ def _has_size(value: object) -> bool:
 
 
 def _converted(value: object, types: tuple[type, ...]) -> object:
-    """A list of one item stands for the item, and the other way round."""
+    """Converts an argument to a wanted type, where a list of one item stands for the item, and the other way round."""
     if type(value) in types or value is None:
         return value
     if list in types:
@@ -90,6 +91,6 @@ def _converted(value: object, types: tuple[type, ...]) -> object:
 
 
 def require(condition: object) -> None:
-    """Otherwise the function gives null."""
+    """Raises ValueError, which makes the built-in function give null, unless the condition holds."""
     if not condition:
         raise ValueError("an argument is outside the function's domain")

@@ -1,4 +1,4 @@
-"""The functions of a connector's error expression. Each only builds a context, which the connector then reads."""
+"""Defines the functions of a connector's error expression. Each only builds a context for the connector."""
 
 from __future__ import annotations
 

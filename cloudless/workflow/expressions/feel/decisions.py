@@ -27,7 +27,7 @@ _CALL_DEPTH_MAX: Final = 16
 
 
 class _Stored(msgspec.Struct, frozen=True, omit_defaults=True):
-    """Expressions are FEEL text. An empty expression is null, and empty unary tests match every value."""
+    """Is the base of a model's parts. Expressions are FEEL: an empty one is null, and empty tests match every value."""
 
 
 class Input(_Stored, frozen=True):
@@ -69,7 +69,7 @@ class Model(_Stored, frozen=True):
 
 
 class Trace(msgspec.Struct):
-    """How one decision came about, as JSON values."""
+    """Records how one decision came about, as JSON values."""
 
     id: str
     inputs: list[Any] = []
@@ -78,13 +78,14 @@ class Trace(msgspec.Struct):
 
 
 def evaluate(text: str, context: Context, meter: Meter, traces: list[Trace] | None = None) -> Any:
-    """A JSON object with the result variable. Raises ExpressionError; the last of `traces` is then the failed one."""
+    """Evaluates a model's decisions, and returns a JSON object with the result variable. Raises ExpressionError; the
+    last of `traces` is then the failed one."""
     model = msgspec.json.decode(text, type=Model)
     evaluator = _Evaluator(context, meter, frozenset(model.names))
     bindings: dict[str, dict[str, Any]] = {}
     result = None
     for decision in model.decisions:
-        required = {name: value for each in decision.requires for name, value in bindings[each].items()}
+        required = {name: value for need in decision.requires for name, value in bindings[need].items()}
         trace = None
         if traces is not None and decision.parameters is None:
             traces.append(trace := Trace(decision.id))
@@ -135,17 +136,17 @@ class _Evaluator:
 
     def _table(self, table: Table, scopes: Scopes, trace: Trace | None) -> object:
         hits = dict(islice(self._hits(table, scopes), 1 if table.hit_policy == "FIRST" else None))
-        rows = [[self._value(each, scopes) for each in rule.results] for rule in hits.values()]
+        rows = [[self._value(result, scopes) for result in rule.results] for rule in hits.values()]
         if trace is not None:
-            trace.inputs = self._meter.json([self._input(each, scopes) for each in table.inputs], to_json)
+            trace.inputs = self._meter.json([self._input(column, scopes) for column in table.inputs], to_json)
             trace.hits = dict(zip(hits, self._meter.json(rows, to_json), strict=True))
         if not rows:
-            defaults = [self._value(each.default, scopes) for each in table.outputs]
+            defaults = [self._value(output.default, scopes) for output in table.outputs]
             # As in Camunda, this is also the result of a table that collects or counts.
-            return _result(table, defaults) if any(each.default for each in table.outputs) else None
+            return _result(table, defaults) if any(output.default for output in table.outputs) else None
         self._check_overlap(table.hit_policy, list(hits), rows)
         if table.hit_policy in RANKED:
-            rows.sort(key=lambda row: [self._rank(*each, scopes) for each in zip(table.outputs, row, strict=True)])
+            rows.sort(key=lambda row: [self._rank(*pair, scopes) for pair in zip(table.outputs, row, strict=True)])
         results = [_result(table, row) for row in rows]
         if not table.aggregation:
             return results[0] if table.hit_policy in SINGLE_HIT else results
@@ -154,7 +155,7 @@ class _Evaluator:
         return total
 
     def _hits(self, table: Table, scopes: Scopes) -> Iterator[tuple[int, Rule]]:
-        columns = [({INPUT: self._input(each, scopes)}, *scopes) for each in table.inputs]
+        columns = [({INPUT: self._input(column, scopes)}, *scopes) for column in table.inputs]
         for number, rule in enumerate(table.rules, 1):
             self._meter.spend(1 + len(columns) // 4)
             cells = zip(rule.tests, columns, strict=True)
@@ -181,4 +182,4 @@ class _Evaluator:
 
 
 def _result(table: Table, row: list[object]) -> object:
-    return row[0] if len(row) == 1 else {each.name: value for each, value in zip(table.outputs, row, strict=True)}
+    return row[0] if len(row) == 1 else {output.name: value for output, value in zip(table.outputs, row, strict=True)}

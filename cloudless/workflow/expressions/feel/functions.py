@@ -1,4 +1,4 @@
-"""All built-in functions of FEEL. Importing a module declares its own."""
+"""Collects all built-in functions of FEEL. Importing a module declares its own."""
 
 from __future__ import annotations
 

@@ -26,7 +26,7 @@ class _NoList(Exception):
 
 
 def evaluate(text: str, context: Context, meter: Meter) -> object:
-    """A JSON value. Raises ExpressionError."""
+    """Evaluates an expression to a JSON value. Raises ExpressionError."""
     return meter.json(Interpreter(context, meter).value(parse(text).tree, ()), to_json)
 
 
@@ -48,10 +48,10 @@ class Interpreter:
             self._depth -= 1
 
     def _values(self, trees: Iterable[Tree], scopes: Scopes) -> list[Any]:
-        return [self.value(each, scopes) for each in trees]
+        return [self.value(tree, scopes) for tree in trees]
 
     def _path(self, tree: Tree, scopes: Scopes) -> object:
-        """A name, or the members of any value."""
+        """Evaluates a name, or a chain of members of any value."""
         names: list[str] = []
         while tree.kind == "member":
             names.insert(0, tree.value)
@@ -59,7 +59,7 @@ class Interpreter:
         self._meter.spend(1 + len(names))
         if tree.kind != "name":
             value = self.value(tree, scopes)
-        elif (scope := next((each for each in scopes if tree.value in each), None)) is not None:
+        elif (scope := next((outer for outer in scopes if tree.value in outer), None)) is not None:
             value = scope[tree.value]
         else:
             value, names = self._variable(tree.value, names)
@@ -68,7 +68,7 @@ class Interpreter:
         return value
 
     def _variable(self, name: str, members: list[str]) -> tuple[object, list[str]]:
-        """Converts only the part of a variable that is read; returns it and the members that remain."""
+        """Reads a variable, and converts only the part that `members` select. Returns it and the remaining members."""
         if name not in self._variables:
             self._meter.spend(_LOOKUP_COST)
             try:
@@ -110,11 +110,12 @@ class Interpreter:
         return operators.any_of(results)
 
     def _unary_tests(self, tree: Tree, scopes: Scopes) -> object:
-        passed = operators.any_of(self.value(each, scopes) for each in tree.parts)
+        passed = operators.any_of(self.value(part, scopes) for part in tree.parts)
         return operators.negated(passed) if tree.value else passed
 
     def _unary_test(self, tree: Tree, scopes: Scopes) -> object:
-        """As in Camunda, a condition that does not mention the input decides by itself, unless that is a boolean."""
+        """Tests the input against one unary test. As in Camunda, a condition that does not mention the input decides by
+        itself, unless that is a boolean."""
         value, test = scopes[0][INPUT], self.value(tree.parts[0], scopes)
         if type(test) is bool and (tree.value or (type(value) is not bool and tree.parts[0].kind != "constant")):
             return test
@@ -156,12 +157,12 @@ class Interpreter:
         start, end = self._values(source.parts, scopes)
         if type(start) is date and type(end) is date:
             return map(date.fromordinal, _inclusive(start.toordinal(), end.toordinal()))
-        if all(type(each) is Decimal and each.adjusted() < 20 and each == int(each) for each in (start, end)):
+        if all(type(bound) is Decimal and bound.adjusted() < 20 and bound == int(bound) for bound in (start, end)):
             return map(Decimal, _inclusive(int(start), int(end)))
         raise _NoList
 
     def _rounds(self, tree: Tree, scopes: Scopes) -> Iterator[Scopes]:
-        """The scopes for each combination of a loop's variables."""
+        """Yields the scopes for each combination of a loop's variables."""
         open_loops = [(iter(self._items(tree.parts[0], scopes)), scopes)]
         while open_loops:
             self._meter.spend(2)
@@ -208,7 +209,7 @@ class Interpreter:
         callee, names = tree.parts[0], tree.value
         arguments = self._values(tree.parts[1:], scopes)
         name = callee.value if callee.kind == "name" else None
-        if name in functions.NAMES and not any(type(each.get(name)) is Function for each in scopes):
+        if name in functions.NAMES and not any(type(scope.get(name)) is Function for scope in scopes):
             if name in functions.CLOCK:
                 now = EPOCH + timedelta(milliseconds=self._context.now_ms)
                 return now if name == "now" else now.date()
@@ -219,7 +220,7 @@ class Interpreter:
         self._meter.spend(len(function.parameters))
         if names:
             given = dict(zip(names, arguments, strict=True))
-            arguments = [given.get(each) for each in function.parameters]
+            arguments = [given.get(parameter) for parameter in function.parameters]
         return function.call(*arguments) if set(names) <= set(function.parameters) else None
 
 

@@ -1,4 +1,4 @@
-"""FEEL's functions of lists and contexts."""
+"""Defines FEEL's functions of lists and contexts."""
 
 from __future__ import annotations
 
@@ -49,10 +49,11 @@ def _replace_at(_meter: Meter, items: list[object], position: Decimal, item: obj
 
 @builtin("list replace", "list:list, match:function, newItem:any")
 def _replace_matching(_meter: Meter, items: list[object], match: Function, item: object) -> list[object]:
-    return [item if _ask(match, each, item) else each for each in items]
+    return [item if _ask(match, old, item) else old for old in items]
 
 
 def _ask(function: Function, first: object, second: object) -> bool:
+    """Calls a FEEL function with two values, and returns its answer. Raises ValueError unless that is a boolean."""
     answer = function.call(first, second)
     require(type(answer) is bool)
     return bool(answer)
@@ -67,9 +68,9 @@ def _append(meter: Meter, arguments: list[object]) -> list[object]:
 @builtin("concatenate", "list:any*")
 def _concatenate(meter: Meter, lists: list[object]) -> list[object]:
     result: list[Any] = []
-    for each in lists:
-        require(each is not None)
-        items = each if type(each) is list else [each]
+    for part in lists:
+        require(part is not None)
+        items = part if type(part) is list else [part]
         meter.spend(1 + len(items) // 4)
         result += items
     return result
@@ -77,7 +78,7 @@ def _concatenate(meter: Meter, lists: list[object]) -> list[object]:
 
 @builtin("index of", "list:list, match:any")
 def _index_of(meter: Meter, items: list[object], match: object) -> list[Decimal]:
-    return [Decimal(at) for at, each in enumerate(items, 1) if equal(each, match, meter)]
+    return [Decimal(at) for at, item in enumerate(items, 1) if equal(item, match, meter)]
 
 
 def _groups(meter: Meter, items: list[object]) -> list[list[object]]:
@@ -88,7 +89,7 @@ def _groups(meter: Meter, items: list[object]) -> list[list[object]]:
         key = item if type(item) is str else str(DECIMAL.normalize(item)) if type(item) is Decimal and item else ""
         meter.text(len(key))
         similar = candidates.setdefault(key, [])
-        group = next((each for each in similar if equal(each[0], item, meter)), None)
+        group = next((other for other in similar if equal(other[0], item, meter)), None)
         if group is None:
             similar.append(group := [])
             groups.append(group)
@@ -96,9 +97,9 @@ def _groups(meter: Meter, items: list[object]) -> list[list[object]]:
     return groups
 
 
-builtin("distinct values", "list:list")(lambda meter, items: [each[0] for each in _groups(meter, items)])
+builtin("distinct values", "list:list")(lambda meter, items: [group[0] for group in _groups(meter, items)])
 builtin("duplicate values", "list:list")(lambda meter, items: [e[0] for e in _groups(meter, items) if len(e) > 1])
-builtin("union", "list:any*")(lambda meter, lists: [each[0] for each in _groups(meter, _concatenate(meter, lists))])
+builtin("union", "list:any*")(lambda meter, lists: [group[0] for group in _groups(meter, _concatenate(meter, lists))])
 
 
 @builtin("flatten", "list:list")
@@ -152,11 +153,11 @@ def _get_entries(meter: Meter, context: dict[str, object]) -> list[object]:
 @builtin("context", "entries:list")
 def _context(meter: Meter, entries: list[Any]) -> dict[str, object]:
     result = {}
-    for each in entries:
-        require(type(each) is dict and type(each.get("key")) is str and "value" in each)
-        meter.text(len(each["key"]))
-        require(each["key"] not in result)
-        result[each["key"]] = each["value"]
+    for entry in entries:
+        require(type(entry) is dict and type(entry.get("key")) is str and "value" in entry)
+        meter.text(len(entry["key"]))
+        require(entry["key"] not in result)
+        result[entry["key"]] = entry["value"]
     return result
 
 
@@ -175,8 +176,8 @@ builtin("context put", "context:context, key:string, value:any")(lambda _, old, 
 @builtin("context merge", "contexts:list...")
 def _merge(meter: Meter, contexts: list[Any]) -> dict[str, Any]:
     result: dict[str, Any] = {}
-    for each in contexts:
-        require(type(each) is dict)
-        meter.text(sum(16 + len(key) for key in each))
-        result |= each
+    for context in contexts:
+        require(type(context) is dict)
+        meter.text(sum(16 + len(key) for key in context))
+        result |= context
     return result

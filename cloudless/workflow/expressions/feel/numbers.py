@@ -1,4 +1,4 @@
-"""FEEL's functions of numbers and booleans."""
+"""Defines FEEL's functions of numbers and booleans."""
 
 from __future__ import annotations
 
@@ -36,10 +36,12 @@ for _name, _rounding in {
     "round half up": decimal.ROUND_HALF_UP,
     "round half down": decimal.ROUND_HALF_DOWN,
 }.items():
-    builtin(_name, f"n:number, scale:number{'?' * (_name in ('floor', 'ceiling'))}")(partial(_rounded, _rounding))
+    _optional = "?" if _name in ("floor", "ceiling") else ""
+    builtin(_name, f"n:number, scale:number{_optional}")(partial(_rounded, _rounding))
 
 
 def _slow(function: Any, meter: Meter, number: Decimal) -> Decimal | None:
+    """Applies a costly decimal function and charges for it. Returns None if the result is not finite."""
     meter.spend(operators.POWER_COST)
     result: Decimal = function(number)
     return result if result.is_finite() else None
@@ -49,7 +51,7 @@ builtin("sqrt", "number:number")(partial(_slow, DECIMAL.sqrt))
 builtin("log", "number:number")(partial(_slow, DECIMAL.ln))
 builtin("exp", "number:number")(partial(_slow, DECIMAL.exp))
 builtin("abs", "n:number")(lambda _, number: DECIMAL.abs(number))
-builtin("abs", "n:duration")(lambda _, each: Months(abs(each.count)) if type(each) is Months else abs(each))
+builtin("abs", "n:duration")(lambda _, span: Months(abs(span.count)) if type(span) is Months else abs(span))
 
 
 @builtin("modulo", "dividend:number, divisor:number")
@@ -72,7 +74,7 @@ def _number(_meter: Meter, text: str, grouping: Any = None, point: Any = None) -
 
 def _numbers(meter: Meter, items: list[Any]) -> list[Decimal]:
     meter.spend(len(items))
-    require(items and all(type(each) is Decimal for each in items))
+    require(items and all(type(item) is Decimal for item in items))
     return items
 
 
@@ -98,15 +100,15 @@ def _median(meter: Meter, items: list[object]) -> Decimal:
 @builtin("stddev", "list:list...")
 def _stddev(meter: Meter, items: list[Any]) -> Decimal:
     mean = _mean(meter, items)
-    distances = [DECIMAL.subtract(each, mean) for each in items]
-    squares = _sum(meter, [DECIMAL.multiply(each, each) for each in distances])
+    distances = [DECIMAL.subtract(item, mean) for item in items]
+    squares = _sum(meter, [DECIMAL.multiply(distance, distance) for distance in distances])
     return DECIMAL.sqrt(DECIMAL.divide(squares, len(items) - 1))
 
 
 @builtin("mode", "list:list...")
 def _mode(meter: Meter, items: list[Any]) -> list[Decimal]:
     # Counted as text, since an author could choose numbers whose hashes collide.
-    counts = Counter(str(DECIMAL.normalize(each or _ZERO)) for each in items and _numbers(meter, items))
+    counts = Counter(str(DECIMAL.normalize(item or _ZERO)) for item in items and _numbers(meter, items))
     most = max(counts.values(), default=0)
     return sorted(Decimal(text) for text, count in counts.items() if count == most)
 
@@ -114,10 +116,10 @@ def _mode(meter: Meter, items: list[Any]) -> list[Decimal]:
 def _extreme(wanted: int, meter: Meter, items: list[object]) -> object:
     require(items)
     best = items[0]
-    for each in items:
-        found = operators.order(each, best, meter)
+    for item in items:
+        found = operators.order(item, best, meter)
         require(found is not None)
-        best = each if found == wanted else best
+        best = item if found == wanted else best
     return best
 
 
@@ -132,7 +134,8 @@ builtin("get or else", "value:any, default:any")(lambda _, value, default: defau
 
 @builtin("assert", "value:any, condition:any, cause:any?")
 def _assert(_meter: Meter, value: object, condition: object, _cause: object = None) -> object:
-    """The cause is not shown: it may be computed from a variable."""
+    """Implements `assert`: returns the value, or raises ExpressionError, without the cause, which may hold a
+    variable."""
     if condition is not True:
         raise ExpressionError("the condition of assert does not hold")
     return value

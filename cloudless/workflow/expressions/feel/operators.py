@@ -1,4 +1,4 @@
-"""FEEL's comparisons, arithmetic and properties."""
+"""Implements FEEL's comparisons, arithmetic and properties."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ _OF_NUMBERS: Final[dict[str, Callable[[Decimal, Decimal], Decimal]]] = {
 
 
 def any_of(values: Iterable[object]) -> bool | None:
-    """In three-valued logic, where all that is not a boolean is unknown."""
+    """Returns the `or` of the values in three-valued logic, where all that is not a boolean is unknown."""
     result: bool | None = False
     for value in values:
         if value is True:
@@ -42,7 +42,7 @@ def all_of(values: Iterable[object]) -> bool | None:
 
 
 def _between(left: Any, right: Any) -> timedelta | None:
-    """Of two times or instants. One that has an offset cannot be compared with one that has none."""
+    """Returns the difference of two times or instants, or None if only one has an offset."""
     if (left.utcoffset() is None) != (right.utcoffset() is None):
         return None
     if type(left) is time:
@@ -54,7 +54,7 @@ def _between(left: Any, right: Any) -> timedelta | None:
 
 
 def order(left: Any, right: Any, meter: Meter) -> int | None:
-    """-1, 0 or 1; None for values that have no order."""
+    """Compares two values, and returns -1, 0 or 1, or None for values that have no order."""
     kind = type(left)
     meter.text(min(len(left), len(right)) if kind is str and type(right) is str else 0)
     if kind is not type(right) or kind not in _ORDERED:
@@ -73,7 +73,7 @@ def equal(left: Any, right: Any, meter: Meter, depth: int = 0) -> bool | None:
     if kind is not type(right):
         return None
     if kind is Range:
-        left, right = ([each.start, each.end, each.start_included, each.end_included] for each in (left, right))
+        left, right = ([side.start, side.end, side.start_included, side.end_included] for side in (left, right))
     elif kind is dict:
         meter.text(sum(16 + len(key) for key in left))
         if left.keys() != right.keys():
@@ -95,12 +95,12 @@ def compare(sign: str, left: object, right: object, meter: Meter) -> bool | None
 
 
 def passes(value: object, test: object, meter: Meter) -> bool | None:
-    """`value in test`."""
+    """Evaluates `value in test`."""
     if type(test) is Range and type(value) is not Range:
         above = compare(">=" if test.start_included else ">", value, test.start, meter)
         return all_of((above, compare("<=" if test.end_included else "<", value, test.end, meter)))
     if type(test) is list:
-        found = (passes(value, e, meter) if type(e) is Range else equal(value, e, meter) for e in test)
+        found = (passes(value, item, meter) if type(item) is Range else equal(value, item, meter) for item in test)
         return any(found) or bool(equal(value, test, meter))
     return equal(value, test, meter)
 
@@ -123,6 +123,7 @@ def arithmetic(sign: str, left: object, right: object, meter: Meter) -> object:
 
 
 def _length(duration: Any) -> int:
+    """Returns a duration's length in months or in microseconds, according to its type."""
     return int(duration.count if type(duration) is Months else duration // MICROSECOND)
 
 
@@ -150,7 +151,7 @@ def _sum(left: Any, right: Any) -> object:
 def _difference(left: object, right: object) -> object:
     if type(right) in _DURATIONS:
         return _sum(left, _duration(type(right), -_length(right)))
-    left, right = (datetime.combine(each, time(), UTC) if type(each) is date else each for each in (left, right))
+    left, right = (datetime.combine(side, time(), UTC) if type(side) is date else side for side in (left, right))
     return _between(left, right) if type(left) is type(right) and type(left) in (time, datetime) else None
 
 
@@ -174,13 +175,13 @@ def negative(value: object) -> object:
 
 
 def member(value: Any, name: str, meter: Meter, depth: int = 0) -> object:
-    """`value.name`; of a list, that of each item."""
+    """Evaluates `value.name`; for a list, that of each item."""
     kind = type(value)
     if kind is dict:
         return value.get(name)
     if kind is list:
         meter.spend(len(value))
-        return [member(each, name, meter, meter.descend(depth)) for each in value]
+        return [member(item, name, meter, meter.descend(depth)) for item in value]
     if kind is Range and name in ("start", "end", "start included", "end included"):
         return getattr(value, name.replace(" ", "_"))
     meter.spend(_TEMPORAL_COST)
@@ -189,6 +190,7 @@ def member(value: Any, name: str, meter: Meter, depth: int = 0) -> object:
 
 
 def _parts(value: object) -> dict[str, object]:
+    """Returns the properties of a duration, date or time by name."""
     parts: dict[str, Any] = {}
     if type(value) in _DURATIONS:
         sign, length = (-1 if _length(value) < 0 else 1), abs(_length(value))
@@ -196,7 +198,7 @@ def _parts(value: object) -> dict[str, object]:
             return {"years": sign * (length // 12), "months": sign * (length % 12)}
         minutes, rest = divmod(length, 60 * 10**6)
         parts = {"days": minutes // 1440, "hours": minutes // 60 % 24, "minutes": minutes % 60}
-        return {name: sign * each for name, each in parts.items()} | {"seconds": DECIMAL.divide(sign * rest, 10**6)}
+        return {name: sign * count for name, count in parts.items()} | {"seconds": DECIMAL.divide(sign * rest, 10**6)}
     if isinstance(value, date):
         parts |= {"year": value.year, "month": value.month, "day": value.day, "weekday": value.isoweekday()}
     if isinstance(value, time | datetime):

@@ -51,12 +51,12 @@ class Program(NamedTuple):
 
 @cached
 def parse(text: str) -> Program:
-    """Raises ExpressionError."""
+    """Parses an expression into its tree and references, with a cache. Raises ExpressionError."""
     return _Parser(text).program()
 
 
 def parse_cell(text: str, names: frozenset[str], *, tests: bool) -> Tree:
-    """An expression of a DMN file that declares `names`, or with `tests` its unary tests. Raises ExpressionError."""
+    """Parses an expression of a DMN file that declares `names`, or with `tests` unary tests. Raises ExpressionError."""
     return (_cell if len(text) <= SHORT_CHARS_MAX else _cell.__wrapped__)(text, names, tests)
 
 
@@ -91,8 +91,8 @@ class _Parser(Cursor):
             advice = f"; did you mean {close[0]}?" if close else ""
             raise ExpressionError(f"the function {name[:60]} is not supported{advice}")
         signatures = functions.SIGNATURES.get(name, [])
-        if not any(each.accepts(count, call.value) for each in signatures) and (signatures or count):
-            forms = " or ".join(f"({', '.join(each.names)})" for each in signatures)
+        if not any(signature.accepts(count, call.value) for signature in signatures) and (signatures or count):
+            forms = " or ".join(f"({', '.join(signature.names)})" for signature in signatures)
             raise ExpressionError(f"the parameters of {name} are {forms or '()'}")
 
     def _expression(self, above: int = 0) -> Tree:
@@ -135,7 +135,7 @@ class _Parser(Cursor):
         start, test = self.position, self._test(0)
         if test.kind == "test":
             return tree("compare", test.value, tree("name", INPUT), *test.parts)
-        return tree("unary test", any(each.text == INPUT for each in self.tokens[start : self.position]), test)
+        return tree("unary test", any(token.text == INPUT for token in self.tokens[start : self.position]), test)
 
     def _tests(self) -> list[Tree]:
         if self.peek().text == "(" and self._opens_tests():
@@ -144,7 +144,7 @@ class _Parser(Cursor):
         return [self._test(_COMPARISON)]
 
     def _opens_tests(self) -> bool:
-        """Whether the parenthesis begins `(a, b)` or `(< a)`, and not a range or a part of a sum."""
+        """Returns whether the parenthesis begins `(a, b)` or `(< a)`, and not a range or a part of a sum."""
         depth = 0
         for at in range(self.position, len(self.tokens)):
             text = self.tokens[at].text
@@ -158,6 +158,7 @@ class _Parser(Cursor):
         return tree("test", sign, self._expression(_COMPARISON)) if sign else self._expression(above)
 
     def _separated(self, item: Callable[[], _T], closing: str) -> list[_T]:
+        """Parses comma-separated items up to the closing token."""
         if self.accept(closing):
             return []
         items = [item()]
@@ -219,6 +220,7 @@ class _Parser(Cursor):
         return self.take().text.strip("`")
 
     def _declaration(self, *stops: str) -> str:
+        """Takes a name of one or more words, up to any of `stops`, and records it as declared."""
         words = [self._word()]
         while self.peek().kind == "word" and self.peek().text not in stops:
             words.append(self._word())
@@ -250,7 +252,7 @@ class _Parser(Cursor):
         return tree("name", name)
 
     def _function_name(self) -> str | None:
-        """`date and time` is also a conjunction of two variables."""
+        """Takes a built-in function's name only if a `(` follows, because `date and time` is also a conjunction."""
         start, name = self.position, self._known(functions.NAMES)
         if self.peek().text == "(":
             return name

@@ -1,4 +1,4 @@
-"""FEEL's functions of strings."""
+"""Defines FEEL's functions of strings."""
 
 from __future__ import annotations
 
@@ -54,9 +54,9 @@ def _substring(_meter: Meter, text: str, position: Decimal, length: Decimal | No
 
 @builtin("string join", "list:list, delimiter:any?, prefix:string?, suffix:string?")
 def _join(meter: Meter, items: list[Any], delimiter: Any = None, prefix: str = "", suffix: str = "") -> str:
-    texts = [each for each in items if each is not None]
+    texts = [item for item in items if item is not None]
     delimiter = "" if delimiter is None else delimiter
-    require(all(type(each) is str for each in (*texts, delimiter)))
+    require(all(type(text) is str for text in (*texts, delimiter)))
     meter.text(sum(map(len, texts)) + len(texts) * len(delimiter))
     return f"{prefix}{delimiter.join(texts)}{suffix}"
 
@@ -73,6 +73,7 @@ def _regex(meter: Meter, pattern: str, flags: Any) -> Any:
 
 
 def _found(meter: Meter, regex: Any, text: str) -> Iterator[Any]:
+    """Yields the matches of a regular expression in the text, and charges the meter for each."""
     cost = regexes.scan_cost(regex, len(text.encode()))
     meter.spend(cost * (1 + regex.groups))
     for found in regex.finditer(text):

@@ -1,4 +1,4 @@
-"""FEEL's functions of dates, times and durations. `now` and `today` are the interpreter's."""
+"""Defines FEEL's functions of dates, times and durations. `now` and `today` are the interpreter's."""
 
 from __future__ import annotations
 

@@ -1,4 +1,5 @@
-"""FEEL's values in Python: None, bool, Decimal, str, list, dict, date, time, datetime, timedelta and these classes."""
+"""Represents FEEL's values as None, bool, Decimal, str, list, dict, date, time, datetime, timedelta and these
+classes."""
 
 from __future__ import annotations
 
@@ -21,7 +22,7 @@ MICROSECOND: Final = timedelta(microseconds=1)
 
 @dataclass(frozen=True, slots=True, order=True)
 class Months:
-    """A years and months duration."""
+    """Holds a years and months duration."""
 
     count: int
 
@@ -55,15 +56,15 @@ def from_json(value: Any, meter: Meter) -> object:
     kind = type(value)
     if kind is list:
         meter.spend(1 + len(value))
-        return [from_json(each, meter) for each in value]
+        return [from_json(item, meter) for item in value]
     if kind is dict:
         meter.spend(1 + len(value))
-        return {key: from_json(each, meter) for key, each in value.items()}
+        return {key: from_json(item, meter) for key, item in value.items()}
     return DECIMAL.create_decimal(repr(value)) if kind in (int, float) else value
 
 
 def to_json(value: Any) -> Any:
-    """For `Meter.json`. A fraction keeps the 17 digits of a JSON number."""
+    """Converts a value that JSON lacks, for `Meter.json`. A fraction keeps the 17 digits of a JSON number."""
     if type(value) is Decimal:
         return int(value) if value.adjusted() < DECIMAL.prec and value == value.to_integral_value() else float(value)
     if type(value) in (Range, Function):
@@ -79,7 +80,7 @@ def whole(number: Decimal) -> int:
 
 
 def text_of(value: object, meter: Meter, depth: int = 0) -> str:
-    """What `string` gives."""
+    """Returns the text that FEEL's `string` gives for a value."""
     match value:
         case None | bool():
             text = json.dumps(value)
@@ -88,12 +89,12 @@ def text_of(value: object, meter: Meter, depth: int = 0) -> str:
         case Decimal():
             text = f"{DECIMAL.normalize(value):f}" if value else "0"
         case list():
-            text = f"[{', '.join(text_of(each, meter, meter.descend(depth)) for each in value)}]"
+            text = f"[{', '.join(text_of(item, meter, meter.descend(depth)) for item in value)}]"
         case dict():
             meter.text(sum(map(len, value)))
             text = f"{{{', '.join(f'{k}: {text_of(v, meter, meter.descend(depth))}' for k, v in value.items())}}}"
         case Range():
-            ends = "..".join(text_of(each, meter, meter.descend(depth)) for each in (value.start, value.end))
+            ends = "..".join(text_of(end, meter, meter.descend(depth)) for end in (value.start, value.end))
             text = f"{'[' if value.start_included else '('}{ends}{']' if value.end_included else ')'}"
         case Function():
             text = f"function({', '.join(value.parameters)})"
@@ -106,12 +107,12 @@ def text_of(value: object, meter: Meter, depth: int = 0) -> str:
 def _temporal_text(value: Any) -> str:
     if type(value) is Months:
         years, months = divmod(abs(value.count), 12)
-        return f"{'-' * (value.count < 0)}P{_units((years, 'Y'), (months, 'M')) or '0M'}"
+        return f"{'-' if value.count < 0 else ''}P{_units((years, 'Y'), (months, 'M')) or '0M'}"
     if type(value) is timedelta:
         minutes, rest = divmod(abs(value // MICROSECOND), 60 * 10**6)
         clock = _units((minutes // 60 % 24, "H"), (minutes % 60, "M"), (rest and iso8601.seconds_text(rest), "S"))
         days = _units((minutes // 1440, "D"))
-        return f"{'-' * (value.days < 0)}P{days}{'T' * bool(clock)}{clock}" if value else "PT0S"
+        return f"{'-' if value.days < 0 else ''}P{days}{'T' if clock else ''}{clock}" if value else "PT0S"
     if type(value) is date:
         return value.isoformat()
     local = value.replace(tzinfo=None).isoformat()
@@ -134,6 +135,6 @@ def duration_of(text: str) -> Months | timedelta | None:
 
 
 def temporal_of(text: str) -> object:
-    """The value of `@"..."`."""
+    """Parses the text of `@"..."` as a date, an instant, a time or a duration, or returns None."""
     readers = (iso8601.day, iso8601.instant, iso8601.time_of_day, duration_of)
     return next((value for read in readers if (value := read(text)) is not None), None)

@@ -1,4 +1,4 @@
-"""The policy engine: decides whether a workload is allowed, and explains denials.
+"""Implements the policy engine, which decides whether a workload is allowed, and explains denials.
 
     policies ──► PolicySet (compiled once per revision) ──┐
                                                           ├──► evaluate ──► Decision(denials, audits)

@@ -1,4 +1,4 @@
-"""Admission control: checks a command against the policies in a state, before the command is proposed."""
+"""Checks a command against the policies in a state, before the command is proposed (admission control)."""
 
 from __future__ import annotations
 
@@ -93,9 +93,9 @@ def admit_exec(state: State, replica: Replica, container: str, user: str, *, act
     assert spec is not None
     name, policies = container or spec.containers[0].name, policies_of(state)
     before, after = (
-        policies.evaluate(metadata, spec_as(spec, name, each), actor=actor, role=role).firm for each in ("", user)
+        policies.evaluate(metadata, spec_as(spec, name, login), actor=actor, role=role).firm for login in ("", user)
     )
-    if found := tuple(each for each in after if each not in before):
+    if found := tuple(finding for finding in after if finding not in before):
         error = denied(metadata.namespace, metadata.name, found)
         error.remedy = "run the command as a user that the policy allows"
         raise error
@@ -109,7 +109,7 @@ def _remedy(state: State, decision: Decision, workload: grants.Workload, beside:
 
 
 def _undone(state: State, record: WorkloadRecord, to_generation: int, now_ms: int) -> tuple[int, WorkloadSpec] | None:
-    """The generation that an undo returns to and the resulting spec, or None if there is no such generation."""
+    """Returns the generation that an undo returns to and the resulting spec, or None if there is no such generation."""
     if to_generation:
         target = rollouts.revision_of(record, to_generation)
     else:

@@ -47,7 +47,7 @@ _TOKEN: Final = re.compile(
 
 
 class Unfit(ValueError):
-    """The expression is not allowed in a policy, or cannot be evaluated. The message gives the reason."""
+    """Signals that an expression is not allowed in a policy, or cannot be evaluated. The message gives the reason."""
 
 
 def compiled(expression: str) -> Expression:
@@ -116,7 +116,7 @@ def _first_line(error: object) -> str:
 
 
 def _told(error: RuntimeError) -> str:
-    """The compiler's first error, with its position."""
+    """Returns the compiler's first error, with its position."""
     found = re.search(r"ERROR: <input>:(\d+):(\d+): ([^\n]*)", str(error))
     if found is None:
         return _first_line(error)
@@ -165,6 +165,7 @@ class _Reader:
         return self._word(at + 1)
 
     def _sign(self, at: int, sign: str) -> None:
+        """Tracks a bracket, and enforces the limits on the + operator."""
         if sign in _OPENS:
             self._opened(at, sign)
         elif sign in (")", "]", "}"):
@@ -202,6 +203,7 @@ class _Reader:
             self._literals -= 1
 
     def _name(self, at: int, word: str) -> None:
+        """Counts a variable reference, and raises Unfit for one that is not allowed at this place."""
         if self._after(at) == "(":
             return  # a function
         self._references += 1

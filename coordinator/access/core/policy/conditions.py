@@ -46,12 +46,12 @@ _SHARED_MAX: Final = 4096  # size of the cache of shared checks
 
 
 class NotEvaluable(ValueError):
-    """This version cannot evaluate the rule. The message gives the reason."""
+    """Signals that this version cannot evaluate the rule. The message gives the reason."""
 
 
 @dataclass(frozen=True, slots=True, eq=False)
 class Check:
-    """A compiled condition. Rules with equal conditions share one, so that it is evaluated once for all of them.
+    """Holds a compiled condition. Rules with equal conditions share one, so that it is evaluated once for all of them.
 
     `kind` is the rule type, and `items` the attribute of `Facts` that it checks. `demands` is True if it has
     requirements. `describe` describes an item selected by a condition without requirements.
@@ -120,7 +120,8 @@ def _registries(condition: RegistryCondition) -> Check:
 
 
 def _signatures(condition: SignatureCondition) -> Check:
-    """Checks only the image name; the node verifies the signature (`policy.signing`)."""
+    """Compiles a signature condition. It checks only the image name; the node verifies the signature
+    (`policy.signing`)."""
     references = Patterns(condition.references)
     for key in condition.keys:
         public_key(key)
@@ -144,13 +145,13 @@ def _capabilities(condition: CapabilityCondition, *, accepts: bool) -> Check:
         name, dropped = item.value
         if not add.match(name):
             return None
-        return tuple((item.path, f"{name} is added and {each} is not dropped") for each in missing(dropped))
+        return tuple((item.path, f"{name} is added and {kept} is not dropped") for kept in missing(dropped))
 
     def of_container(item: Item) -> Sequence[Fault] | None:
         asked = item.value.context.capabilities
         dropped = frozenset(name.upper().removeprefix("CAP_") for name in asked.drop) if asked else frozenset[str]()
         path = item.value.at("capabilities", "capabilities") + ".drop"
-        return tuple((path, f"capability {each} is not dropped") for each in missing(dropped))
+        return tuple((path, f"capability {kept} is not dropped") for kept in missing(dropped))
 
     if condition.add or accepts or not needed:
         return Check("capabilities", "capabilities", of_added, bool(needed), lambda v: f"capability {v[0]} is added")
@@ -239,7 +240,8 @@ def _node_selector(condition: NodeSelectorCondition) -> Check:
 
 
 def _egress(condition: EgressCondition, *, accepts: bool) -> Check:
-    """An allow rule must cover all destinations of an egress rule; a deny rule needs to match only one of them."""
+    """Compiles an egress condition. An allow rule must cover all destinations of an egress rule; a deny rule needs to
+    match only one of them."""
     destinations = Destinations(condition)
     selects = destinations.cover if accepts else destinations.meet
 
@@ -259,7 +261,7 @@ def _sources(condition: SourceCondition) -> Check:
         kind, program = item.value
         return _MET if kinds.match(kind) and programs.match(program) else None
 
-    return Check("sources", "sources", judge, False, lambda v: f"a container compile_check of {v[0]} {v[1]}".rstrip())
+    return Check("sources", "sources", judge, False, lambda v: f"a container made of {v[0]} {v[1]}".rstrip())
 
 
 def _cel(text: str) -> Check:
@@ -277,7 +279,8 @@ def _short(text: str) -> str:
 
 
 def _ingress_hosts(condition: IngressHostCondition, *, accepts: bool) -> Check:
-    """A wildcard host is allowed only if every name that it matches is allowed, and denied if any is denied."""
+    """Compiles an ingress host condition. A wildcard host is allowed only if every name that it matches is allowed, and
+    denied if any is denied."""
     domains = Domains(condition.domains)
     selects = domains.contain if accepts else domains.overlap
 

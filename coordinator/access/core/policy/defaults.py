@@ -1,4 +1,4 @@
-"""The default policies of a new fabric. They deny privileges that few workloads need.
+"""Defines the default policies of a new fabric. They deny privileges that few workloads need.
 
 They are ordinary policies: an administrator can change or delete them, or exempt namespaces
 (`match.excludeNamespaces`). A fabric created by a version without policies has none of them.
@@ -61,17 +61,17 @@ def default_policies() -> tuple[Policy, ...]:
 
 
 def accepts_unlimited(policy: Policy, rule: PolicyRule) -> bool:
-    """Whether this is the unchanged rule of the default policy `require-limits`. The rule predates unlimited
+    """Returns whether this is the unchanged rule of the default policy `require-limits`. The rule predates unlimited
     containers, and must keep accepting the Compose and Kubernetes files that it accepted before."""
     return rule == _LIMITS and LABEL in policy.metadata.labels
 
 
 def is_lifted_by_grants(policy: Policy, rule: PolicyRule) -> bool:
-    """Whether this is an unchanged default rule against host access. Once an admin changes the rule or removes the
-    label, host grants no longer override it."""
+    """Returns whether this is an unchanged default rule against host access. Once an admin changes the rule or removes
+    the label, host grants no longer override it."""
     return LABEL in policy.metadata.labels and any(
-        (each.metadata.name, "", each.spec.rules) == (policy.metadata.name, policy.metadata.namespace, (rule,))
-        for each in default_policies()
+        (default.metadata.name, "", default.spec.rules) == (policy.metadata.name, policy.metadata.namespace, (rule,))
+        for default in default_policies()
         if rule != _LIMITS
     )
 

@@ -14,7 +14,7 @@ from cloudless.core.spec import EgressRule
 
 
 class Destinations:
-    """A set of networks, host names and ports. Raises ValueError for an invalid port."""
+    """Holds a set of networks, host names and ports. Raises ValueError for an invalid port."""
 
     def __init__(self, condition: EgressCondition) -> None:
         self._words = condition.destinations
@@ -27,7 +27,8 @@ class Destinations:
         return tuple(network for word in self._words if (network := _network(word)) is not None)
 
     def meet(self, rule: EgressRule | None) -> bool:
-        """Whether the rule lets a workload connect to any of these destinations. None allows every connection."""
+        """Returns whether the rule lets a workload connect to any of these destinations. None allows every
+        connection."""
         if rule is None:
             return True
         if rule.ports and not any(map(self._ports.match, rule.ports)):
@@ -37,10 +38,10 @@ class Destinations:
         if rule.host:
             return any(_is_within(rule.host, name) or _is_within(name, rule.host) for name in self._names)
         reached = ip_network(rule.cidr, strict=False)
-        return any(reached.version == each.version and reached.overlaps(each) for each in self._networks)
+        return any(reached.version == network.version and reached.overlaps(network) for network in self._networks)
 
     def cover(self, rule: EgressRule | None) -> bool:
-        """Whether everything that the rule allows is among these destinations."""
+        """Returns whether everything that the rule allows is among these destinations."""
         if self._ports.words and (rule is None or not rule.ports or not all(map(self._ports.match, rule.ports))):
             return False
         if self._every:
@@ -50,7 +51,7 @@ class Destinations:
         if rule.host:
             return any(_is_within(rule.host, name) for name in self._names)
         reached = ip_network(rule.cidr, strict=False)
-        return any(_is_part(reached, each) for each in self._networks)
+        return any(_is_part(reached, network) for network in self._networks)
 
 
 def _network(word: str) -> IPv4Network | IPv6Network | None:
@@ -67,5 +68,5 @@ def _is_part(one: IPv4Network | IPv6Network, other: IPv4Network | IPv6Network) -
 
 
 def _is_within(name: str, other: str) -> bool:
-    """Whether `other` matches every host that `name` matches. `*.example.com` matches all subdomains."""
+    """Returns whether `other` matches every host that `name` matches. `*.example.com` matches all subdomains."""
     return name == other or (other.startswith("*.") and name.removeprefix("*").endswith(other[1:]))

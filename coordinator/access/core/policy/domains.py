@@ -6,7 +6,8 @@ from collections.abc import Iterable
 
 
 class Domains:
-    """`example.org` matches that name and its subdomains, `*.example.org` only subdomains, and `*` every name.
+    """Holds a rule's domains. `example.org` matches that name and its subdomains, `*.example.org` only subdomains, and
+    `*` every name.
 
     A host is a name, a wildcard for one label, or empty for every name that no other ingress has.
     """
@@ -16,7 +17,7 @@ class Domains:
         self._parents = frozenset(word.partition(".")[2] for word in self._words if not word.startswith("*"))
 
     def contain(self, host: str) -> bool:
-        """Whether every name that the host matches is in one of the domains."""
+        """Returns whether every name that the host matches is in one of the domains."""
         if "*" in self._words or host in self._words:
             return True
         while host := host.partition(".")[2]:
@@ -25,5 +26,5 @@ class Domains:
         return False
 
     def overlap(self, host: str) -> bool:
-        """Whether any name that the host matches is in one of the domains."""
+        """Returns whether any name that the host matches is in one of the domains."""
         return not host or self.contain(host) or (host.startswith("*.") and host[2:] in self._parents)

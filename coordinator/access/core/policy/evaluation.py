@@ -35,7 +35,7 @@ PolicyKey = tuple[str, str]  # namespace (empty for a fabric-wide policy), name
 
 @dataclass(frozen=True, slots=True)
 class Decision:
-    """The result of evaluating policies for a workload. Findings are in reporting order."""
+    """Holds the result of evaluating policies for a workload. Findings are in reporting order."""
 
     denials: tuple[PolicyFinding, ...] = ()
     audits: tuple[PolicyFinding, ...] = ()
@@ -60,7 +60,7 @@ class _Rule:
 
 
 class _Compiled:
-    """A compiled policy. `order` is the sort key of its findings."""
+    """Holds a compiled policy. `order` is the sort key of its findings."""
 
     __slots__ = (
         "_exclude",
@@ -98,7 +98,7 @@ class _Compiled:
         if self._types and facts.spec.type not in self._types:
             return False
         labels = facts.metadata.labels
-        if self._labels and not all(key in labels and p.match(labels[key]) for key, p in self._labels.items()):
+        if self._labels and not all(key in labels and want.match(labels[key]) for key, want in self._labels.items()):
             return False
         if self.actors is None and self._roles is None:
             return True
@@ -114,7 +114,7 @@ _PlacedRule: TypeAlias = tuple[_Compiled, int, _Rule]
 
 
 class _Plan:
-    """The policies of one scope, indexed by the kind of item that their rules check. A rule thus costs nothing for a
+    """Indexes the policies of one scope by the kind of item that their rules check. A rule thus costs nothing for a
     workload without such items. `matching` holds the policies that apply only to some workloads."""
 
     def __init__(self, compiled: Iterable[_Compiled]) -> None:
@@ -124,11 +124,11 @@ class _Plan:
         self.hits: dict[
             str, dict[Check, list[_PlacedRule]]
         ] = {}  # by item kind; rules with equal conditions are grouped
-        for each in compiled:
-            if each.applies_always:
-                self.add(each)
+        for policy in compiled:
+            if policy.applies_always:
+                self.add(policy)
             else:
-                self.matching.append(each)
+                self.matching.append(policy)
 
     def add(self, compiled: _Compiled, *, for_ingress: bool = False) -> None:
         for place, rule in enumerate(compiled.rules):
@@ -143,13 +143,13 @@ class _Plan:
 
     @property
     def depends_on_spec_only(self) -> bool:
-        """Whether the decision depends only on the spec. Only expressions and conditionally applying policies read
-        anything else, such as the actor."""
+        """Returns whether the decision depends only on the spec. Only expressions and conditionally applying policies
+        read anything else, such as the actor."""
         return not self.matching and "cel" not in self.hits and "cel" not in self.allows
 
 
 class PolicySet:
-    """All policies of one revision, compiled. Unchanged policies are reused from `before`."""
+    """Holds all policies of one revision, compiled. Unchanged policies are reused from `before`."""
 
     def __init__(self, policies: Iterable[Policy], *, before: PolicySet | None = None) -> None:
         known: Mapping[PolicyKey, _Compiled] = {} if before is None else before._by_key
@@ -159,7 +159,7 @@ class PolicySet:
             kept = known.get(key)
             self._by_key[key] = kept if kept is not None and kept.policy is policy else _Compiled(policy)
         by_namespace: dict[str, list[_Compiled]] = {}
-        for compiled in sorted(self._by_key.values(), key=lambda each: each.order):
+        for compiled in sorted(self._by_key.values(), key=lambda entry: entry.order):
             by_namespace.setdefault(compiled.policy.metadata.namespace, []).append(compiled)
         self._plans = {namespace: _Plan(compiled) for namespace, compiled in by_namespace.items()}
         self._of_spec: dict[str, Callable[[WorkloadSpec], Decision | None]] = {}  # by namespace; "": any other
@@ -167,20 +167,20 @@ class PolicySet:
             plans = self._plans_for(namespace)
             alone = all(plan.depends_on_spec_only for plan in plans)
             self._of_spec[namespace] = remembered(partial(_decided_by_spec, plans)) if alone else _undecided
-        signing = {n: tuple(c for c in compiled if c.signs) for n, compiled in by_namespace.items()}
+        signing = {n: tuple(entry for entry in compiled if entry.signs) for n, compiled in by_namespace.items()}
         self._signing = {namespace: compiled for namespace, compiled in signing.items() if compiled}
-        self._unsandboxing = [each for each in self._by_key.values() if each.policy.spec.allow_unsandboxed]
+        self._unsandboxing = [entry for entry in self._by_key.values() if entry.policy.spec.allow_unsandboxed]
         self._about_hosts = [c for c in by_namespace.get("", ()) if any(r.rule.ingress_hosts for r in c.rules)]
         self._about_capabilities = any(
-            each.rule.capabilities and not each.is_liftable for c in self._by_key.values() for each in c.rules
+            rule.rule.capabilities and not rule.is_liftable for entry in self._by_key.values() for rule in entry.rules
         )
 
     def __len__(self) -> int:
         return len(self._by_key)
 
     def signature_rules(self, metadata: Metadata, spec: WorkloadSpec) -> list[list[tuple[Policy, PolicyRule, Check]]]:
-        """The signature rules that apply to a placement of the workload: one list of fabric-wide rules and one for its
-        namespace, each in reporting order."""
+        """Returns the signature rules that apply to a placement of the workload: one list of fabric-wide rules and one
+        for its namespace, each in reporting order."""
         if not self._signing:
             return []
         facts = Facts(metadata, spec, actor=None, role="")
@@ -207,7 +207,7 @@ class PolicySet:
         return _decided(self._plans_for(metadata.namespace), Facts(metadata, spec, actor=actor, role=role))
 
     def evaluate_hosts(self, metadata: Metadata, hosts: Mapping[str, str], *, actor: str | None, role: str) -> Decision:
-        """As `evaluate`, for an ingress. `hosts` maps each host to its manifest field."""
+        """Evaluates the policies for an ingress. `hosts` maps each host to its manifest field."""
         if not self._about_hosts:
             return ALLOWED
         facts, plan = Facts(metadata, WorkloadSpec(), actor=actor, role=role), _Plan(())
@@ -218,9 +218,10 @@ class PolicySet:
         return _decided([plan], facts)
 
     def allows_unsandboxed(self, metadata: Metadata, spec: WorkloadSpec) -> bool:
-        """Whether a policy lets the workload run under proot, and no rule would deny it for asking that itself."""
-        scopes = [each for each in self._unsandboxing if each.policy.metadata.namespace in ("", metadata.namespace)]
-        if not scopes or not any(each.applies(Facts(metadata, spec, actor=None, role="")) for each in scopes):
+        """Returns whether a policy lets the workload run under proot, and no rule would deny it for asking that
+        itself."""
+        scopes = [entry for entry in self._unsandboxing if entry.policy.metadata.namespace in ("", metadata.namespace)]
+        if not scopes or not any(entry.applies(Facts(metadata, spec, actor=None, role="")) for entry in scopes):
             return False
         context = spec.security_context or SecurityContext()
         if context.allow_unsandboxed is None:
@@ -228,7 +229,7 @@ class PolicySet:
         return self.evaluate(metadata, spec, actor=None).allowed
 
     def addable(self, metadata: Metadata, spec: WorkloadSpec, capabilities: tuple[str, ...]) -> tuple[str, ...]:
-        """Those of these harmless capabilities that no `capabilities` rule would deny the workload."""
+        """Returns those of these harmless capabilities that no `capabilities` rule would deny the workload."""
         if not self._about_capabilities:
             return capabilities
         facts = Facts(metadata, spec, actor=None, role="")
@@ -238,7 +239,7 @@ class PolicySet:
         return () if len(denials) == FINDINGS_MAX else tuple(name for name in capabilities if name not in denied)
 
     def of_spec(self, namespace: str, spec: WorkloadSpec) -> Decision | None:
-        """The decision for every workload with this spec, or None if it depends on more than the spec."""
+        """Returns the decision for every workload with this spec, or None if it depends on more than the spec."""
         return self._of_spec.get(namespace, self._of_spec[""])(spec)
 
     def _plans_for(self, namespace: str) -> list[_Plan]:
@@ -253,7 +254,8 @@ def _decided(plans: Iterable[_Plan], facts: Facts) -> Decision:
 
 
 def _undecided(spec: WorkloadSpec) -> None:
-    return None
+    """Returns None, for a scope whose decisions depend on more than the spec."""
+    return
 
 
 def _decided_by_spec(plans: Iterable[_Plan], spec: WorkloadSpec) -> Decision:
@@ -281,11 +283,12 @@ class _Evaluation:
             allows = {kind: [*allows.get(kind, ()), *more.allows.get(kind, ())] for kind in kinds}
         for rules in allows.values():
             if facts.actor is None:
-                rules = [each for each in rules if not each[3].writes_only]
+                rules = [entry for entry in rules if not entry[3].writes_only]
             if rules:
                 self._accept(rules)
 
     def _hit_all(self, plan: _Plan) -> None:
+        """Adds a finding for each broken rule of the plan, and for each item that a deny or audit rule selects."""
         for compiled, place, rule in plan.broken:
             self._add(compiled, place, rule, "", f"this rule cannot be evaluated: {rule.why_not}")
         for name, checks in plan.hits.items():
@@ -319,6 +322,7 @@ class _Evaluation:
     def _hit(
         self, compiled: _Compiled, place: int, rule: _Rule, check: Check, item: Item, faults: Sequence[tuple[str, str]]
     ) -> None:
+        """Adds the findings of a deny or audit rule that has selected an item."""
         if check.writes_only and self.facts.actor is None:
             return
         if check.demands:
@@ -332,11 +336,11 @@ class _Evaluation:
         for item in self._items(rules[0][3].items):  # all rules of one type check the same items
             accepted = False
             faults: list[tuple[str, str]] = []
-            for compiled, at, each, check in rules:
+            for compiled, at, allow, check in rules:
                 try:
                     found = check.judge(item)
                 except ValueError as error:
-                    self._add(compiled, at, each, item.path, f"this rule cannot be evaluated: {error}")
+                    self._add(compiled, at, allow, item.path, f"this rule cannot be evaluated: {error}")
                     continue
                 if found is not None and not found:
                     accepted = True
@@ -345,7 +349,7 @@ class _Evaluation:
                 faults += found or ()
             if accepted:
                 continue
-            first, place, rule, of = min(rules, key=lambda each: (each[0].order, each[1]))
+            first, place, rule, of = min(rules, key=lambda entry: (entry[0].order, entry[1]))
             path, why = faults[0] if faults else (item.path, "")
             what = of.describe(item.value) if not of.demands and of.kind != "cel" else "this"
             message = f"{what} is not accepted by any allow rule of {of.kind}" + (f": {why}" if why else "")
@@ -375,4 +379,4 @@ def _compiled_rule(policy: Policy, rule: PolicyRule) -> _Rule:
 
 
 def _sorted(findings: list[tuple[Any, PolicyFinding]]) -> tuple[PolicyFinding, ...]:
-    return tuple(finding for _, finding in sorted(findings, key=lambda each: each[0])[:FINDINGS_MAX])
+    return tuple(finding for _, finding in sorted(findings, key=lambda pair: pair[0])[:FINDINGS_MAX])

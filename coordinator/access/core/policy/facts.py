@@ -33,7 +33,7 @@ _KEYS: Final = {field.name: key_of(field) for field in fields(SecurityContext)}
 
 @dataclass(frozen=True, slots=True)
 class Item:
-    """One part of a workload that a rule can check: its manifest path and the value for the condition."""
+    """Holds one part of a workload that a rule can check: its manifest path and the value for the condition."""
 
     path: str
     value: Any
@@ -41,7 +41,7 @@ class Item:
 
 @dataclass(frozen=True, slots=True)
 class ContainerContext:
-    """A container with its effective security context. `paths` has the manifest path at which each field was set."""
+    """Holds a container's effective security context. `paths` has the manifest path at which each field was set."""
 
     name: str
     context: SecurityContext
@@ -50,12 +50,12 @@ class ContainerContext:
     kind: str  # image, module, process
 
     def at(self, field: str, key: str) -> str:
-        """The manifest path at which the field is set, or would be."""
+        """Returns the manifest path at which the field is set, or would be."""
         return self.paths.get(field) or f"{self.path}.securityContext.{key}"
 
 
 class Facts:
-    """The items of one workload, written by `actor`. `actor` is None for a placement."""
+    """Holds the items of one workload, written by `actor`. `actor` is None for a placement."""
 
     def __init__(self, metadata: Metadata, spec: WorkloadSpec, *, actor: str | None, role: str) -> None:
         self.metadata = metadata
@@ -84,30 +84,30 @@ class Facts:
 
     @cached_property
     def security_context(self) -> tuple[Item, ...]:
-        return tuple(Item(each.path, each) for each in self.contexts)
+        return tuple(Item(container.path, container) for container in self.contexts)
 
     @cached_property
     def capabilities(self) -> tuple[Item, ...]:
-        """The added capabilities, each as (name, the capabilities that its container drops)."""
+        """Returns the added capabilities, each as (name, the capabilities that its container drops)."""
         found = []
-        for each in self.contexts:
-            if (asked := each.context.capabilities) is not None:
-                path = f"{each.paths['capabilities']}.add"
+        for container in self.contexts:
+            if (asked := container.context.capabilities) is not None:
+                path = f"{container.paths['capabilities']}.add"
                 dropped = frozenset(asked.drop)
                 found += [Item(f"{path}[{n}]", (_bare(name), dropped)) for n, name in enumerate(asked.add)]
         return tuple(found)
 
     @cached_property
     def privileged(self) -> tuple[Item, ...]:
-        return tuple(Item(each.paths["privileged"], each.name) for each in self.contexts if each.context.privileged)
+        return tuple(Item(owner.paths["privileged"], owner.name) for owner in self.contexts if owner.context.privileged)
 
     @cached_property
     def host_namespaces(self) -> tuple[Item, ...]:
-        """Host namespaces apply to the whole replica, so one container's request counts regardless of the workload's
-        setting."""
+        """Returns the requested host namespaces. They apply to the whole replica, so one container's request counts
+        regardless of the workload's setting."""
         found: dict[str, Item] = {}
         places = [("spec.securityContext", self.spec.security_context)]
-        places += [(f"{path}.securityContext", c.security_context) for path, c in self._containers]
+        places += [(f"{path}.securityContext", container.security_context) for path, container in self._containers]
         for path, context in places:
             for name, key in (("network", "hostNetwork"), ("pid", "hostPID"), ("ipc", "hostIPC")):
                 if context is not None and getattr(context, f"host_{name}"):
@@ -117,7 +117,7 @@ class Facts:
 
     @cached_property
     def host_access(self) -> tuple[Item, ...]:
-        """(kind, path or name, whether it is a writable host path) of each host path and device."""
+        """Returns (kind, path or name, whether it is a writable host path) of each host path and device."""
         found = [
             Item(f"spec.volumes[{n}].hostPath", ("host path", volume.host_path.path, is_written(self.spec, volume)))
             for n, volume in enumerate(self.spec.volumes)
@@ -142,7 +142,8 @@ class Facts:
 
     @cached_property
     def volumes(self) -> tuple[Item, ...]:
-        """Includes secrets in environment variables, so that a rule against secret volumes covers them too."""
+        """Returns the volumes, and the secrets in environment variables, so that a rule against secret volumes covers
+        them."""
         found = [Item(f"spec.volumes[{n}]", volume) for n, volume in enumerate(self.spec.volumes)]
         for n, volume in enumerate(self.spec.volumes):
             if volume.projected is not None and volume.projected.secrets:
@@ -159,13 +160,13 @@ class Facts:
 
     @cached_property
     def resources(self) -> tuple[Item, ...]:
-        """(name, resources) of each container; the workload itself, whose value is its spec, comes last."""
-        found = [Item(f"{path}.resources", (c.name, c.resources)) for path, c in self._containers]
+        """Returns (name, resources) of each container; the workload itself, whose value is its spec, comes last."""
+        found = [Item(f"{path}.resources", (owner.name, owner.resources)) for path, owner in self._containers]
         return (*found, Item("spec.replicas", self.spec))
 
     @cached_property
     def limited_resources(self) -> tuple[Item, ...]:
-        """(name, resources) of each container that does not ask to be unlimited."""
+        """Returns (name, resources) of each container that does not ask to be unlimited."""
         return tuple(item for item in self.resources[:-1] if not item.value[1].unlimited)
 
     @cached_property
@@ -174,14 +175,15 @@ class Facts:
 
     @cached_property
     def egress(self) -> tuple[Item, ...]:
-        """The workload's egress rules. A workload without `egress` may connect anywhere, and has one item: None."""
+        """Returns the workload's egress rules. A workload without `egress` may connect anywhere, and has one item:
+        None."""
         if self.spec.egress is None:
             return (Item("spec.egress", None),)
         return tuple(Item(f"spec.egress.allow[{n}]", rule) for n, rule in enumerate(self.spec.egress.allow))
 
     @cached_property
     def sources(self) -> tuple[Item, ...]:
-        """(kind, program) of each container."""
+        """Returns (kind, program) of each container."""
         found = []
         for path, container in self._containers:
             kind = _kind(container)
@@ -191,8 +193,8 @@ class Facts:
 
     @cached_property
     def variables(self) -> Mapping[str, Any]:
-        """The variables of CEL expressions. `spec.containers` ends with the init containers, so that rules cover them
-        too."""
+        """Returns the variables of CEL expressions. `spec.containers` ends with the init containers, so that rules
+        cover them."""
         spec = view_of(self.spec)
         spec["containers"] += spec["initContainers"]
         return {
@@ -203,7 +205,7 @@ class Facts:
 
 
 def volume_kind(volume: Any) -> str:
-    """The manifest key of the volume's source; empty for a kind that this version does not know."""
+    """Returns the manifest key of the volume's source; empty for a kind that this version does not know."""
     for field in fields(volume):
         if field.name != "name" and getattr(volume, field.name) is not None:
             return key_of(field)

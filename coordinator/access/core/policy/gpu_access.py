@@ -14,8 +14,8 @@ from cloudless.core.spec import WorkloadSpec
 
 
 def device_filter(state: State, namespace: str, spec: WorkloadSpec) -> Callable[[CdiDevice], bool]:
-    """Accepts a device that was checked, or that matches the same rules as a checked one. A placement does not know
-    the workload's writer, so it cannot evaluate every policy again."""
+    """Returns a predicate that accepts a device that was checked, or that matches the same rules as a checked one. A
+    placement does not know the workload's writer, so it cannot evaluate every policy again."""
     rules = [
         Patterns(rule.host_access.devices)
         for policy in state.table(Policy).values()
@@ -25,6 +25,7 @@ def device_filter(state: State, namespace: str, spec: WorkloadSpec) -> Callable[
     ]
 
     def matches(names: Sequence[str]) -> tuple[str, list[bool]]:
+        """Returns a device's kind, and which of the rules match any of its names."""
         return kind_of(names[0]), [any(map(rule.match, names)) for rule in rules]
 
     checked = {name: matches([name]) for request in requests_of(spec) for name in policy_names(request)}

@@ -25,17 +25,18 @@ Workload: TypeAlias = tuple[Metadata, WorkloadSpec]
 
 
 def grants_used(state: State, metadata: Metadata, spec: WorkloadSpec) -> tuple[NodeGrant, ...]:
-    """The entries that have all the host access that the workload needs. If there are any, it runs only on their
-    nodes."""
+    """Returns the grant entries that have all the host access that the workload needs. If there are any, it runs only
+    on their nodes."""
     grants = state.table(HostGrant)
     if not grants or not (needs := needs_of(spec)):
         return ()
     grant = grants.get((metadata.namespace, grantee(metadata)))
-    return tuple(each for each in grant.spec.nodes if covers(each, needs)) if grant else ()
+    return tuple(entry for entry in grant.spec.nodes if covers(entry, needs)) if grant else ()
 
 
 def with_grants(state: State, metadata: Metadata, spec: WorkloadSpec, decision: Decision) -> Decision:
-    """The decision without the denials that a grant lifts. Some sysctls need a grant whatever the policies say."""
+    """Returns the decision without the denials that a grant lifts. Some sysctls need a grant whatever the policies
+    say."""
     if not (needs := needs_of(spec)):
         return decision
     if grants_used(state, metadata, spec):
@@ -63,11 +64,12 @@ def advice(state: State, denied: Workload, beside: Iterable[Workload] = ()) -> s
 
 
 def _likely_nodes(state: State, workloads: Sequence[Workload]) -> list[str]:
-    """All nodes, starting with the one that the admin most likely means. Nothing tells which node has a path."""
+    """Returns all nodes, starting with the one that the admin most likely means. Nothing tells which node has a
+    path."""
     first = workloads[0][0]
     grant = state.table(HostGrant).get((first.namespace, grantee(first)))
-    granted = {each.node for each in grant.spec.nodes} if grant else set()
-    running = {each.node_id for metadata, _ in workloads for each in state.replicas_of(first.namespace, metadata.name)}
+    granted = {entry.node for entry in grant.spec.nodes} if grant else set()
+    running = {held.node_id for metadata, _ in workloads for held in state.replicas_of(first.namespace, metadata.name)}
     names = (volume.persistent.name for _, spec in workloads for volume in spec.volumes if volume.persistent)
     volumes = (state.table(PersistentVolume).get((first.namespace, name)) for name in names)
     with_data = {volume.status.node_id for volume in volumes if volume is not None}

@@ -16,8 +16,8 @@ FILE: Final = "file://"
 
 @dataclass(frozen=True, slots=True)
 class ImageName:
-    """`registry` is `host[:port]`, in lower case; a `file://` module has none. `tag` is `latest` if neither a tag nor a
-    digest is given."""
+    """Holds the parts of an image reference. `registry` is `host[:port]`, in lower case; a `file://` module has none.
+    `tag` is `latest` if neither a tag nor a digest is given."""
 
     registry: str
     repository: str
@@ -32,7 +32,7 @@ class ImageName:
 
 @lru_cache(4096)
 def image_name(text: str) -> ImageName:
-    """Never raises: an invalid reference is split too, but validation has already rejected it."""
+    """Splits a reference into its normalized parts. It never raises: validation has already rejected an invalid one."""
     if text.startswith(FILE):
         return ImageName("", text.removeprefix(FILE), "", "")
     name, _, digest = text.partition("@")

@@ -14,14 +14,14 @@ REMEDY: Final = "change the workload; `cloudlessctl policy test -f FILE` checks 
 
 
 def format_finding(finding: PolicyFinding) -> str:
-    """`policy ns/name, rule rule: path: what`."""
+    """Formats a finding as `policy ns/name, rule rule: path: what`."""
     name = f"{finding.policy_namespace}/{finding.policy}" if finding.policy_namespace else finding.policy
     where = f"{finding.field}: " if finding.field else ""
     return f"policy {name}, rule {finding.rule}: {where}{finding.message}"
 
 
 class Denied(PermissionDenied):
-    """A policy denial. `what` is `workload/ns/name`; `findings` are the denials in reporting order."""
+    """Signals a policy denial. `what` is `workload/ns/name`; `findings` are the denials in reporting order."""
 
     def __init__(self, text: str, *, what: str = "", findings: Sequence[PolicyFinding] = (), **rest: str) -> None:
         super().__init__(text, **rest)
@@ -38,10 +38,11 @@ def denied(
     remedy: str = REMEDY,
     lacks_grant: bool = False,
 ) -> Denied:
-    """`lacks_grant`: a grant lifts all the denials, and the remedy names the access, so the fields are left out."""
+    """Builds the error for these denials. With `lacks_grant`, a grant lifts them all and the remedy names the access,
+    so the fields are left out."""
     what = f"{kind} {namespace}/{name}"
     if lacks_grant:
-        rules = "; ".join(dict.fromkeys(f"policy {each.policy}, rule {each.rule}" for each in denials))
+        rules = "; ".join(dict.fromkeys(f"policy {denial.policy}, rule {denial.rule}" for denial in denials))
         text = f"{what} needs host access that has not been granted ({rules})"
     elif len(denials) == 1:
         text = f"{what} is denied by {format_finding(denials[0])}"

@@ -26,7 +26,7 @@ _answers: dict[tuple[int, int], tuple[PolicySet, Metadata, WorkloadSpec, Decisio
 
 
 def policies_of(state: State) -> PolicySet:
-    """The state's policies, compiled once per policy revision."""
+    """Returns the state's policies, compiled once per policy revision."""
     stored = state.table(Policy)
     for policies, made in _sets:
         if policies is stored:
@@ -43,7 +43,7 @@ def allows_unsandboxed(state: State, metadata: Metadata, spec: WorkloadSpec) -> 
 
 
 def why_not_placed(state: State, record: WorkloadRecord) -> str:
-    """Why policies forbid new replicas of the record's current spec; empty if they allow them."""
+    """Returns why policies forbid new replicas of the record's current spec; empty if they allow them."""
     metadata, spec = record.metadata, record.spec
     decision = _decision(policies_of(state), metadata, spec) if state.table(Policy) else ALLOWED
     decision = grants.with_grants(state, metadata, spec, decision)

@@ -1,4 +1,4 @@
-"""The resources condition: checks container requests and limits, and the replica count."""
+"""Implements the resources condition, which checks container requests and limits, and the replica count."""
 
 from __future__ import annotations
 
@@ -74,18 +74,20 @@ def resources(condition: ResourceCondition) -> Callable[[Item], Sequence[_Fault]
 
 
 def _unbounded(stated: Resources) -> tuple[str, ...]:
-    """The limits that a container has turned off. They count as higher than any amount."""
+    """Returns the limits that a container has turned off. They count as higher than any amount."""
     amounts = {"memory": stated.limits.memory_bytes, "pids": stated.limits.pids}
     return tuple(key for key, amount in amounts.items() if stated.unlimited and not amount)
 
 
 def _known(name: str) -> str:
+    """Returns the name of a resource, or raises ValueError if it is unknown."""
     if name not in AMOUNTS:
         raise ValueError(f"{name[:40]!r} is not a resource; use one of {', '.join(AMOUNTS)}")
     return name
 
 
 def _replicas(item: Item, most: int) -> Sequence[_Fault]:
+    """Returns a fault if the workload's replicas or parallelism exceed `most`."""
     spec: WorkloadSpec = item.value
     count, path = spec.replicas, item.path
     if spec.completion is not None and spec.completion.parallelism > count:

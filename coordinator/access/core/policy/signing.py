@@ -26,16 +26,16 @@ _MESSAGE_MAX: Final = 300
 
 
 def signatures_of(policies: PolicySet, metadata: Metadata, spec: WorkloadSpec) -> tuple[SignatureDemand, ...]:
-    """The signatures that a node must verify to run the spec, in container order."""
+    """Returns the signatures that a node must verify to run the spec, in container order."""
     scopes = policies.signature_rules(metadata, spec)
     if not any(scopes):
         return ()
     names = dict.fromkeys(name for c in all_containers(spec) for name in (c.image, c.module) if name)
-    return tuple(demand for name in names for rules in scopes for demand in _of_scope(name, rules))
+    return tuple(demand for name in names for rules in scopes for demand in _demands_of_scope(name, rules))
 
 
 def asks_for_signatures(policy: Policy | None) -> bool:
-    """Whether the policy has signature rules, which nodes must enforce."""
+    """Returns whether the policy has signature rules, which nodes must enforce."""
     return policy is not None and any(rule.signatures is not None for rule in policy.spec.rules)
 
 
@@ -62,7 +62,8 @@ def refusals(state: State, node_id: str, reports: Iterable[ReportedReplica]) -> 
                 )
 
 
-def _of_scope(reference: str, rules: Sequence[tuple[Policy, PolicyRule, Check]]) -> Iterator[SignatureDemand]:
+def _demands_of_scope(reference: str, rules: Sequence[tuple[Policy, PolicyRule, Check]]) -> Iterator[SignatureDemand]:
+    """Yields a signature demand for each `deny` rule that covers the image, and one for all `allow` rules."""
     item = Item("", image_name(reference))
     accepting: dict[str, None] = {}
     first = ""

@@ -22,6 +22,7 @@ _ENTRY_UNITS: Final = 5  # an expression may try a regular expression on each en
 
 
 def view_of(value: object) -> dict[str, Any]:
+    """Converts a dataclass to a dict of plain values under its manifest keys."""
     written: dict[str, Any] = {}
     cls: Any = type(value)
     for name, key, is_optional in _rows(cls):
@@ -30,11 +31,12 @@ def view_of(value: object) -> dict[str, Any]:
             if not is_optional:
                 written[key] = ""  # an unset enum
         else:
-            written[key] = _plain(item)
+            written[key] = _to_plain_value(item)
     return written
 
 
 def key_of(field: dataclasses.Field[Any]) -> str:
+    """Returns the field's manifest key: the one in its metadata, or else its name in camel case."""
     stated: str = field.metadata.get(KEY, "")
     if stated:
         return stated
@@ -42,7 +44,7 @@ def key_of(field: dataclasses.Field[Any]) -> str:
     return head + "".join(part.capitalize() for part in rest)
 
 
-def _plain(item: object) -> object:
+def _to_plain_value(item: object) -> object:
     if isinstance(item, StrEnum):
         return item.value
     if isinstance(item, str | int | bool):
@@ -50,7 +52,7 @@ def _plain(item: object) -> object:
     if isinstance(item, tuple | Mapping):
         allowance.spend(_ENTRY_UNITS * len(item))
     if isinstance(item, tuple):
-        return [_plain(element) for element in item]
+        return [_to_plain_value(element) for element in item]
     if isinstance(item, Mapping):
         return dict(item)
     return view_of(item)
@@ -58,12 +60,14 @@ def _plain(item: object) -> object:
 
 @cache
 def _rows(cls: Any) -> tuple[tuple[str, str, bool], ...]:
-    """(attribute, key, whether a None value is omitted) of each field."""
+    """Returns (attribute, key, whether a None value is omitted) for each field of the dataclass."""
     hints = typing.get_type_hints(cls)
-    return tuple((field.name, key_of(field), not _is_enum(hints[field.name])) for field in dataclasses.fields(cls))
+    return tuple(
+        (field.name, key_of(field), not _is_optional_enum(hints[field.name])) for field in dataclasses.fields(cls)
+    )
 
 
-def _is_enum(hint: object) -> bool:
+def _is_optional_enum(hint: object) -> bool:
     if typing.get_origin(hint) not in (Union, types.UnionType):
         return False
     return any(isinstance(arg, type) and issubclass(arg, StrEnum) for arg in typing.get_args(hint))

@@ -1,4 +1,4 @@
-"""Namespace quotas.
+"""Enforces namespace quotas.
 
 `usage` measures a namespace's use, and `limits` compares a request with its quotas. `writes` refuses a log entry that
 would exceed one. `placement` limits the replicas that no write counts: job replicas, system replicas and a rollout's

@@ -36,7 +36,7 @@ def any_quota(state: State) -> bool:
 
 
 def limits_of(state: State, namespace: str) -> Mapping[str, Limit]:
-    """The lowest limit of each resource among the namespace's quotas."""
+    """Returns the lowest limit of each resource among the namespace's quotas."""
     return _limits_by_namespace(state.table(Quota)).get(namespace, {})
 
 
@@ -64,21 +64,23 @@ def excess(limits: Mapping[str, Limit], *, used: Mapping[str, int], request: Map
 
 
 def _excess_of(state: State, namespace: str, request: Mapping[str, int]) -> str:
-    """As `excess`, on top of the namespace's current use."""
+    """Names the limits that the request exceeds on top of the namespace's current use; empty if none."""
     limits = {name: limit for name, limit in limits_of(state, namespace).items() if request.get(name, 0) > 0}
     return excess(limits, used=namespace_use(state, namespace, limits), request=request) if limits else ""
 
 
 def storage_excess(state: State, namespace: str, *, more_bytes: int, more_volumes: int = 0) -> str:
-    """As `excess`, for volumes that are created or grow without a user's write."""
+    """Names the limits exceeded by volumes that are created or grow without a user's write; empty if none."""
     return _excess_of(state, namespace, {STORAGE: more_bytes, COUNTED["volume"]: more_volumes})
 
 
 def bucket_excess(state: State, namespace: str, *, more_bytes: int) -> str:
+    """Names the limit that `more_bytes` in the namespace's buckets would exceed; empty if none."""
     return _excess_of(state, namespace, {BUCKET_STORAGE: more_bytes})
 
 
 def snapshot_excess(state: State, namespace: str, *, more_bytes: int) -> str:
+    """Names the limit that `more_bytes` of the namespace's snapshots would exceed; empty if none."""
     return _excess_of(state, namespace, {SNAPSHOT_STORAGE: more_bytes})
 
 
@@ -87,23 +89,23 @@ def runs_limit(state: State, namespace: str) -> Limit | None:
 
 
 def run_excess(limit: Limit, *, live: int) -> str:
-    """As `excess`, for one more run."""
+    """Returns a message if one more run beside the `live` ones exceeds the limit, else an empty string."""
     return excess({RUNS: limit}, used={RUNS: live}, request={RUNS: 1})
 
 
 def count_excess(state: State, namespace: str, kind: str) -> str:
-    """As `excess`, for one more record of a kind that is created without a user's write."""
+    """Names the limit exceeded by one more record that is created without a user's write; empty if none."""
     why = _excess_of(state, namespace, {COUNTED[kind]: 1})
     return why and f"it {why}"
 
 
 def storage_left(state: State, namespace: str) -> int | None:
-    """Bytes by which the namespace's volumes may grow; None: no quota limits them."""
+    """Returns the bytes by which the namespace's volumes may grow, or None if no quota limits them."""
     limit = limits_of(state, namespace).get(STORAGE)
     return None if limit is None else max(0, limit.amount - namespace_use(state, namespace, (STORAGE,))[STORAGE])
 
 
 def workloads_left(state: State, namespace: str) -> int | None:
-    """How many more workloads the namespace may have; None: no quota limits them."""
+    """Returns how many more workloads the namespace may have, or None if no quota limits them."""
     limit = limits_of(state, namespace).get(WORKLOADS)
     return None if limit is None else limit.amount - sum(key[0] == namespace for key in state.workloads)

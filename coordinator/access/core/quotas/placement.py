@@ -14,7 +14,7 @@ from cloudless.resources.quota.model import OF_REPLICAS, REPLICAS
 
 
 class Headroom:
-    """The quota that is left for the placements of one plan. Usage is measured lazily."""
+    """Tracks the quota that is left for the placements of one plan. Usage is measured lazily."""
 
     def __init__(self, state: State, record: WorkloadRecord) -> None:
         self._state = state
@@ -33,7 +33,8 @@ class Headroom:
         return decision
 
     def _obstacle(self, footprint: usage.Use) -> str:
-        """A replica within its workload's reservation is always allowed, even after the quota was lowered."""
+        """Returns why the quotas forbid one more replica of this footprint; empty if they allow it. A replica within
+        its workload's reservation is always allowed, even after the quota was lowered."""
         holds = self._held + self._taken
         before, after = self._reservation | holds, self._reservation | (holds + footprint)
         if after == before:
@@ -50,7 +51,8 @@ class Headroom:
         return why
 
     def _shrinks(self, name: str, footprint: usage.Use, *, used: usage.Use, holds: usage.Use) -> bool:
-        """A namespace that exceeds a lowered quota may still roll out smaller replicas, one at a time."""
+        """Returns whether the replica is exempt from limit `name` because it replaces a larger one. A namespace that
+        exceeds a lowered quota may still roll out smaller replicas, one at a time."""
         stable = usage.stable_spec(self._record)
         return (
             stable is not None
@@ -70,15 +72,17 @@ class Headroom:
 
     @cached_property
     def _held(self) -> usage.Use:
-        """Excludes replicas that are being replaced because of their node: a quota must not prevent a failover."""
+        """Returns the use of the workload's placed replicas. Excludes replicas that are being replaced because of their
+        node: a quota must not prevent a failover."""
         replicas = self._state.replicas_of(self._record.metadata.namespace, self._record.metadata.name)
-        return usage.held(self._state, filter(self._stays, replicas))
+        return usage.held(self._state, filter(self._is_on_usable_node, replicas))
 
-    def _stays(self, replica: Replica) -> bool:
+    def _is_on_usable_node(self, replica: Replica) -> bool:
         node = self._state.nodes.get(replica.node_id)
         return node is not None and node.state is NodeState.READY and not node.draining
 
     @cached_property
     def _others(self) -> usage.Use:
+        """Returns the namespace's use without that of this workload."""
         everyone = usage.namespace_use(self._state, self._record.metadata.namespace, self._limits)
         return everyone - usage.workload_use(self._state, self._record)

@@ -30,14 +30,14 @@ _NAMESPACES_KEPT: Final = 256
 
 
 def namespace_use(state: State, namespace: str, wanted: Collection[str]) -> Use:
-    """The namespace's use of at least the `wanted` resources, except for runs, which the workflow engine counts."""
+    """Returns the namespace's use of at least the `wanted` resources, except runs, which the workflow engine counts."""
     use: Use = Counter()
     if model.BUCKET_STORAGE in wanted:
         buckets = _buckets_by_namespace(state.table(Bucket)).get(namespace, ())
         use[model.BUCKET_STORAGE] = sum(usage_of(state, bucket).size_bytes for bucket in buckets)
     if model.SNAPSHOT_STORAGE in wanted:
-        snapshots = (each for key, each in state.table(VolumeSnapshot).items() if key[0] == namespace)
-        use[model.SNAPSHOT_STORAGE] = sum(snapshot_bytes(state, each) for each in snapshots)
+        snapshots = (snapshot for key, snapshot in state.table(VolumeSnapshot).items() if key[0] == namespace)
+        use[model.SNAPSHOT_STORAGE] = sum(snapshot_bytes(state, snapshot) for snapshot in snapshots)
     if not _OF_WORKLOADS.isdisjoint(wanted):
         use.update(_use_of_workloads(state, namespace))
     for contents in state.tables.values():
@@ -51,7 +51,7 @@ def namespace_use(state: State, namespace: str, wanted: Collection[str]) -> Use:
 
 @remembered  # called for each entry that stores objects
 def _buckets_by_namespace(buckets: Map[Key, Bucket]) -> dict[str, list[Bucket]]:
-    """Excludes the internal buckets for snapshots: a drain must be able to write to them."""
+    """Groups buckets by namespace, without the internal ones for snapshots, which a drain must be able to write to."""
     found: dict[str, list[Bucket]] = {}
     for (namespace, name), bucket in buckets.items():
         if not is_internal(name):
@@ -60,7 +60,7 @@ def _buckets_by_namespace(buckets: Map[Key, Bucket]) -> dict[str, list[Bucket]]:
 
 
 def snapshot_bytes(state: State, snapshot: VolumeSnapshot) -> int:
-    """The size of a captured snapshot's files; 0 if it serves a transfer, is a default one or is off-site."""
+    """Returns the size of a captured snapshot's files; 0 if it serves a transfer, is a default one or is off-site."""
     repository = state.table(VolumeRepository).get((snapshot.metadata.namespace, snapshot.status.repository))
     if snapshot.status.trigger is SnapshotTrigger.MOVE or repository is None or repository.destination is not None:
         return 0
@@ -68,7 +68,7 @@ def snapshot_bytes(state: State, snapshot: VolumeSnapshot) -> int:
 
 
 class _Tally:
-    """The use of a namespace's workloads in one state, which can be updated incrementally to a later state."""
+    """Holds the use of a namespace's workloads in one state, and updates it incrementally to a later state."""
 
     def __init__(self, state: State, namespace: str) -> None:
         self.total: Use = Counter()
@@ -83,10 +83,13 @@ class _Tally:
         if keys is None or replica_ids is None:
             return False
         replicas = (table.get(replica_id) for replica_id in replica_ids for table in (self._replicas, state.replicas))
-        self._measure(state, {*keys, *((each.namespace, each.workload) for each in replicas if each is not None)})
+        self._measure(
+            state, {*keys, *((replica.namespace, replica.workload) for replica in replicas if replica is not None)}
+        )
         return True
 
     def _measure(self, state: State, keys: Iterable[WorkloadKey]) -> None:
+        """Updates the total with the current use of the workloads `keys`, and remembers the state's position."""
         for key in keys:
             if key[0] == self._namespace:
                 self.total.subtract(self._uses.pop(key, ()))
@@ -112,7 +115,7 @@ def _use_of_workloads(state: State, namespace: str) -> Use:
 
 
 def record_use(kind: str, record: object) -> Use:
-    """The use of one record of a registered kind; empty for None."""
+    """Returns the use of one record of a registered kind; empty for None."""
     if record is None or kind not in model.COUNTED:
         return Counter()
     use = Counter({model.COUNTED[kind]: 1})
@@ -126,19 +129,20 @@ def record_use(kind: str, record: object) -> Use:
 
 
 def _also_uses(record_type: type) -> str:
+    """Returns the resource that records of this type use besides their count; empty if there is none."""
     return model.STORAGE if record_type is PersistentVolume else model.NODE_PORTS if record_type is Service else ""
 
 
 def workload_use(state: State, record: WorkloadRecord) -> Use:
-    """For each resource, the larger of the workload's reservation and its replicas' use."""
+    """Returns, for each resource, the larger of the workload's reservation and its replicas' use."""
     use = reservation(record) | held(state, state.replicas_of(record.metadata.namespace, record.metadata.name))
     use[model.WORKLOADS] = 1
     return use
 
 
 def reservation(record: WorkloadRecord) -> Use:
-    """The resources for a service workload's desired replicas, placed or not. During a rollout they also cover the
-    stable version, which the reconciler may restore."""
+    """Returns the resources for a service workload's desired replicas, placed or not. During a rollout they also cover
+    the stable version, which the reconciler may restore."""
     spec = record.spec
     if record.deleting or spec.type not in (WorkloadType.SERVICE, None):
         return Counter()
@@ -150,13 +154,13 @@ def reservation(record: WorkloadRecord) -> Use:
 
 
 def stable_spec(record: WorkloadRecord) -> WorkloadSpec | None:
-    """The version that a rollout in progress replaces."""
+    """Returns the spec that a rollout in progress replaces, or None."""
     stable = rollouts.stable_revision(record, record.rollout) if record.rollout else None
     return None if stable is None else stable.spec
 
 
 def held(state: State, replicas: Iterable[Replica]) -> Use:
-    """The use of one workload's replicas that are placed and have not terminated. Stopping replicas count."""
+    """Returns the use of one workload's replicas that are placed and have not terminated. Stopping replicas count."""
     running = [replica for replica in replicas if replica.node_id and replica.status.phase not in _OVER]
     counts = Counter(replica.generation for replica in running)
     use: Use = Counter()
@@ -167,7 +171,7 @@ def held(state: State, replicas: Iterable[Replica]) -> Use:
 
 
 def footprint(spec: WorkloadSpec) -> Use:
-    """The use of one replica. For a container without a limit, its request counts as the limit."""
+    """Returns the use of one replica. For a container without a limit, its request counts as the limit."""
     requests = resources.fragment_of(spec)
     limits = resources.fragment_of(
         replace(

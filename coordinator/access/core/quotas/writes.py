@@ -29,7 +29,8 @@ _LIMIT_FIELDS: Final = {model.CPU_LIMITS: "cpu_millis", model.MEMORY_LIMITS: "me
 
 
 def check_quotas(before: State, t: Transition, command: commands.Command) -> None:
-    """`t` has applied `command` to `before`. Raises FailedPrecondition (QuotaExceeded, QuotaNeedsLimit)."""
+    """Raises FailedPrecondition (QuotaExceeded, QuotaNeedsLimit) if `command`, which `t` has applied to `before`,
+    violates a quota."""
     if not any_quota(before) or isinstance(command, _EXEMPT):
         return
     by_namespace: dict[str, list[Change]] = {}
@@ -54,7 +55,7 @@ def check_quotas(before: State, t: Transition, command: commands.Command) -> Non
 
 
 def affordable_replicas(state: State, record: WorkloadRecord, wanted: int) -> tuple[int, str]:
-    """The highest replica count, up to `wanted`, that the quotas allow, and the reason if it is below `wanted`."""
+    """Returns the highest replica count up to `wanted` that the quotas allow, and the reason if it is lower."""
     namespace, present = record.metadata.namespace, record.spec.replicas
     limits = limits_of(state, namespace) if wanted > present else {}
     if not limits:
@@ -62,6 +63,7 @@ def affordable_replicas(state: State, record: WorkloadRecord, wanted: int) -> tu
     used, own = usage.namespace_use(state, namespace, limits), usage.workload_use(state, record)
 
     def obstacle(count: int) -> str:
+        """Returns why the quotas forbid `count` replicas; empty if they allow them."""
         scaled = replace(record, spec=replace(record.spec, replicas=count))
         return excess(limits, used=used, request=usage.workload_use(state, scaled) - own)
 
@@ -70,6 +72,7 @@ def affordable_replicas(state: State, record: WorkloadRecord, wanted: int) -> tu
 
 
 def _request(before: State, after: State, changes: Sequence[Change], limits: Mapping[str, Limit]) -> usage.Use:
+    """Returns the net use that the changes add. Raises FailedPrecondition if a container lacks a required limit."""
     request: usage.Use = Counter()
     record_types = {contents.table.kind: contents.table.record for contents in after.tables.values()}
     for change in changes:
@@ -86,9 +89,12 @@ def _request(before: State, after: State, changes: Sequence[Change], limits: Map
 
 
 def _check_stated_limits(old: WorkloadRecord | None, new: WorkloadRecord, limits: Mapping[str, Limit]) -> None:
-    """A container without a limit would evade a quota on limits. Containers that predate the quota are exempt."""
+    """Raises FailedPrecondition if a container lacks a limit that a quota restricts, and so would evade the quota.
+    Containers that predate the quota are exempt."""
     for name, field in _LIMIT_FIELDS.items():
-        if name in limits and (lacking := sorted(_without_limit(new, field) - _without_limit(old, field))):
+        if name in limits and (
+            lacking := sorted(_containers_without_limit(new, field) - _containers_without_limit(old, field))
+        ):
             raise FailedPrecondition(
                 f"quota {limits[name].quota} limits {name}, and container {lacking[0]} of workload "
                 f"{new.metadata.namespace}/{new.metadata.name} has no such limit",
@@ -97,6 +103,6 @@ def _check_stated_limits(old: WorkloadRecord | None, new: WorkloadRecord, limits
             )
 
 
-def _without_limit(record: WorkloadRecord | None, field: str) -> set[str]:
+def _containers_without_limit(record: WorkloadRecord | None, field: str) -> set[str]:
     containers = all_containers(record.spec) if record else ()
     return {container.name for container in containers if not getattr(container.resources.limits, field)}

@@ -1,4 +1,4 @@
-"""The steps of an ACME order (RFC 8555) for one host, with certbot's `acme` library. Every call blocks.
+"""Runs the steps of an ACME order (RFC 8555) for one host, with certbot's `acme` library. Every call blocks.
 
 A step reads the order's state from the CA and keeps nothing, so it may be repeated, also by another coordinator.
 """
@@ -111,11 +111,13 @@ class _Network(client.ClientNetwork):
     status = 0
 
     def remember(self, response: requests.Response, **_: object) -> None:
+        """Records a response's status and Retry-After header."""
         self.retry_after = response.headers.get("Retry-After", "")
         self.status = response.status_code
 
     def post(self, *args: object, **kwargs: object) -> requests.Response:
-        """The library retries a rejected nonce only once, and a busy CA may reject several."""
+        """Posts, and retries a rejected nonce several times. The library retries only once, and a busy CA may reject
+        several."""
         for _ in range(_NONCE_ATTEMPTS - 1):
             try:
                 return super().post(*args, **kwargs)
@@ -126,7 +128,7 @@ class _Network(client.ClientNetwork):
 
 
 class AcmeClient:
-    """One account. Several threads may use it; each call has its own connection and nonces."""
+    """Acts for one ACME account. Several threads may use it; each call has its own connection and nonces."""
 
     def __init__(self, config: AcmeConfig, account_key_pem: bytes, clock: Clock, *, ca_pem: str = "") -> None:
         self._config, self._ca_pem = config, ca_pem
@@ -136,15 +138,15 @@ class AcmeClient:
         self._registering = threading.Lock()
 
     def order(self, host: str, key_pem: bytes, *, by_dns: bool = False, replaces: str = "") -> NewOrder:
-        """`replaces` is the `certificate_id` of the certificate that this renews. The CA sees the key only in
-        `advance`. Raises AcmeFailure."""
+        """Places an order for the host, and returns its URL and challenge. `replaces` is the `certificate_id` of the
+        certificate that this renews. The CA sees the key only in `advance`. Raises AcmeFailure."""
         with self._session() as (acme, _):
-            response = _place(acme, host, replaces if _renewal_url(acme) else "")
+            response = _place_order(acme, host, replaces if _renewal_url(acme) else "")
             url = response.headers.get("Location", "")
             if not url or len(url) > _URL_MAX:
                 raise AcmeFailure("the CA gave the order no usable URL", _CHECK_DIRECTORY)
-            for each in messages.Order.from_json(response.json()).authorizations:
-                authorization = messages.Authorization.from_json(_post(acme, each).json())
+            for authorization_url in messages.Order.from_json(response.json()).authorizations:
+                authorization = messages.Authorization.from_json(_post(acme, authorization_url).json())
                 if authorization.status != messages.STATUS_VALID:
                     challenge = _challenge(authorization, by_dns).chall
                     token, validation = challenge.encode("token"), challenge.validation(self._key)
@@ -159,7 +161,8 @@ class AcmeClient:
             acme.directory["newOrder"]
 
     def renewal(self, certificate_id: str) -> renewal_info.RenewalInfo:
-        """Raises AcmeFailure."""
+        """Asks the CA when to renew a certificate; the result is empty if the CA offers no such information. Raises
+        AcmeFailure."""
         with self._session() as (acme, network):
             if not certificate_id or not (url := _renewal_url(acme)):
                 return renewal_info.RenewalInfo()
@@ -177,8 +180,10 @@ class AcmeClient:
             if order.status == messages.STATUS_VALID:
                 return Progress(_post(acme, order.certificate).content)
             if order.status in (messages.STATUS_PENDING, messages.STATUS_INVALID):
-                for each in order.authorizations:
-                    self._validate(acme, messages.Authorization.from_json(_post(acme, each).json()), order, by_dns)
+                for authorization_url in order.authorizations:
+                    self._validate(
+                        acme, messages.Authorization.from_json(_post(acme, authorization_url).json()), order, by_dns
+                    )
             if order.status in _ENDED:
                 detail = _describe(order.error) if order.error else "it expired"
                 raise AcmeFailure(f"the CA invalidated the order: {detail}", "a new order follows", order_lost=True)
@@ -187,10 +192,11 @@ class AcmeClient:
     def _validate(
         self, acme: client.ClientV2, authorization: messages.Authorization, order: messages.Order, by_dns: bool
     ) -> None:
-        for each in authorization.challenges:
-            if each.error is not None and authorization.status == messages.STATUS_INVALID:
-                what = f"the CA could not validate the name: {_describe(each.error)}"
-                code = each.error.code or ""
+        """Asks the CA to validate a pending challenge. Raises AcmeFailure if the authorization has failed or ended."""
+        for offered in authorization.challenges:
+            if offered.error is not None and authorization.status == messages.STATUS_INVALID:
+                what = f"the CA could not validate the name: {_describe(offered.error)}"
+                code = offered.error.code or ""
                 remedy = _PROPAGATE if by_dns and code != "caa" else _REMEDIES.get(code, _REACH)
                 raise AcmeFailure(what, remedy, order_lost=True)
         if authorization.status in _ENDED and not order.error:
@@ -203,6 +209,7 @@ class AcmeClient:
 
     @contextlib.contextmanager
     def _session(self, *, with_account: bool = True) -> Iterator[tuple[client.ClientV2, _Network]]:
+        """Yields a connected client, by default with the account, and turns the library's errors into AcmeFailure."""
         config = self._config
         verify: Any = True if config.ca_file == Path() else str(config.ca_file)
         network = _Network(self._key, alg=ES256, verify_ssl=verify, user_agent="cloudless", timeout=TIMEOUT_S)
@@ -233,7 +240,8 @@ class AcmeClient:
             network.session.close()
 
     def _register(self, acme: client.ClientV2) -> messages.RegistrationResource:
-        """Looks the account up first, because a key for external account binding may work only once."""
+        """Returns the account, and creates it or updates its contact if needed. It looks the account up first, because
+        a key for external account binding may work only once."""
         contact = (f"mailto:{self._config.contact}",) if self._config.contact else ()
         try:
             account = acme.query_registration(messages.RegistrationResource(body=messages.NewRegistration()))
@@ -252,6 +260,7 @@ class AcmeClient:
         return account
 
     def _binding(self, acme: client.ClientV2) -> dict[str, object] | None:
+        """Returns the external account binding from the settings, or None if there is none."""
         config = self._config
         if not config.eab_key_id:
             return None
@@ -264,6 +273,7 @@ class AcmeClient:
             raise AcmeFailure("acme.eab_key_file is unreadable", "put the CA's base64url HMAC key there") from None
 
     def _refusal(self, error: messages.Error, delay_ms: int) -> AcmeFailure:
+        """Converts the CA's error into an AcmeFailure, and forgets an account that no longer exists."""
         if error.code == "accountDoesNotExist":
             self._account = None
         return AcmeFailure(
@@ -274,7 +284,7 @@ class AcmeClient:
         )
 
     def _delay_ms(self, retry_after: str) -> int:
-        """The header holds seconds or a date."""
+        """Converts a Retry-After header, which holds seconds or a date, into a delay; 0 if it is invalid."""
         try:
             if retry_after.isdigit():
                 return int(retry_after) * 1000
@@ -287,14 +297,15 @@ def _post(acme: client.ClientV2, url: str, body: messages.NewOrder | None = None
     return acme.net.post(url, body, new_nonce_url=acme.directory["newNonce"])
 
 
-def _place(acme: client.ClientV2, host: str, replaces: str) -> requests.Response:
+def _place_order(acme: client.ClientV2, host: str, replaces: str) -> requests.Response:
+    """Posts a new order, and retries without `replaces` if the CA refuses that."""
     names = [messages.Identifier(typ=messages.IDENTIFIER_FQDN, value=host)]
     try:
         return _post(acme, acme.directory["newOrder"], _NewOrder(identifiers=names, replaces=replaces or None))
     except (messages.Error, errors.ClientError, errors.ConflictError) as error:
         if not replaces or getattr(error, "code", "") == "rateLimited":
             raise
-    return _place(acme, host, "")  # an abandoned order replaces it already, or it is another account's
+    return _place_order(acme, host, "")  # an abandoned order replaces it already, or it is another account's
 
 
 def _renewal_url(acme: client.ClientV2) -> str:

@@ -132,13 +132,16 @@ class _Issuance:
         self._threads.shutdown(wait=False, cancel_futures=True)
 
     def _inputs(self) -> tuple[object, ...]:
+        """Returns the objects whose replacement calls for a new plan."""
         state = self._backend.state
-        tables = (state.table(each) for each in (Ingress, HostCertificate, SecretRecord, AcmeAgreement))
+        tables = (state.table(kind) for kind in (Ingress, HostCertificate, SecretRecord, AcmeAgreement))
         return (*tables, state.coordinators, self._backend.authority.root_sha256)
 
     def _is_due(self) -> bool:
         now_ms = self._store.now_ms()
-        if now_ms >= self._wake_at_ms or any(a is not b for a, b in zip(self._inputs(), self._seen, strict=True)):
+        if now_ms >= self._wake_at_ms or any(
+            now is not seen for now, seen in zip(self._inputs(), self._seen, strict=True)
+        ):
             return True
         return self._backend.state.nodes is not self._nodes and now_ms >= self._planned_at_ms + _NODES_INTERVAL_MS
 
@@ -163,8 +166,8 @@ class _Issuance:
     def _plan(
         self, state: State, issuers: Issuers, busy: Collection[str], holds: Mapping[str, tuple[Step, int]], now_ms: int
     ) -> tuple[set[str], list[_Work], int]:
-        """All hosts, the work for those that are not `busy`, and when to plan again. It runs in a thread, because a
-        fabric may have thousands of hosts; nothing else uses the pacer."""
+        """Returns all hosts, the work for those that are not `busy`, and when to plan again. It runs in a thread,
+        because a fabric may have thousands of hosts; nothing else uses the pacer."""
         wanted, wake_at_ms = _wanted(state), now_ms + _RETRY_MS
         work: list[_Work] = []
         hosts = {*wanted, *(host for _, host in state.table(HostCertificate))}
@@ -196,6 +199,7 @@ class _Issuance:
         return hosts, work, wake_at_ms
 
     def _issuers(self, state: State) -> Issuers:
+        """Collects the facts about issuers that `decisions` needs from the state and the settings."""
         config, authority = self._backend.config, self._backend.authority
         own = (server_name(authority.trust_domain), "localhost", *config.listen.names)
         names = FabricNames.of(state, own=own, private_domains=config.identity.private_domains)
@@ -209,12 +213,13 @@ class _Issuance:
             acme.agree_to_terms,
             nodes,
             dns_domains=config.acme.dns_domains,
-            dns_secrets={name: found.secret for name, found in secrets.items() if found is not None},
+            dns_secrets={name: record.secret for name, record in secrets.items() if record is not None},
             ask_renewal_at_ms=dict(self._ask_renewal_at_ms),
             upgraded=versions.schema_of_all(state) >= _DNS_SCHEMA,
         )
 
     async def _work(self, step: Step, before: HostCertificate, wanted: Wanted | None) -> None:
+        """Carries out one step for a host, and postpones the host if that fails."""
         host = step.record.host
         self._held.pop(host, None)
         try:
@@ -242,8 +247,8 @@ class _Issuance:
             self._wake_at_ms = 0
 
     def _semaphore_for(self, step: Step) -> asyncio.Semaphore:
-        """Limits each namespace to one round of work queued for the shared threads and writes, so that its backlog does
-        not delay other namespaces."""
+        """Returns the semaphore for a step. It limits each namespace to one round of work queued for the shared threads
+        and writes, so that its backlog does not delay other namespaces."""
         if step.action is Action.ASK_RENEWAL:  # never urgent, so all namespaces share one thread
             return self._semaphores.setdefault(("", "renewal"), asyncio.Semaphore(1))
         peer = "dns" if step.action in _DNS_ACTIONS else "ca" if step.action in (Action.ORDER, Action.ADVANCE) else ""
@@ -251,9 +256,12 @@ class _Issuance:
         return self._semaphores.setdefault((step.record.namespace, peer), semaphore)
 
     def _hold(self, step: Step, delay_ms: int) -> None:
+        """Postpones the repetition of a step by `delay_ms`."""
         self._held[step.record.host] = step, self._store.now_ms() + delay_ms
 
     async def _issue_locally(self, step: Step, before: HostCertificate, wanted: Wanted) -> None:
+        """Copies the user's certificate or signs one with the fabric's CA, and records a failure as the host's
+        problem."""
         record, prefix = step.record, ""
         try:
             if step.action is Action.COPY:
@@ -276,6 +284,7 @@ class _Issuance:
             self._hold(step, _RETRY_MS)
 
     def _sign(self, host: str) -> tuple[bytes, bytes]:
+        """Returns the chain and key (PEM) of a new certificate from the fabric's CA."""
         key = new_private_key()
         return self._backend.authority.sign_host(key.public_key(), host, FABRIC_TTL_MS).chain_pem, key_pem(key)
 
@@ -284,7 +293,7 @@ class _Issuance:
         try:
             try:
                 if step.action in _DNS_ACTIONS:
-                    await self._solve(step)
+                    await self._run_dns_step(step)
                 elif record.order is None:
                     await self._order(await self._client(step.source), step)
                 elif not await self._advance(await self._client(step.source), step, record.order):
@@ -310,7 +319,7 @@ class _Issuance:
             )
             await self._put(after)
 
-    async def _solve(self, step: Step) -> None:
+    async def _run_dns_step(self, step: Step) -> None:
         create = (await self._import("dns01.solver")).DnsSolver
         solver = self._solver = self._solver or create(self._backend, self._put)
         work = {Action.PUBLISH: solver.publish, Action.CHECK: solver.check, Action.REMOVE: solver.remove}[step.action]
@@ -332,7 +341,7 @@ class _Issuance:
         self._ask_renewal_at_ms[record.host] = now_ms + info.interval_ms
 
     def _certificate_id(self, record: HostCertificate) -> str:
-        """Empty unless the host has a readable certificate from the configured CA."""
+        """Returns the renewal id of the host's certificate, or "" unless it is readable and from the configured CA."""
         secret, directory = stored_secret(self._backend.state, record), self._acme().config.directory_url
         if secret is None or record.stored is None or record.stored.source != directory:
             return ""
@@ -345,11 +354,12 @@ class _Issuance:
         return chosen(self._backend.config.acme, self._backend.state)
 
     async def _import(self, module: str) -> ModuleType:
-        """Only a coordinator that uses a library imports it, and off the event loop."""
+        """Imports a sibling module off the event loop, so that only a coordinator that uses a library loads it."""
         return await self._in_thread(lambda: importlib.import_module(f"{__package__}.{module}"))
 
     async def _client(self, directory: str) -> AcmeClient:
-        """The key is stored before the account is created, so that every leader has the same account."""
+        """Returns the client of the fabric's ACME account. The key is stored before the account is created, so that
+        every leader has the same account."""
         create, choice = (await self._import("acme_client")).AcmeClient, self._acme()
         if choice.config.directory_url != directory:
             raise Conflict("the fabric's ACME CA has changed")
@@ -396,7 +406,7 @@ class _Issuance:
         return True
 
     async def _keep(self, step: Step, chain: bytes, key: bytes) -> None:
-        """Raises InvalidArgument (BadCertificate)."""
+        """Validates and stores a new certificate with its key. Raises InvalidArgument (BadCertificate)."""
         record, now_ms = step.record, self._store.now_ms()
         pair = await asyncio.to_thread(key_pairs.validate, chain, key, host=record.host, now_ms=now_ms)
         begin_ms, end_ms = pair.not_before_ms, pair.expires_at_ms
@@ -429,10 +439,11 @@ def _same_work(one: Step, other: Step) -> bool:
 
 
 def _wanted(state: State) -> dict[str, Wanted]:
+    """Returns the certificate that the ingresses ask for, by host."""
     ingresses, secrets, wanted = state.table(Ingress), state.table(SecretRecord), {}
-    for host, each in tls_hosts(state).items():
-        found = secrets.get((each.namespace, each.secret_name))
-        edited_at_ms = ingresses[each.namespace, each.ingress].updated_at_ms
+    for host, claim in tls_hosts(state).items():
+        found = secrets.get((claim.namespace, claim.secret_name))
+        edited_at_ms = ingresses[claim.namespace, claim.ingress].updated_at_ms
         secret = None if found is None else found.secret
-        wanted[host] = Wanted(each.namespace, each.ingress, each.issuer, edited_at_ms, each.secret_name, secret)
+        wanted[host] = Wanted(claim.namespace, claim.ingress, claim.issuer, edited_at_ms, claim.secret_name, secret)
     return wanted

@@ -66,7 +66,8 @@ class Issuers:
 
 @dataclass(frozen=True, slots=True)
 class Step:
-    """`record` is stored first if it differs. `source` identifies the origin of the certificate that `action` gets."""
+    """Describes the next action for a host. `record` is stored first if it differs. `source` identifies the origin of
+    the certificate that `action` gets."""
 
     record: HostCertificate
     action: Action = Action.WAIT
@@ -75,8 +76,8 @@ class Step:
 
 
 def renewal_time(*, now_ms: int, not_before_ms: int, expires_at_ms: int) -> int:
-    """After two thirds of the lifetime. It counts from now, since a CA may backdate a short-lived certificate by more
-    than its remaining life."""
+    """Returns the time after two thirds of the lifetime. It counts from now, since a CA may backdate a short-lived
+    certificate by more than its remaining life."""
     begin_ms = max(now_ms, not_before_ms)
     return begin_ms + (expires_at_ms - begin_ms) * 2 // 3
 
@@ -88,6 +89,7 @@ def next_step(record: HostCertificate, wanted: Wanted | None, issuers: Issuers, 
 
 
 def _or_when_due(step: Step, action: Action, *, at_ms: int, now_ms: int) -> Step:
+    """Returns a step with `action` if that is due, and otherwise `step` with a wake-up no later than `at_ms`."""
     if now_ms >= at_ms:
         return Step(step.record, action)
     return replace(step, wake_at_ms=min(at_ms, step.wake_at_ms or at_ms))
@@ -128,7 +130,8 @@ def failed(
     first_delay_ms: int,
     now_ms: int,
 ) -> HostCertificate:
-    """The record after a failed attempt. `retry_after_ms` is the delay that the CA asked for."""
+    """Returns the record after a failed attempt, with its backoff. `retry_after_ms` is the delay that the CA asked
+    for."""
     before = record.backoff
     failures = 1 + (before.failures if before is not None and before.directory_url == directory_url else 0)
     hourly_ms = exponential_delay(failures - 1, first=first_delay_ms, limit=_HOUR_MS)
@@ -159,6 +162,7 @@ def _retire(record: HostCertificate, now_ms: int) -> Step:
 
 
 def _from_secret(record: HostCertificate, wanted: Wanted, now_ms: int) -> Step:
+    """Returns the next step for a certificate that is copied from a user's secret."""
     secret, name = wanted.secret, wanted.secret_name
     if secret is None:
         why = f"secret {name} does not exist", f"create it with `cloudlessctl secret create tls {name}`"
@@ -177,6 +181,7 @@ def _from_secret(record: HostCertificate, wanted: Wanted, now_ms: int) -> Step:
 
 
 def _from_acme(record: HostCertificate, wanted: Wanted, issuers: Issuers, now_ms: int) -> Step:
+    """Returns the next step for a certificate from the ACME CA."""
     directory = issuers.directory_url
     name = issuers.dns_domains.get(records.domain_of(record.host, issuers.dns_domains))
     refusal = _acme_refusal(issuers) or (_dns_refusal(name, issuers) if name else _http_refusal(record.host))
@@ -193,7 +198,7 @@ def _from_acme(record: HostCertificate, wanted: Wanted, issuers: Issuers, now_ms
     record = _after_edits(record, wanted, secret)
     if record.backoff is not None and now_ms < record.backoff.retry_at_ms:
         return Step(_problem(record), wake_at_ms=record.backoff.retry_at_ms)
-    return _by_dns(_problem(record), directory, now_ms) if secret else _by_http(record, issuers, now_ms)
+    return _dns01_step(_problem(record), directory, now_ms) if secret else _http01_step(record, issuers, now_ms)
 
 
 def _after_edits(record: HostCertificate, wanted: Wanted, dns_secret: Secret | None) -> HostCertificate:
@@ -206,7 +211,7 @@ def _after_edits(record: HostCertificate, wanted: Wanted, dns_secret: Secret | N
     return replace(record, backoff=replace(backoff, retry_at_ms=min(backoff.retry_at_ms, sooner_ms)))
 
 
-def _by_dns(record: HostCertificate, directory: str, now_ms: int) -> Step:
+def _dns01_step(record: HostCertificate, directory: str, now_ms: int) -> Step:
     if record.order is None:
         return Step(record, Action.ORDER, directory)
     text = records.current(record)
@@ -219,7 +224,7 @@ def _by_dns(record: HostCertificate, directory: str, now_ms: int) -> Step:
     return Step(record, Action.CHECK, directory)
 
 
-def _by_http(record: HostCertificate, issuers: Issuers, now_ms: int) -> Step:
+def _http01_step(record: HostCertificate, issuers: Issuers, now_ms: int) -> Step:
     directory = issuers.directory_url
     if not issuers.nodes:
         remedy = f"label a node that has a public address with {INGRESS_LABEL}=true"
@@ -270,6 +275,8 @@ def _acme_refusal(issuers: Issuers) -> tuple[str, str] | None:
 
 
 def _settled(record: HostCertificate, source: str, now_ms: int) -> Step | None:
+    """Returns a step that waits for the renewal if the stored certificate is from `source` and not due, or else
+    None."""
     stored = record.stored
     if stored is None or stored.source != source or now_ms >= stored.renew_at_ms:
         return None
@@ -277,5 +284,6 @@ def _settled(record: HostCertificate, source: str, now_ms: int) -> Step | None:
 
 
 def _problem(record: HostCertificate, problem: str = "", remedy: str = "") -> HostCertificate:
+    """Returns the record with this problem and remedy; the defaults clear them."""
     same = (record.problem, record.remedy) == (problem, remedy)
     return record if same else replace(record, problem=problem, remedy=remedy)

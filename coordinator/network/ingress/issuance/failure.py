@@ -1,4 +1,4 @@
-"""The failure of an attempt to get a certificate by ACME."""
+"""Defines the error of a failed attempt to get a certificate by ACME."""
 
 from __future__ import annotations
 
@@ -8,10 +8,11 @@ _TEXT_MAX: Final = 600
 
 
 class AcmeFailure(Exception):
-    """`order_lost`: the order cannot succeed any more. `retry_after_ms`: the delay that the CA asked for."""
+    """Reports a failed ACME attempt. `order_lost` means that the order cannot succeed any more, and `retry_after_ms` is
+    the delay that the CA asked for."""
 
     def __init__(self, message: str, remedy: str, *, order_lost: bool = False, retry_after_ms: int = 0) -> None:
-        self.message = "".join(c if c.isprintable() else " " for c in message[:_TEXT_MAX])
+        self.message = "".join(char if char.isprintable() else " " for char in message[:_TEXT_MAX])
         super().__init__(self.message)
         self.remedy = remedy
         self.order_lost = order_lost

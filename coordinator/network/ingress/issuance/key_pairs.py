@@ -25,7 +25,7 @@ _CURVES: Final = ("secp256r1", "secp384r1", "secp521r1")
 
 @dataclass(frozen=True, slots=True)
 class KeyPair:
-    """The PEM data is re-encoded, so it contains nothing but the chain and the key."""
+    """Holds a validated chain and key. The PEM data is re-encoded, so it contains nothing else."""
 
     chain_pem: bytes
     key_pem: bytes = field(repr=False)
@@ -35,7 +35,8 @@ class KeyPair:
 
 
 def validate(chain_pem: bytes, key_pem: bytes, *, host: str, now_ms: int) -> KeyPair:
-    """Any certificate matches the empty host. Blocks. Raises InvalidArgument (BadCertificate), without key material."""
+    """Checks that a chain and key can serve the host now, and returns them re-encoded. Any certificate matches the
+    empty host. Blocks. Raises InvalidArgument (BadCertificate), without key material."""
     if max(len(chain_pem), len(key_pem)) > PEM_BYTES_MAX:
         raise _bad(f"tls.crt or tls.key is larger than {PEM_BYTES_MAX >> 10} KiB", "leave out the root certificates")
     try:
@@ -79,6 +80,7 @@ def validate(chain_pem: bytes, key_pem: bytes, *, host: str, now_ms: int) -> Key
 
 
 def _check_use(extensions: list[x509.ExtensionType], host: str) -> None:
+    """Raises InvalidArgument unless the certificate is for TLS servers and covers the host."""
     names: list[str] = []
     for extension in extensions:
         if isinstance(extension, x509.SubjectAlternativeName):

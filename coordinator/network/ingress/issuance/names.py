@@ -1,4 +1,4 @@
-"""Which names the fabric's CA may certify for an ingress. Pure.
+"""Decides which names the fabric's CA may certify for an ingress. Pure.
 
 Members and HTTP clients trust that CA for coordinators and S3 gateways, and browsers that import it trust it for every
 name. A tenant chooses the host of an ingress, so it gets neither those names nor public ones.
@@ -24,11 +24,11 @@ class FabricNames:
 
     @classmethod
     def of(cls, state: State, *, own: Iterable[str], private_domains: Iterable[str]) -> FabricNames:
-        """`own`: the names in this coordinator's certificate."""
+        """Collects the names of coordinators and S3 gateways. `own` has the names in this coordinator's certificate."""
         addresses = (
             address
-            for each in state.coordinators.values()
-            for address in (*each.api_addresses, *each.enroll_addresses, each.member_address)
+            for member in state.coordinators.values()
+            for address in (*member.api_addresses, *member.enroll_addresses, member.member_address)
         )
         hosts = (address.rpartition(":")[0] for address in addresses)
         endpoints = (url for node in state.table(StorageNode).values() for url in node.s3_endpoints)
@@ -37,7 +37,7 @@ class FabricNames:
         return cls(_canonical((*own, *hosts)), gateways, tuple(sorted(_canonical(private_domains))))
 
     def refusal(self, host: str) -> tuple[str, str] | None:
-        """Why the CA does not certify the host, and the remedy."""
+        """Returns why the CA does not certify the host, and the remedy; None if it does."""
         other = "use another name, or a certificate from ACME or a secret"
         if parse_address(host) is not None:
             return "the fabric's CA does not certify IP addresses for ingresses", other
@@ -54,6 +54,7 @@ class FabricNames:
 
 
 def _overlap(one: str, other: str) -> bool:
+    """Returns whether two names are equal, or one is the wildcard that covers the other."""
     return one == other or wildcard_of(one) == other or wildcard_of(other) == one
 
 

@@ -28,7 +28,7 @@ _Counter: TypeAlias = tuple[str, ...]  # "all" or "new", then the namespace, the
 
 
 class OrderPacer:
-    """For one term of leadership. It estimates the orders of earlier leaders from `records`."""
+    """Paces the orders of one term of leadership. It estimates those of earlier leaders from `records`."""
 
     def __init__(self, records: Iterable[HostCertificate], directory_url: str) -> None:
         self._placed: list[tuple[int, list[_Counter]]] = []
@@ -37,7 +37,7 @@ class OrderPacer:
 
     def admit(self, orders: Iterable[Step], *, now_ms: int) -> list[Step]:
         """Counts the orders that may be placed now, and turns the others into waits."""
-        self._placed = [each for each in self._placed if now_ms < each[0] + WINDOW_MS]
+        self._placed = [entry for entry in self._placed if now_ms < entry[0] + WINDOW_MS]
         used = Counter(counter for _, counters in self._placed for counter in counters)
         wake_at_ms = min([now_ms, *(time_ms for time_ms, _ in self._placed)]) + WINDOW_MS
         steps = []
@@ -53,7 +53,7 @@ class OrderPacer:
 
 
 def _obstacle(record: HostCertificate, used: Counter[_Counter]) -> str:
-    """Why the order must wait; empty if it need not. The text is stored, so it contains no changing numbers."""
+    """Returns why the order must wait, or "". The text is stored, so it contains no changing numbers."""
     namespace = record.namespace
     pools: list[tuple[str, int, _Counter, str]] = [("namespace", ORDERS_MAX, ("all",), namespace)]
     if not _is_renewal(record):
@@ -66,6 +66,7 @@ def _obstacle(record: HostCertificate, used: Counter[_Counter]) -> str:
 
 
 def _counters(record: HostCertificate) -> list[_Counter]:
+    """Returns the keys of the counters that an order for this host counts against."""
     counters: list[_Counter] = [("all",), ("all", record.namespace)]
     if not _is_renewal(record):
         counters += [("new",), ("new", record.namespace), ("new", record.namespace, record.ingress)]
@@ -77,7 +78,8 @@ def _is_renewal(record: HostCertificate) -> bool:
 
 
 def _interleaved(orders: Iterable[Step]) -> list[Step]:
-    """Renewals first. Namespaces alternate, and within each the names that failed least are first."""
+    """Sorts orders with renewals first. Namespaces alternate, and within each the names that failed least come
+    first."""
     taken, turns = Counter[tuple[bool, str]](), []
     for step in sorted(orders, key=lambda step: step.record.backoff.failures if step.record.backoff else 0):
         is_new = not _is_renewal(step.record)
@@ -87,6 +89,7 @@ def _interleaved(orders: Iterable[Step]) -> list[Step]:
 
 
 def _attempts(record: HostCertificate, directory_url: str) -> Iterator[int]:
+    """Yields the estimated times of the host's past orders at this CA."""
     if (order := record.order) is not None and order.directory_url == directory_url:
         yield order.created_at_ms
     if (backoff := record.backoff) is not None and backoff.directory_url == directory_url:

@@ -25,7 +25,7 @@ class RenewalInfo:
 
 
 def certificate_id(chain_pem: bytes) -> str:
-    """Section 4.1. Empty for a certificate that does not name its issuer's key."""
+    """Returns the leaf's ARI identifier (section 4.1), or "" if it does not name its issuer's key."""
     leaf = x509.load_pem_x509_certificate(chain_pem)
     for extension in leaf.extensions:
         if isinstance(extension.value, x509.AuthorityKeyIdentifier) and (key := extension.value.key_identifier):
@@ -35,7 +35,7 @@ def certificate_id(chain_pem: bytes) -> str:
 
 
 def parse(answer: Any, *, retry_after_ms: int) -> RenewalInfo:
-    """A malformed answer suggests nothing."""
+    """Parses the CA's suggested renewal window. A malformed answer suggests nothing."""
     try:
         start, end = (datetime.fromisoformat(answer["suggestedWindow"][name].upper()) for name in ("start", "end"))
     except (ValueError, KeyError, TypeError, AttributeError):
@@ -47,13 +47,14 @@ def parse(answer: Any, *, retry_after_ms: int) -> RenewalInfo:
 
 
 def issue_time(stored: StoredCertificate) -> int:
-    """Until the CA moves the renewal, this is the inverse of `renewal_time`. A CA backdates `not_before_ms`."""
+    """Returns when the certificate was issued. Unless that is stored, it inverts `renewal_time`, because a CA backdates
+    `not_before_ms`."""
     return stored.issued_at_ms or stored.expires_at_ms - 3 * (stored.expires_at_ms - stored.renew_at_ms)
 
 
 def rescheduled(stored: StoredCertificate, info: RenewalInfo, *, is_new: bool, now_ms: int) -> StoredCertificate:
-    """The serial number chooses the time within the window, so asking again does not move it. A tenth of the lifetime
-    always remains for retries."""
+    """Returns the certificate with its renewal moved into the CA's window. The serial number chooses the time within
+    the window, so asking again does not move it. A tenth of the lifetime always remains for retries."""
     if info.window_ms is None:
         return stored
     start_ms, end_ms = info.window_ms

@@ -29,23 +29,24 @@ _REFERENCES_MAX: Final = 5000
 
 class HeldImages(BaseHandlers):
     async def ListHeldImages(self, request: pb.ListHeldImagesRequest, context: object) -> pb.ListHeldImagesResponse:
-        """A node learns only of the repositories that it names."""
+        """Lists the held images of the repositories that the node names, so that it learns of no others."""
         if len(request.references) > _REFERENCES_MAX:
             raise InvalidArgument(f"name at most {_REFERENCES_MAX} images", reason="TooManyImages")
         state, own = self._backend.state, set(map(repository, request.references))
         held = set(await asyncio.to_thread(held_images, state))
         if state.table(WorkflowVersion):
             held |= await self._backend.store.tables.read(lambda view: of_kept_runs(view, state))
-        return pb.ListHeldImagesResponse(held=[each for each in sorted(held) if repository(each) in own])
+        return pb.ListHeldImagesResponse(held=[image for image in sorted(held) if repository(image) in own])
 
 
 def held_images(state: State) -> list[str]:
-    """Those of the kept revisions of workloads and apps, and of the workflow versions that can still start a job."""
+    """Returns the images of the kept revisions of workloads and apps, and of workflow versions that can still start a
+    job."""
     return sorted({name for names, _ in _holds(state) for name in names})
 
 
 def holders_of(state: State, images: Iterable[ImageName]) -> dict[ImageName, list[str]]:
-    """Of those images that are held. One with a tag and a digest is held under either."""
+    """Returns the holders of each of these images that is held. One with a tag and a digest is held under either."""
     found: dict[ImageName, set[str]] = {}
     named: dict[tuple[str, str, str], list[ImageName]] = {}
     for image in images:
@@ -59,10 +60,10 @@ def holders_of(state: State, images: Iterable[ImageName]) -> dict[ImageName, lis
 
 
 def _holds(state: State) -> Iterator[tuple[Iterable[str], str]]:
-    """References, and who holds them."""
+    """Yields each group of held image references, with a description of its holder."""
     for key, record in state.workloads.items():
-        for each in record.history:
-            yield references_of(each.spec), f"generation {each.generation} of workload {'/'.join(key)}"
+        for past in record.history:
+            yield references_of(past.spec), f"generation {past.generation} of workload {'/'.join(key)}"
     for key, app in state.table(App).items():
         for revision in app.history:
             yield revision.references, f"revision {revision.number} of app {'/'.join(key)}"
@@ -72,7 +73,8 @@ def _holds(state: State) -> Iterator[tuple[Iterable[str], str]]:
 
 
 def of_kept_runs(view: View, state: State) -> set[str]:
-    """Those of replaced versions that a rerun of a finished run would start. Deleting the workflow releases them."""
+    """Returns the images of replaced workflow versions that a rerun of a finished run would start. Deleting the
+    workflow releases them."""
     versions = view.query(
         "SELECT namespace, name, uid FROM workflow_versions AS v WHERE EXISTS "
         "(SELECT 1 FROM workflow_runs WHERE namespace = v.namespace AND workflow = v.name AND version = v.uid)"
@@ -87,11 +89,12 @@ def of_kept_runs(view: View, state: State) -> set[str]:
 
 @lru_cache(1024)
 def of_workflow(data: bytes) -> frozenset[str]:
+    """Returns the images and modules that an encoded workflow spec runs."""
     return frozenset(jobs_of(data))
 
 
 def jobs_of(data: bytes) -> dict[str, WorkloadSpec]:
-    """For each image or module of a workflow's spec, a job that runs it."""
+    """Returns, for each image or module of a workflow's spec, a job that runs it."""
     spec = decode(data, cls=WorkflowSpec, message_type=workflow_pb2.WorkflowSpec)
     return dict(_of_steps((*spec.steps, *spec.on_exit)))
 
@@ -99,7 +102,7 @@ def jobs_of(data: bytes) -> dict[str, WorkloadSpec]:
 def _of_steps(steps: Sequence[WorkflowStep]) -> Iterator[tuple[str, WorkloadSpec]]:
     for step in steps:
         if step.job is not None:
-            yield from ((each, step.job) for each in references_of(step.job))
+            yield from ((image, step.job) for image in references_of(step.job))
         yield from _of_steps(step.steps)
 
 

@@ -1,4 +1,4 @@
-"""ImageService: imports, lists, pulls and prunes the images on a node."""
+"""Implements ImageService, which imports, lists, pulls and prunes the images on a node."""
 
 from __future__ import annotations
 
@@ -53,6 +53,7 @@ class Images(BaseHandlers):
         summary = ArchiveSummary(start.reference)
 
         async def conclude(images: Sequence[session_pb2.ImageInfo]) -> dict[str, Any]:
+            """Records the import, and returns the warnings for the last response."""
             if schema_of_all(backend.state) >= imports.SCHEMA:
                 for record in summary.records(node.device.arch, before=before, imported=images):
                     await backend.store.propose(record, actor=current().caller.actor)
@@ -109,26 +110,28 @@ async def _listed(backend: Backend, node_id: str) -> list[session_pb2.ImageInfo]
 
 
 def _name(image: session_pb2.ImageInfo) -> ImageName:
-    """With its tag, if it has one, and its digest."""
+    """Returns the image's name with its tag, if it has one, and its digest."""
     name = image_name(image.reference)
     return dataclasses.replace(name, digest=name.digest or image.digest)
 
 
 def _some(names: Sequence[str]) -> str:
+    """Joins the first few names, and counts the rest."""
     return ", ".join(names[:_NAMED_MAX]) + (f" and {len(names) - _NAMED_MAX} more" if names[_NAMED_MAX:] else "")
 
 
 async def _replacement_warnings(
     backend: Backend, node_id: str, before: Sequence[session_pb2.ImageInfo], imported: Sequence[session_pb2.ImageInfo]
 ) -> list[str]:
-    """A revision records no digest of an imported image, because archives for different platforms share none."""
-    new = {image_name(each.reference): each for each in imported}
-    old = {image_name(each.reference): each.digest for each in before}
-    replaced = {name: old[name] for name, each in new.items() if old.get(name, each.digest) != each.digest}
+    """Returns a warning for each held tag that the import has moved to another image. A revision records no digest of
+    an imported image, because archives for different platforms share none."""
+    new = {image_name(image.reference): image for image in imported}
+    old = {image_name(image.reference): image.digest for image in before}
+    replaced = {name: old[name] for name, image in new.items() if old.get(name, image.digest) != image.digest}
     holders = await asyncio.to_thread(holders_of, backend.state, replaced) if replaced else {}
     kept = set[str]()
     with suppress(CloudlessError):  # the import has succeeded
-        kept = {each.digest for each in await _listed(backend, node_id)} if holders else kept
+        kept = {image.digest for image in await _listed(backend, node_id)} if holders else kept
     warnings = []
     for name, users in holders.items():
         reference, digest = new[name].reference, replaced[name]
@@ -142,19 +145,20 @@ async def _replacement_warnings(
 
 
 async def _refuse_loss(backend: Backend, node_id: str, unused_for_ms: int) -> None:
-    """For an agent that knows no holds. Raises FailedPrecondition (HeldImagesAtStake)."""
+    """Raises FailedPrecondition (HeldImagesAtStake) if a prune by an agent that knows no holds would lose a held
+    image."""
     state, now_ms = backend.state, backend.clock.now_ms()
     specs = filter(None, map(state.spec_of, state.replicas_on(node_id)))
     assigned = {image_name(name) for spec in specs for name in references_of(spec)}
-    assigned_digests = {each.digest for each in assigned if each.digest}
+    assigned_digests = {image.digest for image in assigned if image.digest}
     unused = {
-        _name(each): each.reference
-        for each in await _listed(backend, node_id)
-        if not (each.pinned or image_name(each.reference) in assigned or each.digest in assigned_digests)
-        and not now_ms - unused_for_ms < each.used_at_ms <= now_ms
+        _name(image): image.reference
+        for image in await _listed(backend, node_id)
+        if not (image.pinned or image_name(image.reference) in assigned or image.digest in assigned_digests)
+        and not now_ms - unused_for_ms < image.used_at_ms <= now_ms
     }
-    held = sorted(unused[each] for each in await asyncio.to_thread(holders_of, state, unused))
-    if lost := [each for each in held if not await _was_pulled(backend, node_id, each)]:
+    held = sorted(unused[image] for image in await asyncio.to_thread(holders_of, state, unused))
+    if lost := [image for image in held if not await _was_pulled(backend, node_id, image)]:
         raise FailedPrecondition(
             f"the agent of node {node_id} is too old to keep {_some(lost)}, which a revision or a workflow names and "
             "no registry may have; nothing was removed",
@@ -164,12 +168,13 @@ async def _refuse_loss(backend: Backend, node_id: str, unused_for_ms: int) -> No
 
 
 async def _was_pulled(backend: Backend, node_id: str, reference: str) -> bool:
-    """A node resolves an imported image to no digest. A built one comes only from other nodes, which may leave."""
+    """Returns whether the node got the image from a registry. A node resolves an imported image to no digest. A built
+    one comes only from other nodes, which may leave."""
     opening = session_pb2.OpenChannel(resolve_image=session_pb2.ResolveImageOpen(reference=reference, cached=True))
     if not reference.startswith(f"{BUILT_REGISTRY}/"):
         with suppress(CloudlessError):
             async with await backend.hub.open_channel(node_id, opening) as channel:
-                return any(each.digest for each in await _images(channel))
+                return any(image.digest for image in await _images(channel))
     return False
 
 

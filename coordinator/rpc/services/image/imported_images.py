@@ -34,7 +34,8 @@ _WORD: Final = re.compile(rb'"([\w.:/@-]{1,512})"')
 
 
 class ArchiveSummary:
-    """Feed it the archive. `reference` is the name that the user gave it, if any."""
+    """Collects the image names and configs of an archive that is fed to it. `reference` is the name that the user gave
+    it, if any."""
 
     def __init__(self, reference: str) -> None:
         self._reference = reference
@@ -46,11 +47,11 @@ class ArchiveSummary:
 
     def feed(self, data: bytes) -> None:
         try:
-            for each in self._decoder.feed(data) if self._decoder else ():
-                if isinstance(each, tarstream.Entry):
-                    self._path, self._content = each.path, bytearray() if each.size <= _DOCUMENT_BYTES_MAX else None
-                elif self._content is not None and isinstance(each, bytes):
-                    self._content += each
+            for event in self._decoder.feed(data) if self._decoder else ():
+                if isinstance(event, tarstream.Entry):
+                    self._path, self._content = event.path, bytearray() if event.size <= _DOCUMENT_BYTES_MAX else None
+                elif self._content is not None and isinstance(event, bytes):
+                    self._content += event
                 elif self._content is not None:
                     self._note(bytes(self._content))
         except tarstream.BadArchive:  # a module, or something that the node will refuse
@@ -69,30 +70,38 @@ class ArchiveSummary:
     def records(
         self, arch: str, *, before: Sequence[pb.ImageInfo], imported: Sequence[pb.ImageInfo]
     ) -> Iterator[RecordImport]:
-        """For what a node has reported, as far as the archive bears it out."""
-        had = {image_name(each.reference): each.digest for each in before if is_digest(each.digest)}
-        for name, digest in {image_name(each.reference): each.digest for each in imported}.items():
+        """Yields an import record for each image that a node has reported, as far as the archive bears it out."""
+        had = {image_name(image.reference): image.digest for image in before if is_digest(image.digest)}
+        for name, digest in {image_name(image.reference): image.digest for image in imported}.items():
             if self._configs and name in self._names and is_digest(digest):
                 yield RecordImport(str(name), arch[:32], digest, had.get(name, ""), self._configs)
 
 
 def imported_as(state: State, reference: str, arch: str) -> pb.GetImportedImageResponse:
-    """A reference with a digest finds the import of its repository that has this manifest."""
+    """Returns the manifests and configs that were imported under a reference for this architecture. A reference with a
+    digest finds the import of its repository that has this manifest."""
     name, records = image_name(reference), state.table(ImportedImage)
     if name.digest:
         same = (
-            each for each in records.values() if image_access.repository(each.name) == (name.registry, name.repository)
+            entry
+            for entry in records.values()
+            if image_access.repository(entry.name) == (name.registry, name.repository)
         )
-        found = (one for each in same for one in each.platforms if one.arch == arch and name.digest in one.manifests)
-        configs = sorted({digest for each in found for digest in each.configs})
+        found = (
+            build
+            for entry in same
+            for build in entry.platforms
+            if build.arch == arch and name.digest in build.manifests
+        )
+        configs = sorted({digest for build in found for digest in build.configs})
         return pb.GetImportedImageResponse(manifests=[name.digest] if configs else [], configs=configs)
     image = records.get(("", str(name))) or ImportedImage()
-    own = next((each for each in image.platforms if each.arch == arch), None)
+    own = next((build for build in image.platforms if build.arch == arch), None)
     return pb.GetImportedImageResponse(
         manifests=own.manifests if own else (),
         configs=own.configs if own else (),
         superseded=image.superseded,
-        architectures=[each.arch for each in image.platforms],
+        architectures=[build.arch for build in image.platforms],
     )
 
 

@@ -1,4 +1,4 @@
-"""Admission control: evaluates policies before a workload command is proposed.
+"""Implements admission control, which evaluates policies before a workload command is proposed.
 
 The command records the policy revision that admitted it. If the policies or the workload change before it is applied,
 it is rejected and evaluated again. A retry of an accepted write gets the first result, even if policies have changed.
@@ -48,7 +48,7 @@ _REPORTED_MAX: Final = 1024
 
 
 class Admissions:
-    """One per coordinator. `_reported_at_ms` rate-limits the events for repeated denials."""
+    """Evaluates policies for one coordinator. `_reported_at_ms` rate-limits the events for repeated denials."""
 
     def __init__(self, backend: Backend) -> None:
         self._backend = backend
@@ -63,8 +63,8 @@ class Admissions:
         erase_data: bool = False,
         beside: Sequence[PutWorkload] = (),
     ) -> ApplyResult:
-        """As `Backend.write`. Raises PermissionDenied (PolicyDenied) where policies deny it, and without `erase_data`
-        FailedPrecondition (DataAtStake)."""
+        """Writes a command as `Backend.write` does, once policies admit it. Raises PermissionDenied (PolicyDenied)
+        where they deny it, and without `erase_data` FailedPrecondition (DataAtStake)."""
         backend = self._backend
         for attempt in range(_ATTEMPTS):
             state, decided, numbered = backend.state, command, f"{suffix}#{attempt}" if attempt else suffix
@@ -127,6 +127,7 @@ class Admissions:
 
 
 def violation(what: str, namespace: str, findings: Sequence[PolicyFinding], text: str) -> RecordEvent:
+    """Returns the command that records a policy violation event for the first finding."""
     first = findings[0]
     return RecordEvent(
         type="security.policy_violation",
@@ -139,6 +140,6 @@ def violation(what: str, namespace: str, findings: Sequence[PolicyFinding], text
 
 
 def role_in(caller: Principal, namespace: str) -> str:
-    """The highest role of the caller in the namespace; empty for none."""
+    """Returns the highest role of the caller in the namespace; empty for none."""
     role = highest(caller.bindings, namespace or EVERYWHERE)
     return "" if role is None else str(role)

@@ -1,4 +1,4 @@
-"""WorkloadService: logs and exec, forwarded over a channel to the replica's node.
+"""Implements logs and exec of WorkloadService, which are forwarded over a channel to the replica's node.
 
 Each message is forwarded before the next is read, so backpressure works from end to end. When the client disconnects,
 the channel closes and the node stops the operation.
@@ -62,7 +62,7 @@ class LogsAndExec(Replicas):
                     yield pb.LogsResponse(position=frame.ready.log_position)
 
     def _log_source(self, request: pb.LogsRequest) -> tuple[str, session_pb2.OpenChannel]:
-        """The id of the node that has the log, and the channel request to send to it."""
+        """Returns the id of the node that has the log, and the channel request to send to it."""
         shared: dict[str, Any] = {
             "namespace": namespace_or_default(request.namespace),
             "follow": request.follow,
@@ -121,7 +121,7 @@ class LogsAndExec(Replicas):
         if any(not name or "=" in name or "\0" in name + value for name, value in options.env.items()):
             raise InvalidArgument("a variable has no name, or a character that is not allowed", reason="BadEnvironment")
         spec = state.spec_of(replica) or WorkloadSpec()
-        if not all(each.image for each in spec.containers):
+        if not all(container.image for container in spec.containers):
             what = f"replica {replica.id} runs no image, so a command cannot have these options"
             raise FailedPrecondition(what, reason="FeatureMissing", remedy="give only the command")
         if state.nodes[replica.node_id].device.spec_schema < _OPTIONS_SCHEMA:
@@ -137,8 +137,8 @@ class LogsAndExec(Replicas):
                 raise
 
     def _log_location(self, namespace: str, text: str) -> tuple[str, str]:
-        """The ids of the replica and of the node that has its log. A deleted replica needs its full id, and its last
-        node is found in the events. Raises the errors of `_replica` and `_placed`."""
+        """Returns the ids of the replica and of the node that has its log. A deleted replica needs its full id, and its
+        last node is found in the events. Raises the errors of `_replica` and `_placed`."""
         try:
             replica = self._placed(self._replica(namespace, text))
         except NotFound:
@@ -150,7 +150,8 @@ class LogsAndExec(Replicas):
         return replica.id, replica.node_id
 
     def _entered(self, namespace: str, replica_id: str) -> Replica:
-        """The replica whose processes and files a call gets. Also raises PermissionDenied (ReplicaSealed)."""
+        """Returns the placed replica whose processes and files a call gets. Also raises PermissionDenied
+        (ReplicaSealed)."""
         replica = self._placed(self._exact_replica(namespace, replica_id))
         if (spec := self._backend.state.spec_of(replica)) and spec.service_account == git_follower.NAME:
             what = f"{replica.workload} acts with the rights of other users, so it cannot be entered"

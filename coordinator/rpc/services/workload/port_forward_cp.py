@@ -1,4 +1,4 @@
-"""WorkloadService: port forwarding, file copies and the resource usage of replicas.
+"""Implements port forwarding, file copies and the resource usage of replicas for WorkloadService.
 
 Like logs and exec, these use channels. Each message is forwarded before the next is read, so backpressure works from
 end to end and the coordinator does not accumulate data.
@@ -144,9 +144,9 @@ class ReplicaAccess(LogsAndExec):
         )
         state = self._backend.state
         running = (
-            r
-            for r in REPLICAS.table(state).values()
-            if query.matches(REPLICAS, state, r) and r.status.phase in _RUNNING
+            replica
+            for replica in REPLICAS.table(state).values()
+            if query.matches(REPLICAS, state, replica) and replica.status.phase in _RUNNING
         )
         response = pb.GetUsageResponse()
         for answer in await usage_by_node(self._backend.hub, running):

@@ -1,4 +1,4 @@
-"""WorkloadService: reads, watches and deletes replicas."""
+"""Reads, watches and deletes replicas for WorkloadService."""
 
 from __future__ import annotations
 

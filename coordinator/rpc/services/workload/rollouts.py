@@ -1,4 +1,4 @@
-"""WorkloadService: rollout control, revision history and manually started runs."""
+"""Implements rollout control, revision history and manually started runs for WorkloadService."""
 
 from __future__ import annotations
 
@@ -60,14 +60,15 @@ class Rollouts(BaseHandlers):
         return pb.StartRunResponse(run=to_proto(run, types_pb2.JobRun))
 
     def _named(self, request: Named) -> tuple[str, str]:
-        """The namespace and name of an existing workload. A retry skips the check, and gets its first result."""
+        """Returns the namespace and name of an existing workload. A retry skips the check, and gets its first
+        result."""
         if not self._backend.remembers():
             find_workload(self._backend.state, request)
         return namespace_or_default(request.namespace), request.name
 
 
 def run_started(record: WorkloadRecord, number: str) -> JobRun:
-    """The run with the number in the apply result. It is reconstructed if it has already left the history."""
+    """Returns the run with the number in the apply result. It is reconstructed if it has already left the history."""
     wanted = int(number) if number.isascii() and number.isdigit() else record.last_run
     known = next((run for run in record.runs if run.number == wanted), None)
     return known or JobRun(number=wanted, generation=record.generation, phase=RunPhase.RUNNING, manual=True)

@@ -1,4 +1,4 @@
-"""WorkloadService: stops and starts several workloads of a namespace at once."""
+"""Stops and starts several workloads of a namespace at once, for WorkloadService."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ class Stops(BaseHandlers):
         command = commands.StopWorkloads(*_checked(request), request.grace_ms, tuple(request.containers))
         state = self._backend.state
         for name in container_stops.by_workload(command.containers):
-            for node in (state.nodes.get(each.node_id) for each in state.replicas_of(command.namespace, name)):
+            for node in (state.nodes.get(replica.node_id) for replica in state.replicas_of(command.namespace, name)):
                 if node is not None and node.device.spec_schema < container_stops.SCHEMA:
                     what = f"node {node.id} runs an earlier release, which cannot stop one container of {name}"
                     remedy = "upgrade it, or stop all services of that replica"
@@ -53,13 +53,13 @@ class Stops(BaseHandlers):
         result = await self._admissions.write(command, command.namespace, erase_data=erase_data)
         names = dict.fromkeys((*command.names, *container_stops.by_workload(command.containers)))
         views = (changed(self._backend.state, (command.namespace, name), result).workload for name in names)
-        return [to_proto(each, types_pb2.Workload) for each in views]
+        return [to_proto(view, types_pb2.Workload) for view in views]
 
 
 def _checked(request: pb.StopWorkloadsRequest | pb.StartWorkloadsRequest) -> tuple[str, tuple[str, ...], str]:
-    """The namespace, the names and the reason."""
+    """Validates a stop or start request, and returns its namespace, distinct names and reason."""
     namespace, reason, found = namespace_or_default(request.namespace), request.reason or USER, []
-    parts = [part for each in request.containers[:BATCH_MAX] for part in each.partition("/")[::2]]
+    parts = [part for item in request.containers[:BATCH_MAX] for part in item.partition("/")[::2]]
     if not 0 < (count := len(request.names) + len(request.containers)) <= BATCH_MAX:
         found.append(Violation("names", f"{count} are given", f"give 1 to {BATCH_MAX} workloads"))
     for field, texts in (

@@ -34,9 +34,9 @@ class WorkloadService(Workloads, Rollouts, Stops, ReplicaAccess):
 
 
 def _decode_update(data: bytes) -> Any:
-    """Updates are the most frequent write, and building their protobuf message costs as much as the handler. Without
-    data, returns the empty message that the HTTP gateway fills. A large request is converted later, once its caller is
-    authorised."""
+    """Decodes an UpdateWorkloadRequest. Updates are the most frequent write, and building their protobuf message costs
+    as much as the handler. Without data, returns the empty message that the HTTP gateway fills. A large request is
+    converted later, once its caller is authorised."""
     if 0 < len(data) <= SMALL_BYTES:
         return decode(data, Update, control_pb2.UpdateWorkloadRequest)
     return control_pb2.UpdateWorkloadRequest.FromString(data)

@@ -1,4 +1,4 @@
-"""WorkloadService: writes, reads and watches of workloads."""
+"""Writes, reads and watches workloads for WorkloadService."""
 
 from __future__ import annotations
 
@@ -54,7 +54,7 @@ _CACHED_BYTES_MAX: Final = 4096
 
 @quick_frozen
 class Manifest:
-    """The requested metadata and spec, from any message that has those fields."""
+    """Holds the requested metadata and spec, from any message that has those fields."""
 
     metadata: Metadata = Metadata()
     spec: WorkloadSpec = WorkloadSpec()
@@ -62,7 +62,7 @@ class Manifest:
 
 @quick_frozen
 class Update:
-    """An UpdateWorkloadRequest."""
+    """Mirrors an UpdateWorkloadRequest."""
 
     metadata: Metadata = Metadata()
     spec: WorkloadSpec = WorkloadSpec()
@@ -72,7 +72,7 @@ class Update:
 
 @quick_frozen
 class ChangeResponse:
-    """The response to any change of one workload."""
+    """Holds the response to any change of one workload."""
 
     workload: Workload = Workload()
 
@@ -81,7 +81,7 @@ class Workloads(BaseHandlers):
     _admissions: Admissions
 
     async def CreateWorkload(self, request: pb.CreateWorkloadRequest, context: object) -> pb.CreateWorkloadResponse:
-        metadata, spec = await read(request, _created, self._backend.state)
+        metadata, spec = await read(request, _parse_create, self._backend.state)
         try:
             put = PutWorkload(metadata, spec, expected_revision=0)
             result = await self._admissions.write(put, metadata.namespace)
@@ -99,7 +99,8 @@ class Workloads(BaseHandlers):
     async def UpdateWorkload(
         self, request: pb.UpdateWorkloadRequest | Update, context: object
     ) -> pb.UpdateWorkloadResponse | ChangeResponse:
-        """Takes an `Update` and returns a `ChangeResponse`, or takes and returns protobuf messages."""
+        """Updates a workload. It takes an `Update` and returns a `ChangeResponse`, or takes and returns protobuf
+        messages."""
         state = self._backend.state
         asked, metadata, spec = (
             _updated(request, state) if isinstance(request, Update) else await read(request, _updated, state)
@@ -121,9 +122,9 @@ class Workloads(BaseHandlers):
         return answer if asked is request else to_proto(answer, pb.UpdateWorkloadResponse)
 
     def _default_expected_revision(self, state: State, key: tuple[str, str]) -> int | None:
-        """The expected revision for an update that names none: EXISTS, which apply checks, because the workload may be
-        deleted concurrently or created by an earlier attempt of this call. While an older coordinator does not support
-        EXISTS, checks the local state instead."""
+        """Returns the expected revision for an update that names none: EXISTS, which apply checks, because the workload
+        may be deleted concurrently or created by an earlier attempt of this call. While an older coordinator does not
+        support EXISTS, checks the local state instead."""
         if versions.schema_of_all(state) >= schemas.EXISTS_SCHEMA:
             return EXISTS
         if key not in state.workloads and not self._backend.remembers():
@@ -205,8 +206,8 @@ class Workloads(BaseHandlers):
     async def _apply(
         self, put: PutWorkload, beside: list[PutWorkload], *, suffix: str, erase_data: bool
     ) -> pb.ApplyOutcome:
-        """Returns the outcome of one put. Raises Unavailable, after which the client retries the whole call and gets
-        the cached results of the completed puts."""
+        """Writes one put and returns its outcome. Raises Unavailable, after which the client retries the whole call and
+        gets the cached results of the completed puts."""
         try:
             result = await self._admissions.write(
                 put, put.metadata.namespace, suffix=suffix, erase_data=erase_data, beside=beside
@@ -220,6 +221,7 @@ class Workloads(BaseHandlers):
 
 
 def _merged(backend: Backend, put: PutWorkload) -> PutWorkload:
+    """Returns the put with its metadata merged by the planner, if the stored workload has an owner."""
     stored = backend.state.workloads.get((put.metadata.namespace, put.metadata.name))
     if stored is None or not is_owned(stored.metadata):
         return put
@@ -227,8 +229,8 @@ def _merged(backend: Backend, put: PutWorkload) -> PutWorkload:
 
 
 def changed(state: State, key: tuple[str, str], result: ApplyResult) -> ChangeResponse:
-    """The response to a successful change, with the current workload. If it has been deleted since, returns a stub:
-    NotFound would imply that the change failed."""
+    """Returns the response to a successful change, with the current workload. If it has been deleted since, returns a
+    stub: NotFound would imply that the change failed."""
     record = state.workloads.get(key)
     if record is not None:
         return ChangeResponse(workload_view(state, record))
@@ -264,13 +266,14 @@ async def _start_tasks(calls: Iterable[Coroutine[object, object, object]]) -> li
     return tasks
 
 
-def _created(request: pb.CreateWorkloadRequest, state: State) -> tuple[Metadata, WorkloadSpec]:
+def _parse_create(request: pb.CreateWorkloadRequest, state: State) -> tuple[Metadata, WorkloadSpec]:
     metadata, spec, violations = _with_defaults(from_proto(request, Manifest), state)
     refuse_violations(violations)
     return metadata, spec
 
 
 def _updated(request: pb.UpdateWorkloadRequest | Update, state: State) -> tuple[Update, Metadata, WorkloadSpec]:
+    """Returns an update request with its defaulted metadata and spec. Raises InvalidArgument for its violations."""
     asked = request if isinstance(request, Update) else from_proto(request, Update)
     metadata, spec, violations = _with_defaults(asked, state, updating=True)
     if violations:
@@ -281,8 +284,8 @@ def _updated(request: pb.UpdateWorkloadRequest | Update, state: State) -> tuple[
 def _with_defaults(
     asked: Manifest | Update, state: State, *, updating: bool = False
 ) -> tuple[Metadata, WorkloadSpec, tuple[Violation, ...]]:
-    """The requested workload with its defaults, and all its violations. When `updating`, an existing workload's names
-    are not validated again."""
+    """Returns the requested workload with its defaults, and all its violations. When `updating`, an existing workload's
+    names are not validated again."""
     metadata = defaults.metadata_of(asked.metadata)
     data = encode(asked.spec, spec_pb2.WorkloadSpec)
     small = len(data) <= _CACHED_BYTES_MAX
@@ -316,13 +319,15 @@ def _with_defaults(
 
 
 def _gets_image_volumes(state: State, stored: WorkloadRecord | None, spec: WorkloadSpec) -> bool:
-    """Whether a Compose service gets volumes for its image's VOLUMEs. Adding them must not replace its replicas."""
+    """Returns whether a Compose service gets volumes for its image's VOLUMEs. Adding them must not replace its
+    replicas."""
     if spec.type is not WorkloadType.SERVICE or versions.schema_of_all(state) < image_volumes.SCHEMA:
         return False
     return stored is None or template_of(stored.spec) != template_of(spec)
 
 
 def _owned_by_workflow(record: WorkloadRecord | None) -> tuple[Violation, ...]:
+    """Returns a violation if the workload runs a workflow's step or batch, and so cannot be changed."""
     if record is not None and record.spec.step is not None:
         what = f"this job runs a step of workflow run {record.spec.step.run}, and cannot be changed"
     elif record is not None and record.spec.batch is not None:
@@ -343,7 +348,8 @@ _cached_spec = lru_cache(_CACHED_SPECS)(_spec)
 
 
 def puts_of(request: pb.ApplyWorkloadsRequest | pb.PlanWorkloadsRequest, state: State) -> list[PutWorkload]:
-    """The commands for a batch. One invalid workload rejects the whole batch before anything is proposed."""
+    """Returns the put commands for a batch. One invalid workload rejects the whole batch before anything is
+    proposed."""
     if len(request.workloads) > BATCH_MAX:
         raise InvalidArgument(
             f"{len(request.workloads)} workloads in one call; at most {BATCH_MAX}",

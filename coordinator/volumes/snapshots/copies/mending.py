@@ -60,8 +60,11 @@ def _own_repair(volume: PersistentVolume, copy: PersistentVolume) -> VolumeScrub
 
 
 def _next_source(state: State, volume: PersistentVolume, copy: PersistentVolume) -> str:
-    """The newest snapshot that has not been tried. A damaged one may still have the files that are needed."""
-    names = [each.metadata.name for each in reversed(own_snapshots(state, volume)) if is_usable(each)][:SOURCES_MAX]
+    """Returns the name of the newest untried snapshot, or "". A damaged one may still have the files that are
+    needed."""
+    names = [snapshot.metadata.name for snapshot in reversed(own_snapshots(state, volume)) if is_usable(snapshot)][
+        :SOURCES_MAX
+    ]
     if (last := _own_repair(volume, copy)) is not None:
         names = names[names.index(last.source) + 1 :] if last.finished_at_ms and last.source in names else []
     return names[0] if names else ""
@@ -77,9 +80,9 @@ def warnings(state: State, command: StartVolumeTransfer) -> Iterator[str]:
                 f"in the standby of volume {name}, {described(standby.status.damage.report)}; "
                 "only a version that a recent snapshot has can be recovered"
             )
-        source = next((each for each in own if each.metadata.name == snapshot), None)
+        source = next((candidate for candidate in own if candidate.metadata.name == snapshot), None)
         if source is not None and is_usable(source) and not is_restorable(state, source):
-            whole = [each.metadata.name for each in own if is_restorable(state, each)]
+            whole = [candidate.metadata.name for candidate in own if is_restorable(state, candidate)]
             yield f"snapshot {snapshot} is known to be damaged" + (f"; {whole[-1]} is not" if whole else "")
         used, damage = standby or source, volume.status.damage
         if used and damage and may_carry(damage, used.metadata.name, source.status.finished_at_ms if source else None):

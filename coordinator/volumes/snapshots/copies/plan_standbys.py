@@ -39,7 +39,7 @@ Copies = Sequence[PersistentVolume]
 
 
 def plan_standbys(state: State, key: Key, deadlines: Deadlines) -> Iterator[Command]:
-    """The volume may not exist any more."""
+    """Yields the next commands for a volume's standbys. The volume may not exist any more."""
     for copy in filter(standbys.is_standby, standbys.synced_copies(state, key)):
         if standbys.owner_of(state, copy) is None:
             yield DeleteVolume(*TABLE.key(copy))
@@ -47,16 +47,16 @@ def plan_standbys(state: State, key: Key, deadlines: Deadlines) -> Iterator[Comm
     if volume is None or volume.deleting:
         return
     copies, transfer = standbys_of(state, volume), undecided(volume)
-    others = [each for each in copies if not is_target(volume, each)]
+    others = [copy for copy in copies if not is_target(volume, copy)]
     if not is_available(state, volume) or (transfer is not None and transfer.phase in PAUSED):
         # Nothing is deleted now: a standby may be all that is left.
-        yield from (_step(each, StandbyStep.END) for each in others if standbys.is_in_round(each))
+        yield from (_step(copy, StandbyStep.END) for copy in others if standbys.is_in_round(copy))
         return
     message = ""
     if not wants_standby(state, volume):
-        yield from (DeleteVolume(*TABLE.key(each)) for each in others if not has_good_versions(volume, each))
+        yield from (DeleteVolume(*TABLE.key(copy)) for copy in others if not has_good_versions(volume, copy))
     elif transfer is not None:  # the volume is about to change its node, so any choice would be premature
-        yield from (command for each in others for command in _rounds(state, volume, each, deadlines))
+        yield from (command for copy in others for command in _rounds(state, volume, copy, deadlines))
     else:
         message = yield from _maintain(state, volume, copies, deadlines)
     if message != (volume.status.standby.message if volume.status.standby else ""):
@@ -70,30 +70,30 @@ def _maintain(
     if not takes_sync(state.nodes[volume.status.node_id]):
         return f"the agent of node {volume.status.node_id} cannot keep a standby; upgrade it"
     by_default = has_default_standby(state, volume)
-    if by_default and (yielding := [each for each in copies if default_standbys.must_give_way(state, each)]):
-        yield from (_step(each, StandbyStep.GIVE_WAY) for each in yielding)
+    if by_default and (yielding := [copy for copy in copies if default_standbys.must_give_way(state, copy)]):
+        yield from (_step(copy, StandbyStep.GIVE_WAY) for copy in yielding)
         return volume.status.standby.message if volume.status.standby else ""
     if by_default and not copies and (why := default_standbys.volume_obstacle(state, volume)):
         deadlines.passed(deadlines.now_ms + _DEFAULT_RECHECK_MS)
         return NO_STANDBY + why
     # Another standby would get the damaged files, and a failover could then take it.
-    good = (each for each in copies if has_good_versions(volume, each) and _may_keep(state, volume, each))
-    if held := next((each for each in good if state.nodes[each.status.node_id].state is NodeState.READY), None):
-        yield from (DeleteVolume(*TABLE.key(each)) for each in copies if not has_good_versions(volume, each))
+    good = (copy for copy in copies if has_good_versions(volume, copy) and _may_keep(state, volume, copy))
+    if held := next((copy for copy in good if state.nodes[copy.status.node_id].state is NodeState.READY), None):
+        yield from (DeleteVolume(*TABLE.key(copy)) for copy in copies if not has_good_versions(volume, copy))
         yield from _rounds(state, volume, held, deadlines)
         why = _flaw(state, volume, held, _named_node(volume), deadlines)
         return why and f"its standby stays on {held.status.node_id} until the volume is repaired, although {why}"
-    group = [each for each in starts.group_of(state, volume) if wants_standby(state, each)]
+    group = [member for member in starts.group_of(state, volume) if wants_standby(state, member)]
     wanted = _wanted_node(state, volume, group)
-    flaws = {each.metadata.name: _flaw(state, volume, each, wanted, deadlines) for each in copies}
-    kept = [each for each in copies if _may_keep(state, volume, each)]
-    ranked = sorted(kept, key=lambda each: (not flaws[each.metadata.name], standbys.is_usable(volume, each)))
+    flaws = {copy.metadata.name: _flaw(state, volume, copy, wanted, deadlines) for copy in copies}
+    kept = [copy for copy in copies if _may_keep(state, volume, copy)]
+    ranked = sorted(kept, key=lambda copy: (not flaws[copy.metadata.name], standbys.is_usable(volume, copy)))
     best, latest = ranked[-1] if ranked else None, standbys.latest_standby(state, volume)
-    for each in copies:
-        if each is best or (each is latest and each in kept and best and not standbys.is_usable(volume, best)):
-            yield from _rounds(state, volume, each, deadlines)
-        elif not has_good_versions(volume, each):
-            yield DeleteVolume(*TABLE.key(each))
+    for copy in copies:
+        if copy is best or (copy is latest and copy in kept and best and not standbys.is_usable(volume, best)):
+            yield from _rounds(state, volume, copy, deadlines)
+        elif not has_good_versions(volume, copy):
+            yield DeleteVolume(*TABLE.key(copy))
     if best is not None and not flaws[best.metadata.name]:
         node = state.nodes[best.status.node_id]
         why = TargetRequirements(state, group).replica_obstacle(node) if node.state is NodeState.READY else ""
@@ -117,7 +117,8 @@ def _maintain(
 
 
 def default_obstacle(state: State, volume: PersistentVolume) -> str:
-    """The message that the planner will store for a volume without its default standby; empty if one will be made."""
+    """Returns the message that the planner will store for a volume without its default standby; empty if one will be
+    made."""
     why = default_standbys.volume_obstacle(state, volume)
     if not why and volume.status.node_id in state.nodes:
         why = _target(state, volume, [volume], "", None).obstacle
@@ -129,15 +130,16 @@ def _policy(volume: PersistentVolume) -> StandbyPolicy:
 
 
 def _named_node(volume: PersistentVolume) -> str:
-    """After a failover to the named node, any other will do."""
+    """Returns the node that the volume's standby policy names, or "" if it names none or the volume is on it now."""
     return "" if _policy(volume).node == volume.status.node_id else _policy(volume).node
 
 
 def _wanted_node(state: State, volume: PersistentVolume, group: Copies) -> str:
-    """Volumes that are used together fail over to one node, so each follows the first. Empty: any."""
-    named = [node_id for each in (volume, *group) if (node_id := _named_node(each))]
-    earlier = (standbys_of(state, each) for each in group if each.metadata.name < volume.metadata.name)
-    return named[0] if named else next((each[-1].status.node_id for each in earlier if each), "")
+    """Returns the node for the standby, or "" for any. Volumes that are used together fail over to one node, so each
+    follows the first."""
+    named = [node_id for member in (volume, *group) if (node_id := _named_node(member))]
+    earlier = (standbys_of(state, member) for member in group if member.metadata.name < volume.metadata.name)
+    return named[0] if named else next((copies[-1].status.node_id for copies in earlier if copies), "")
 
 
 def _may_keep(state: State, volume: PersistentVolume, copy: PersistentVolume) -> bool:
@@ -150,7 +152,7 @@ def _may_keep(state: State, volume: PersistentVolume, copy: PersistentVolume) ->
 
 
 def _flaw(state: State, volume: PersistentVolume, copy: PersistentVolume, wanted: str, deadlines: Deadlines) -> str:
-    """Why another standby should replace this one; empty if none should."""
+    """Returns why another standby should replace this one; empty if none should."""
     node, sync = state.nodes.get(copy.status.node_id), sync_of(copy)
     if node is None or (why := standbys.mismatch(volume, copy)):
         return why if node else "that node was removed"
@@ -184,7 +186,7 @@ def _target(
         taken.add(present.status.node_id)
     # A standby away from those of its group still protects the data, so it is better than none.
     only = wanted if _named_node(volume) or (present is not None and present.status.node_id != wanted) else ""
-    among = [each for each in state.nodes if each not in taken and only in ("", each)]
+    among = [node_id for node_id in state.nodes if node_id not in taken and only in ("", node_id)]
     return choose_standby(state, volume, group, among=among, prefer=wanted)
 
 
@@ -193,6 +195,7 @@ def _interval_ms(volume: PersistentVolume) -> int:
 
 
 def _rounds(state: State, volume: PersistentVolume, copy: PersistentVolume, deadlines: Deadlines) -> Iterator[Command]:
+    """Yields the command that begins or ends a sync round of the standby, if one is due."""
     node, source = state.nodes.get(copy.status.node_id), state.nodes[volume.status.node_id]
     sync, last = sync_of(copy), round_of(copy)
     can_run = node is not None and node.state is NodeState.READY and copy.status.phase is VolumePhase.RESTORING
@@ -224,7 +227,7 @@ def _due_ms(state: State, volume: PersistentVolume, copy: PersistentVolume, dead
         return deadlines.since(sync.synced_at_ms) + IDLE_MS
     if last.snapshot_id:
         return deadlines.since(sync.synced_at_ms) + _interval_ms(volume)
-    has_returned = any(state.nodes[each.status.node_id].state_since_ms > last.finished_at_ms for each in (volume, copy))
+    has_returned = any(state.nodes[side.status.node_id].state_since_ms > last.finished_at_ms for side in (volume, copy))
     if has_returned or not last.failure:
         return 0
     return deadlines.since(last.finished_at_ms) + exponential_delay(sync.failures, first=_RETRY_MS, limit=_RETRY_MS_MAX)

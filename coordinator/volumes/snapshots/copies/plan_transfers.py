@@ -43,7 +43,7 @@ Step = tuple[TransferStep, str]  # with its message
 
 
 def plan_transfers(state: State, key: Key, deadlines: Deadlines, *, index: int) -> Iterator[Command]:
-    """`index` is the log index of the state."""
+    """Yields the next commands for a volume's move, restore or failover. `index` is the log index of the state."""
     volume = state.table(PersistentVolume).get(key)
     if volume is None or is_standby(volume):
         return
@@ -81,7 +81,7 @@ def _leftover(state: State, copy: PersistentVolume, index: int) -> Iterator[Comm
 
 
 def _has_failed_over(volume: PersistentVolume) -> bool:
-    """If so, an old copy that still awaited confirmation may be newer than the volume's contents."""
+    """Returns whether the last transfer was a failover that switched; an old copy may then be newer than the volume."""
     transfer = volume.status.transfer
     switched = (TransferPhase.STARTING, TransferPhase.DONE)
     return transfer is not None and transfer.kind is FAILOVER and transfer.phase in switched
@@ -107,11 +107,12 @@ def _command(volume: PersistentVolume, step: TransferStep, message: str = "", to
 
 
 def _idle(state: State, volume: PersistentVolume, deadlines: Deadlines) -> Iterator[Command]:
+    """Plans for a volume without a transfer: starts a move or failover that it needs, or resets its failures."""
     kind, last = _wanted(state, volume), volume.status.transfer
     if kind is None:
         if is_available(state, volume) and not volume.deleting and (to_node := starts.failed_over_to(state, volume)):
             members = starts.group_of(state, volume)  # the first plans for all, so that they get one entry
-            is_fixed = any(is_external(each.spec) for each in members)  # a directory cannot follow
+            is_fixed = any(is_external(member.spec) for member in members)  # a directory cannot follow
             if members[0].metadata == volume.metadata and not is_fixed and not any(map(has_transfer, members)):
                 yield starts.move(state, volume, to_node=to_node)
         elif last is not None and last.failures and _needs_no_transfer(state, volume):
@@ -124,7 +125,7 @@ def _idle(state: State, volume: PersistentVolume, deadlines: Deadlines) -> Itera
         if not deadlines.passed(deadlines.since(last.phase_since_ms) + delay_ms):
             return
     members = starts.group_of(state, volume)
-    copying = sum(_is_copying(state, each) for each in volumes_on(state, volume.status.node_id))
+    copying = sum(_is_copying(state, other) for other in volumes_on(state, volume.status.node_id))
     if any(map(has_transfer, members)) or (kind is MOVE and copying >= COPYING_MAX):
         deadlines.passed(deadlines.now_ms + _POLL_MS)
         return
@@ -139,6 +140,7 @@ def _idle(state: State, volume: PersistentVolume, deadlines: Deadlines) -> Itera
 
 
 def _wanted(state: State, volume: PersistentVolume) -> TransferKind | None:
+    """Returns the kind of automatic transfer that the volume needs now, or None."""
     if volume.deleting or volume.status.phase not in (VolumePhase.READY, VolumePhase.LOST):
         return None
     if not is_available(state, volume):
@@ -147,9 +149,9 @@ def _wanted(state: State, volume: PersistentVolume) -> TransferKind | None:
 
 
 def _needs_no_transfer(state: State, volume: PersistentVolume) -> bool:
-    """Whether the cause of its failed transfer is over, also for the volumes that went with it."""
+    """Returns whether the cause of the volume's failed transfer is over, also for the volumes that went with it."""
     members = rules.members_of(state, volume)
-    return all(_wanted(state, each) is None for each in members) and is_available(state, volume)
+    return all(_wanted(state, member) is None for member in members) and is_available(state, volume)
 
 
 def _is_copying(state: State, volume: PersistentVolume) -> bool:
@@ -158,36 +160,36 @@ def _is_copying(state: State, volume: PersistentVolume) -> bool:
 
 
 def _failure(state: State, members: Members, deadlines: Deadlines) -> str:
-    """Why the transfer cannot go on; empty if it can."""
+    """Returns why the transfer cannot go on; empty if it can."""
     transfer = transfer_of(members[0])
-    if len(members) < len(transfer.volumes) or any(each.deleting for each in members):
+    if len(members) < len(transfer.volumes) or any(member.deleting for member in members):
         return "a volume was deleted"
     if transfer.kind is FAILOVER:
-        if all(is_available(state, each) for each in members):
+        if all(is_available(state, member) for member in members):
             return f"node {transfer.from_node} has returned with the data"
-        if transfer.automatic and any(each.spec.failover is None for each in members):
+        if transfer.automatic and any(member.spec.failover is None for member in members):
             return "spec.failover was removed"
     elif why := _source_failure(state, members, deadlines):
         return why
     if transfer.phase is TransferPhase.WAITING:
         return ""
-    causes = (_copy_failure(state, each, deadlines) for each in members)
+    causes = (_copy_failure(state, member, deadlines) for member in members)
     return _absence(state, transfer.to_node, members, deadlines) or next(filter(None, causes), "")
 
 
 def _source_failure(state: State, members: Members, deadlines: Deadlines) -> str:
     transfer = transfer_of(members[0])
     if transfer.kind is MOVE:
-        if lost := [each.metadata.name for each in members if each.status.phase is not VolumePhase.READY]:
+        if lost := [member.metadata.name for member in members if member.status.phase is not VolumePhase.READY]:
             return f"volume {lost[0]} was lost"
-        if failed := [each.metadata.name for each in members if each.status.failed_at_ms]:
+        if failed := [member.metadata.name for member in members if member.status.failed_at_ms]:
             return f"the file system of volume {failed[0]} has failed"
         if transfer.automatic and not state.nodes[transfer.from_node].draining:
             return f"the drain of {transfer.from_node} was ended"
         if transfer.automatic and not all(map(leaves_on_drain, members)):
             return "spec.onDrain was set to stay"
-        snapshots = [_snapshot(state, each) for each in members]
-        sent = all(each and each.status.root for each in snapshots) or rules.may_switch(state, members)
+        snapshots = [_snapshot(state, member) for member in members]
+        sent = all(snapshot and snapshot.status.root for snapshot in snapshots) or rules.may_switch(state, members)
         if transfer.phase is TransferPhase.SENDING and sent:
             return ""  # everything has left the node
     elif not rules.attached(state, members):
@@ -196,11 +198,11 @@ def _source_failure(state: State, members: Members, deadlines: Deadlines) -> str
 
 
 def _absence(state: State, node_id: str, members: Members, deadlines: Deadlines) -> str:
-    """A background copy blocks nothing, so it waits until the node is lost."""
+    """Returns why the node's absence fails the transfer, or "". A background copy waits until the node is lost."""
     node = state.nodes.get(node_id)
     if node is None:
         return f"node {node_id} was removed"
-    urgent = transfer_of(members[0]).phase in PAUSED or any(each.spec.failover for each in members)
+    urgent = transfer_of(members[0]).phase in PAUSED or any(member.spec.failover for member in members)
     overdue = node.state is not NodeState.READY and urgent
     if node.state is NodeState.LOST or (
         overdue and deadlines.passed(deadlines.since(node.state_since_ms) + ABSENCE_MS)
@@ -233,16 +235,17 @@ def _snapshot(state: State, volume: PersistentVolume) -> VolumeSnapshot | None:
 
 
 def _waiting(state: State, members: Members, deadlines: Deadlines) -> tuple[Step | None, str]:
+    """Returns the next step of a failover that waits to begin, and its target node."""
     transfer = transfer_of(members[0])
-    for each in members:
-        own, standby = transfer_of(each), latest_standby(state, each)
+    for member in members:
+        own, standby = transfer_of(member), latest_standby(state, member)
         if own.direct and (standby is None or standby.status.node_id != own.to_node):
             return (TransferStep.FAIL, f"its standby on {own.to_node} is gone"), ""
-        if own.automatic and starts.failover_source(state, each)[0] != own.snapshot:
+        if own.automatic and starts.failover_source(state, member)[0] != own.snapshot:
             return (TransferStep.FAIL, "its latest snapshot has changed"), ""
     if not deadlines.passed(deadlines.since(transfer.started_at_ms, unknown_ms=deadlines.now_ms) + transfer.wait_ms):
         return None, ""
-    snapshots = [transfer_of(each).snapshot for each in members]
+    snapshots = [transfer_of(member).snapshot for member in members]
     target = starts.failover_target(state, members, transfer.to_node, snapshots=snapshots, automatic=transfer.automatic)
     if not target.node_id:
         deadlines.passed(deadlines.now_ms + _RECHECK_MS)
@@ -254,8 +257,9 @@ def _waiting(state: State, members: Members, deadlines: Deadlines) -> tuple[Step
 
 
 def _filling(state: State, members: Members, deadlines: Deadlines) -> Step | None:
+    """Returns the next step of a transfer whose copies are being filled, or None while it waits."""
     transfer = transfer_of(members[0])
-    more_bytes = sum(rules.growth_bytes(state, each) for each in members)
+    more_bytes = sum(rules.growth_bytes(state, member) for member in members)
     if more_bytes > free_bytes(state, state.nodes[transfer.to_node]):
         return TransferStep.FAIL, f"it has outgrown the space on {transfer.to_node}"
     if more_bytes:
@@ -272,17 +276,28 @@ def _filling(state: State, members: Members, deadlines: Deadlines) -> Step | Non
 
 
 def _before_stop(state: State, members: Members, deadlines: Deadlines) -> Step | None:
-    """Everything that can fail or take long happens before the replicas stop."""
+    """Returns the step that stops the replicas, once all that can fail or take long is done, or else what comes
+    first."""
     transfer = transfer_of(members[0])
     deadlines.passed(deadlines.now_ms + _POLL_MS)
     if state.nodes[transfer.from_node].state is not NodeState.READY:
         return None
-    if any(each.metadata.name not in transfer.volumes for one in members for each in starts.group_of(state, one)):
+    if any(
+        other.metadata.name not in transfer.volumes for member in members for other in starts.group_of(state, member)
+    ):
         return TransferStep.FAIL, "its workloads now use further volumes"
     if why := TargetRequirements(state, members).replica_obstacle(state.nodes[transfer.to_node]):
         return TransferStep.FAIL, f"node {transfer.to_node} no longer fits: {why}"
-    captures = (each for one in members for each in snapshots_of(state, one.metadata.namespace, one.metadata.name))
-    running = (f"waits for snapshot {s.metadata.name}" for s in captures if s.status.phase is SnapshotPhase.CAPTURING)
+    captures = (
+        snapshot
+        for member in members
+        for snapshot in snapshots_of(state, member.metadata.namespace, member.metadata.name)
+    )
+    running = (
+        f"waits for snapshot {capture.metadata.name}"
+        for capture in captures
+        if capture.status.phase is SnapshotPhase.CAPTURING
+    )
     if why := rules.stop_obstacle(state, members) or next(running, ""):
         return TransferStep.NOTE, why
     stale = deadlines.now_ms - deadlines.since(transfer.phase_since_ms) > ROUND_MS
@@ -292,14 +307,19 @@ def _before_stop(state: State, members: Members, deadlines: Deadlines) -> Step |
 
 
 def _starting(state: State, members: Members, deadlines: Deadlines) -> Step | None:
+    """Returns FINISH once the replicas are ready on the new copy or are no longer awaited, or else None."""
     transfer, namespace = transfer_of(members[0]), members[0].metadata.namespace
-    using = {name for each in members for name in users(state, each)} & set(transfer.workloads)
+    using = {name for member in members for name in users(state, member)} & set(transfer.workloads)
     records = (state.workloads[namespace, name] for name in using)
-    wanted = min(transfer.replicas, sum(each.spec.replicas for each in records if not each.stopped_by))
-    ready = [r for r in rules.attached(state, members) if r.status.phase is ReplicaPhase.READY and not r.stopping]
+    wanted = min(transfer.replicas, sum(record.spec.replicas for record in records if not record.stopped_by))
+    ready = [
+        replica
+        for replica in rules.attached(state, members)
+        if replica.status.phase is ReplicaPhase.READY and not replica.stopping
+    ]
     if len(ready) >= wanted:
         return TransferStep.FINISH, ""
-    if state.nodes.get(transfer.to_node) is None or any(_wanted(state, each) for each in members):
+    if state.nodes.get(transfer.to_node) is None or any(_wanted(state, member) for member in members):
         return TransferStep.FINISH, "its replicas were not ready before it had to leave the node again"
     if deadlines.passed(deadlines.since(transfer.phase_since_ms) + START_MS):
         return TransferStep.FINISH, f"its replicas were not ready after {format_duration(START_MS)}"

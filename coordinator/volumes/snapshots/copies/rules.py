@@ -1,4 +1,4 @@
-"""The conditions for the steps of a transfer. The planner waits for them, and apply checks them again."""
+"""Defines the conditions for the steps of a transfer. The planner waits for them, and apply checks them again."""
 
 from __future__ import annotations
 
@@ -30,27 +30,30 @@ def transfer_of(volume: PersistentVolume) -> VolumeTransfer:
 
 
 def members_of(state: State, volume: PersistentVolume) -> list[PersistentVolume]:
-    """The volumes that still belong to this one's transfer."""
+    """Returns the volumes that still belong to this one's transfer."""
     transfer, volumes = transfer_of(volume), state.table(PersistentVolume)
     found = (volumes.get((volume.metadata.namespace, name)) for name in transfer.volumes)
-    return [each for each in found if each and each.status.transfer and each.status.transfer.id == transfer.id]
+    return [
+        member for member in found if member and member.status.transfer and member.status.transfer.id == transfer.id
+    ]
 
 
 def copy_of(state: State, volume: PersistentVolume) -> PersistentVolume | None:
-    """The record of the new copy, unless it is being deleted."""
+    """Returns the record of the transfer's new copy, or None if it is gone or being deleted."""
     copy = state.table(PersistentVolume).get((volume.metadata.namespace, transfer_of(volume).copy))
     return copy if copy is not None and copy.status.copy_of == volume.metadata.name and not copy.deleting else None
 
 
 def is_filled(state: State, volume: PersistentVolume) -> bool:
-    """Whether the new copy has all of the transfer's present snapshot or round."""
+    """Returns whether the new copy has all of the transfer's present snapshot or round."""
     copy, name = copy_of(state, volume), transfer_of(volume).snapshot
     fill = copy.status.fill if copy is not None and copy.status.phase is VolumePhase.RESTORING else None
     return fill is not None and fill.snapshot == name and fill.snapshot_id > 0
 
 
 def growth_bytes(state: State, volume: PersistentVolume) -> int:
-    """By how much the new copy, which exists, must grow. A standby without room for that has its data all the same."""
+    """Returns by how much the new copy, which exists, must grow. A failover's standby without the space need not
+    grow."""
     transfer = transfer_of(volume)
     copy = state.table(PersistentVolume)[volume.metadata.namespace, transfer.copy]
     more_bytes = lacking_bytes(volume, copy)
@@ -60,21 +63,28 @@ def growth_bytes(state: State, volume: PersistentVolume) -> int:
 
 def attached(state: State, members: Members) -> list[Replica]:
     found = {replica.id: replica for volume in members for replica in holders(state, volume)}
-    return [found[each] for each in sorted(found)]
+    return [found[replica_id] for replica_id in sorted(found)]
 
 
 def stop_obstacle(state: State, members: Members) -> str:
-    """Why a move must not stop the replicas now; empty if it may. The rules are those of a drain."""
-    allowance, replicas = AllowedDisruptions(state), [each for each in attached(state, members) if not each.stopping]
+    """Returns why a move must not stop the replicas now; empty if it may. The rules are those of a drain."""
+    allowance, replicas = (
+        AllowedDisruptions(state),
+        [replica for replica in attached(state, members) if not replica.stopping],
+    )
     for replica in replicas:
         if replica.run:
             return f"waits for {replica.id} to complete"
         if not allowance.take(replica, "NodeDraining"):
             return f"a disruption budget keeps {replica.id} running"
-    serving = [each for each in replicas if each.status.phase is ReplicaPhase.READY and each.ordinal is not None]
-    for namespace, name in sorted({(each.namespace, each.workload) for each in serving}):
+    serving = [
+        replica for replica in replicas if replica.status.phase is ReplicaPhase.READY and replica.ordinal is not None
+    ]
+    for namespace, name in sorted({(replica.namespace, replica.workload) for replica in serving}):
         spec, peers = state.workloads[namespace, name].spec, state.replicas_of(namespace, name)
-        staying = sum(r.status.phase is ReplicaPhase.READY and not r.stopping and r not in serving for r in peers)
+        staying = sum(
+            peer.status.phase is ReplicaPhase.READY and not peer.stopping and peer not in serving for peer in peers
+        )
         if staying < min(spec.replicas, spec.rollout.min_available):
             return f"minAvailable of workload {name} keeps its replica running"
         if any(key[0] == namespace and _pauses(other, name) for key, other in state.table(PersistentVolume).items()):
@@ -88,6 +98,7 @@ def _pauses(volume: PersistentVolume, workload: str) -> bool:
 
 
 def loss(transfer: VolumeTransfer, *, now_ms: int) -> str:
+    """Describes which writes a failover loses."""
     age = format_duration(max(0, now_ms - transfer.snapshot_at_ms) // 1000 * 1000)
     if transfer.direct:
         return f"everything written after the last update of its standby on {transfer.to_node}, {age} ago"
@@ -95,14 +106,15 @@ def loss(transfer: VolumeTransfer, *, now_ms: int) -> str:
 
 
 def may_switch(state: State, members: Members) -> bool:
-    """The new copies are whole, and a failover is still needed."""
-    if transfer_of(members[0]).kind is FAILOVER and all(is_available(state, each) for each in members):
+    """Returns whether the new copies are whole and, for a failover, whether it is still needed."""
+    if transfer_of(members[0]).kind is FAILOVER and all(is_available(state, member) for member in members):
         return False
-    return all(is_filled(state, each) for each in members)
+    return all(is_filled(state, member) for member in members)
 
 
 def require_startable(state: State, volume: PersistentVolume, kind: TransferKind | None) -> None:
-    """Raises FailedPrecondition (VolumeExternal, TransferInProgress, VolumeNotReady, VolumeAvailable)."""
+    """Raises FailedPrecondition (VolumeExternal, TransferInProgress, VolumeNotReady, VolumeAvailable) unless such a
+    transfer of the volume may start."""
     name, status = volume.metadata.name, volume.status
     resource = f"volume {volume.metadata.namespace}/{name}"
     if place := external_location(volume.spec):

@@ -39,43 +39,47 @@ _NEWER_MS: Final = 120_000  # a snapshot must be downloaded, so it wins only if 
 
 
 def group_of(state: State, volume: PersistentVolume) -> list[PersistentVolume]:
-    """The volume and those on its node that must stay together with it, by name."""
-    here = (each for each in companions(state, volume) if each.status.node_id == volume.status.node_id)
-    return [each for each in here if not each.status.copy_of] or [volume]
+    """Returns the volume and those on its node that must stay together with it, by name."""
+    here = (other for other in companions(state, volume) if other.status.node_id == volume.status.node_id)
+    return [other for other in here if not other.status.copy_of] or [volume]
 
 
 def move(
     state: State, volume: PersistentVolume, *, automatic: bool = False, to_node: str = "", avoid: str = ""
 ) -> StartVolumeTransfer:
+    """Returns the command that starts a move of the volume and its group, or records why none is possible."""
     members, source = group_of(state, volume), state.nodes[volume.status.node_id]
     direct = takes_sync(source) and schema_of_all(state) >= STANDBY_SCHEMA
     if source.state is not NodeState.READY:
         why = f"node {source.id} is {source.state}"
     elif not takes_snapshots(source):
         why = f"the agent of node {source.id} cannot take snapshots; upgrade it, or see `cloudless-agent doctor` there"
-    elif fixed := [each for each in members if is_external(each.spec)]:
+    elif fixed := [member for member in members if is_external(member.spec)]:
         why = f"it must stay with volume {fixed[0].metadata.name}, which is {external_location(fixed[0].spec)}"
-    elif unready := [each for each in members if each.status.phase is not VolumePhase.READY]:
+    elif unready := [member for member in members if member.status.phase is not VolumePhase.READY]:
         why = f"it must stay with volume {unready[0].metadata.name}, which is {unready[0].status.phase}"
-    elif failed := [each for each in members if each.status.failed_at_ms]:
+    elif failed := [member for member in members if member.status.failed_at_ms]:
         why = f"the file system of volume {failed[0].metadata.name} has failed; use a failover instead"
-    elif automatic and (staying := [each for each in members if each.spec.on_drain == STAY]):
+    elif automatic and (staying := [member for member in members if member.spec.on_drain == STAY]):
         why = f"it must stay with volume {staying[0].metadata.name}, whose spec.onDrain is stay"
     else:
-        others = [each for each in ([to_node] if to_node else state.nodes) if each != source.id]
-        elsewhere = [each.status.node_id for each in companions(state, volume)]
-        standbys = (copy.status.node_id for each in members for copy in standbys_of(state, each))
-        prefer = [each for each in elsewhere if each != source.id] or [each for each in standbys if each != avoid]
+        others = [node_id for node_id in ([to_node] if to_node else state.nodes) if node_id != source.id]
+        elsewhere = [other.status.node_id for other in companions(state, volume)]
+        standbys = (copy.status.node_id for member in members for copy in standbys_of(state, member))
+        prefer = [node_id for node_id in elsewhere if node_id != source.id] or [
+            node_id for node_id in standbys if node_id != avoid
+        ]
         to_node, why = choose(state, members, among=others, prefer=prefer, avoid=avoid, reusing=direct)
     command = _start([volume] if why else members, MOVE, automatic=automatic, to_node=to_node, obstacle=why)
     return replace(command, direct=direct and not why and takes_sync(state.nodes[to_node]))
 
 
 def restore(state: State, volume: PersistentVolume, snapshot: str, *, to_node: str = "") -> StartVolumeTransfer:
-    """The new copy is beside the old one. Only a volume that needs no other may go elsewhere, for lack of space."""
+    """Returns the command that starts a restore from the snapshot. The new copy is beside the old one. Only a volume
+    that needs no other may go elsewhere, for lack of space."""
     node_id = volume.status.node_id
-    together = [each.status.node_id for each in companions(state, volume) if each.metadata != volume.metadata]
-    among = [each for each in ([to_node] if to_node else together or state.nodes) if each in state.nodes]
+    together = [other.status.node_id for other in companions(state, volume) if other.metadata != volume.metadata]
+    among = [candidate for candidate in ([to_node] if to_node else together or state.nodes) if candidate in state.nodes]
     if volume.status.phase is VolumePhase.READY and not state.is_ready(node_id):
         to_node, why = "", f"node {node_id} is {state.nodes[node_id].state}; use a failover with --snapshot instead"
     elif to_node and together and to_node not in together:
@@ -97,27 +101,29 @@ def failover(
     snapshot: str = "",
     skip_lease: bool = False,
 ) -> StartVolumeTransfer:
-    """Includes the volume's unavailable companions. `snapshot` is for this volume; the others use their latest copy."""
+    """Returns the command that starts a failover of the volume and its unavailable companions. `snapshot` is for this
+    volume; the others use their latest copy."""
     members = [
-        each
-        for each in group_of(state, volume)
-        if each.metadata == volume.metadata
-        or (each.status.phase in (VolumePhase.READY, VolumePhase.LOST) and not is_available(state, each))
+        member
+        for member in group_of(state, volume)
+        if member.metadata == volume.metadata
+        or (member.status.phase in (VolumePhase.READY, VolumePhase.LOST) and not is_available(state, member))
     ]
-    emptied = [each for each in members if each.metadata != volume.metadata and is_disposable(state, each)]
-    members = [each for each in members if each not in emptied]
+    emptied = [member for member in members if member.metadata != volume.metadata and is_disposable(state, member)]
+    members = [member for member in members if member not in emptied]
     names, nodes, why = [], set(), ""
-    if automatic and (fixed := [each for each in group_of(state, volume) if is_external(each.spec)]):
+    if automatic and (fixed := [member for member in group_of(state, volume) if is_external(member.spec)]):
         why = f"its replicas could not start elsewhere without volume {fixed[0].metadata.name}"
-    members = [each for each in members if not is_external(each.spec)]
-    for each in members:
-        named = snapshot if each.metadata == volume.metadata else ""
-        chosen, node_id = (named, "") if named else failover_source(state, each, to_node)
+    members = [member for member in members if not is_external(member.spec)]
+    for member in members:
+        named = snapshot if member.metadata == volume.metadata else ""
+        chosen, node_id = (named, "") if named else failover_source(state, member, to_node)
         if not chosen and not node_id:
-            standby = f" and no current standby{f' on {to_node}' if to_node else ''}" * wants_standby(state, each)
-            why = why or f"volume {each.metadata.name} has no snapshot{standby}"
-        elif automatic and each.spec.failover is None:
-            why = why or f"volume {each.metadata.name} has no spec.failover"
+            where = f" on {to_node}" if to_node else ""
+            standby = f" and no current standby{where}" if wants_standby(state, member) else ""
+            why = why or f"volume {member.metadata.name} has no snapshot{standby}"
+        elif automatic and member.spec.failover is None:
+            why = why or f"volume {member.metadata.name} has no spec.failover"
         names.append(chosen)
         nodes |= {node_id} - {""}
     if len(nodes) > 1:
@@ -126,27 +132,28 @@ def failover(
         return _start([volume], FAILOVER, automatic=automatic, obstacle=why)
     wait_ms = 0 if skip_lease else _fence_ms(state, members)
     if automatic:
-        wait_ms = max(wait_ms, *(each.spec.failover.after_ms for each in members if each.spec.failover))
+        wait_ms = max(wait_ms, *(member.spec.failover.after_ms for member in members if member.spec.failover))
     elif (node := state.nodes.get(volume.status.node_id)) is not None and node.state is not NodeState.READY:
         wait_ms -= max(0, now_ms - node.state_since_ms)
     command = _start(members, FAILOVER, automatic=automatic, to_node=min(nodes, default=to_node))
-    command = replace(command, emptied=tuple(each.metadata.name for each in emptied))
+    command = replace(command, emptied=tuple(member.metadata.name for member in emptied))
     return replace(command, snapshots=tuple(names), wait_ms=max(0, wait_ms), direct=bool(nodes))
 
 
 def is_disposable(state: State, volume: PersistentVolume) -> bool:
-    """Whether it opted out of copies and has none, so that it must not hold back the failover of its companions."""
+    """Returns whether the volume opted out of copies and has none, so that it must not hold back its companions'
+    failover."""
     is_free = volume.spec.protection == NO_PROTECTION and not (volume.spec.node or volume.spec.source)
     return is_free and not is_external(volume.spec) and not any(failover_source(state, volume))
 
 
 def failover_source(state: State, volume: PersistentVolume, to_node: str = "") -> tuple[str, str]:
-    """The name of a snapshot, or else the node of a standby; both are empty if there is no copy. A standby on a
-    sleeping node is awaited, because an older snapshot would lose more."""
+    """Returns the name of the snapshot to fail over to, or else the node of a standby; both are empty if there is no
+    copy. A standby on a sleeping node is awaited, because an older snapshot would lose more."""
     standby, snapshot = latest_standby(state, volume), latest_snapshot(state, volume)
     if snapshot is not None and not is_restorable(state, snapshot):
-        same = (each for each in own_snapshots(state, volume) if each.status.history == snapshot.status.history)
-        whole = [each for each in same if is_restorable(state, each)]
+        same = (other for other in own_snapshots(state, volume) if other.status.history == snapshot.status.history)
+        whole = [other for other in same if is_restorable(state, other)]
         has_standby = standby is not None and to_node in ("", standby.status.node_id)
         snapshot = whole[-1] if whole else None if has_standby else snapshot
     if standby is not None and to_node in ("", standby.status.node_id):
@@ -161,9 +168,10 @@ def failover_source(state: State, volume: PersistentVolume, to_node: str = "") -
 def failover_target(
     state: State, members: Members, to_node: str, *, snapshots: Sequence[str], automatic: bool = False
 ) -> Target:
-    """A volume that was lost alone must stay with the others of its replicas, which could not start otherwise. A user
-    may fail over to a standby in any case: the volume can be moved from there. `snapshots` has one for each member."""
-    restored = [each for each, name in zip(members, snapshots, strict=True) if name]
+    """Returns the node to which these volumes fail over, or the obstacle. A volume that was lost alone must stay with
+    the others of its replicas, which could not start otherwise. A user may fail over to a standby in any case: the
+    volume can be moved from there. `snapshots` has one for each member."""
+    restored = [member for member, name in zip(members, snapshots, strict=True) if name]
     if direct := len(restored) < len(members):
         node = state.nodes.get(to_node)
         why = "it was removed" if node is None else "" if node.state is NodeState.READY else f"it is {node.state}"
@@ -175,28 +183,28 @@ def failover_target(
             why = why or TargetRequirements(state, members).replica_obstacle(node)
         if why or not automatic:
             return Target("", f"its standby is on node {to_node}, but {why}") if why else Target(to_node)
-    names = {each.metadata.name for each in members}
-    others = (each for one in members for each in companions(state, one) if each.metadata.name not in names)
-    available = [each for each in others if is_available(state, each)]
-    if members[0].status.failed_at_ms and not any(is_external(each.spec) for each in available):
-        available = [each for each in available if each.status.node_id != members[0].status.node_id]  # they follow
-    together = sorted({each.status.node_id for each in available})
+    names = {member.metadata.name for member in members}
+    others = (other for member in members for other in companions(state, member) if other.metadata.name not in names)
+    available = [other for other in others if is_available(state, other)]
+    if members[0].status.failed_at_ms and not any(is_external(other.spec) for other in available):
+        available = [other for other in available if other.status.node_id != members[0].status.node_id]  # they follow
+    together = sorted({other.status.node_id for other in available})
     if to_node and together and to_node not in together:
         return Target("", f"it must stay with other volumes on {together[0]}")
     if direct:
         return Target(to_node)
-    among = [each for each in together or sorted(state.nodes) if to_node in ("", each)]
+    among = [node_id for node_id in together or sorted(state.nodes) if to_node in ("", node_id)]
     return choose(
         state, members, among=among, avoid=members[0].status.node_id if members[0].status.failed_at_ms else ""
     )
 
 
 def failed_over_to(state: State, volume: PersistentVolume) -> str:
-    """The node to which a companion has failed over since this volume's last transfer; empty if none has."""
+    """Returns the node to which a companion has failed over since this volume's last transfer; empty if none has."""
     last_id = volume.status.transfer.id if volume.status.transfer else 0
-    left = [each for each in failed_over_from(state, volume.status.node_id) if transfer_of(each).id > last_id]
-    together = {TABLE.key(each) for each in companions(state, volume)} if left else set()
-    return min((each.status.node_id for each in left if TABLE.key(each) in together), default="")
+    left = [other for other in failed_over_from(state, volume.status.node_id) if transfer_of(other).id > last_id]
+    together = {TABLE.key(other) for other in companions(state, volume)} if left else set()
+    return min((other.status.node_id for other in left if TABLE.key(other) in together), default="")
 
 
 def failed_over_from(state: State, node_id: str) -> Sequence[PersistentVolume]:
@@ -205,11 +213,11 @@ def failed_over_from(state: State, node_id: str) -> Sequence[PersistentVolume]:
 
 @remembered
 def _failed_over(volumes: Map[Key, PersistentVolume]) -> Mapping[str, tuple[PersistentVolume, ...]]:
-    return grouped((transfer_of(each).from_node, each) for each in volumes.values() if has_failed_over(each))
+    return grouped((transfer_of(volume).from_node, volume) for volume in volumes.values() if has_failed_over(volume))
 
 
 def has_failed_over(volume: PersistentVolume) -> bool:
-    """Whether its latest transfer is a failover to another node that has switched."""
+    """Returns whether the volume's latest transfer is a failover to another node that has switched."""
     transfer = volume.status.transfer
     if transfer is None or transfer.kind is not FAILOVER or transfer.from_node == volume.status.node_id:
         return False
@@ -217,7 +225,7 @@ def has_failed_over(volume: PersistentVolume) -> bool:
 
 
 def _fence_ms(state: State, members: Members) -> int:
-    """How long a disconnected agent takes to stop the replicas; 0: they have no volume lease."""
+    """Returns how long a disconnected agent takes to stop the replicas; 0 if they have no volume lease."""
     leased_ms = max(map(lease_ms, members))
     specs = [spec for replica in rules.attached(state, members) if (spec := state.spec_of(replica)) is not None]
     if not leased_ms or not specs:
@@ -228,7 +236,7 @@ def _fence_ms(state: State, members: Members) -> int:
 def _start(
     members: Members, kind: TransferKind, *, automatic: bool = False, to_node: str = "", obstacle: str = ""
 ) -> StartVolumeTransfer:
-    names, first = tuple(each.metadata.name for each in members), members[0]
+    names, first = tuple(member.metadata.name for member in members), members[0]
     return StartVolumeTransfer(
         first.metadata.namespace,
         names,

@@ -59,9 +59,9 @@ def choose(
     source: str = "",
     reusing: bool = False,
 ) -> Target:
-    """The best of these nodes: a preferred one, else the most stable with the most space. `avoid` comes last.
-    `source` is a snapshot that fills the new copy, and may be of another volume. `reusing`: a standby would
-    become the new copy, so its space counts as free."""
+    """Returns the best of these nodes for the new copies: a preferred one, else the most stable with the most space.
+    `avoid` comes last. `source` is a snapshot that fills the new copy, and may be of another volume. `reusing`: a
+    standby would become the new copy, so its space counts as free."""
 
     def rank(node: Node) -> tuple[bool, bool, int, int, str]:
         return node.id not in prefer, node.id == avoid, instability(node), -free_bytes(state, node), node.id
@@ -74,16 +74,17 @@ def choose(
         why = fit.space_obstacle(node, reusing=reusing) or fit.replica_obstacle(node)
         return why or (key_holders.obstacle(state, node, namespace, origin) if origin else "")
 
-    return _first(sorted((state.nodes[each] for each in among), key=rank), obstacle)
+    return _first(sorted((state.nodes[node_id] for node_id in among), key=rank), obstacle)
 
 
 def choose_standby(
     state: State, volume: PersistentVolume, group: Members, *, among: Iterable[str], prefer: str
 ) -> Target:
-    """A standby protects the data even on a node that has no capacity for the replicas, so such a node comes last.
-    `group` are the volumes with a standby that are used together with this one, and itself."""
+    """Returns the best of these nodes for the volume's standby, or the obstacle. A standby protects the data even on a
+    node that has no capacity for the replicas, so such a node comes last. `group` are the volumes with a standby that
+    are used together with this one, and itself."""
     alone, together = TargetRequirements(state, [volume]), TargetRequirements(state, group)
-    present = {copy.status.node_id for each in group for copy in standbys_of(state, each)}
+    present = {copy.status.node_id for member in group for copy in standbys_of(state, member)}
 
     def obstacle(node: Node) -> str:
         if why := alone.space_obstacle(node) or key_holders.obstacle(state, node, *TABLE.key(volume)):
@@ -95,15 +96,16 @@ def choose_standby(
         return default_standbys.node_obstacle(state, volume, node) if has_default_standby(state, volume) else ""
 
     def rank(node: Node) -> tuple[bool, bool, bool, bool, int, int, str]:
-        failing = any(each.status.failed_at_ms for each in volumes_on(state, node.id))
+        failing = any(held.status.failed_at_ms for held in volumes_on(state, node.id))
         cramped = bool(together.space_obstacle(node, reusing=True) or together.replica_obstacle(node))
         room = room_bytes(state, volume, node)
         return node.id != prefer, failing, cramped, node.id not in present, instability(node), -room, node.id
 
-    return _first(sorted((state.nodes[each] for each in among), key=rank), obstacle)
+    return _first(sorted((state.nodes[node_id] for node_id in among), key=rank), obstacle)
 
 
 def _first(nodes: Iterable[Node], obstacle: Callable[[Node], str]) -> Target:
+    """Returns the first node without an obstacle, or else a summary of the obstacles."""
     causes: dict[str, list[str]] = {}
     for node in nodes:
         if not (why := obstacle(node)):
@@ -114,20 +116,20 @@ def _first(nodes: Iterable[Node], obstacle: Callable[[Node], str]) -> Target:
 
 
 class TargetRequirements:
-    """What the volumes of one transfer and their replicas require of a node."""
+    """Checks a node against what the volumes of one transfer and their replicas require."""
 
     def __init__(self, state: State, members: Members) -> None:
         self._state, self._members = state, members
         self._users = list(_users(state, members))
-        names, namespace = [each.metadata.name for each in members], members[0].metadata.namespace
-        self._everyone = {each.metadata.name: each for name in names for each in mounts.users(state, namespace, name)}
+        names, namespace = [member.metadata.name for member in members], members[0].metadata.namespace
+        self._everyone = {user.metadata.name: user for name in names for user in mounts.users(state, namespace, name)}
         self._boards: dict[str, Planner] = {}
 
     def space_obstacle(self, node: Node, *, reusing: bool = False) -> str:
         size_bytes, owner = 0, node.device.owner
-        for each in self._members:
-            standby = standby_on(self._state, each, node.id) if reusing and takes_sync(node) else None
-            size_bytes += lacking_bytes(each, standby) if standby else copy_bytes(self._state, each, node)
+        for member in self._members:
+            standby = standby_on(self._state, member, node.id) if reusing and takes_sync(node) else None
+            size_bytes += lacking_bytes(member, standby) if standby else copy_bytes(self._state, member, node)
             if standby is not None and can_give_way(self._state, standby):  # so its space has counted as free
                 size_bytes += standby.status.size_bytes
         if node.state is not NodeState.READY:
@@ -143,7 +145,7 @@ class TargetRequirements:
         return ""
 
     def replica_obstacle(self, node: Node) -> str:
-        if all(each.status.node_id == node.id for each in self._members):
+        if all(member.status.node_id == node.id for member in self._members):
             return ""  # a restore: the replicas belong there already
         if node.draining or node.cordoned:
             return "it is draining" if node.draining else "it is cordoned"
@@ -155,8 +157,8 @@ class TargetRequirements:
         for name, record in self._everyone.items():
             if name not in running and (why := self._idle_obstacle(record, node)):
                 return f"{mounts.title(record)} could not run there: {why}"
-        for each in self._members:
-            if why := key_holders.obstacle(self._state, node, *TABLE.key(each)):
+        for member in self._members:
+            if why := key_holders.obstacle(self._state, node, *TABLE.key(member)):
                 return why
         everyone = (*self._users, *self._other_arrivals(node))
         asked = (resources.fragment_of(record.spec) for record, count in everyone for _ in range(count))
@@ -167,7 +169,8 @@ class TargetRequirements:
         return "the replicas need the same host port" if any(count > 1 for count in ports.values()) else ""
 
     def _idle_obstacle(self, record: WorkloadRecord, node: Node) -> str:
-        """The rules of a user without replicas apply, but it needs no capacity now."""
+        """Returns why a user without replicas could not run on the node, or "". Its rules apply, but it needs no
+        capacity now."""
         board = self._board(record)
         for verdict in board.verdicts.at(row := board.table.index[node.id]):
             unmet_everywhere = verdict.name == "affinity" and verdict.codes.all()  # its peers do not run either
@@ -183,24 +186,27 @@ class TargetRequirements:
         )
 
     def _board(self, record: WorkloadRecord) -> Planner:
-        """Without the persistent volumes, which would pin the workload to their present node, and without an
-        affinity to other users of the volumes, which move with it."""
+        """Returns a scheduler's planner for the workload without its persistent volumes, which would pin it to their
+        present node, and without an affinity to other users of the volumes, which move with it."""
         if record.metadata.name not in self._boards:
-            names = {each.persistent.name for each in record.spec.volumes if each.persistent}
+            names = {volume.persistent.name for volume in record.spec.volumes if volume.persistent}
             shares = names - pinning(self._state, record.metadata.namespace, names)
-            free = (each for each in record.spec.volumes if not each.persistent or each.persistent.name in shares)
+            free = (
+                volume for volume in record.spec.volumes if not volume.persistent or volume.persistent.name in shares
+            )
             spec = replace(record.spec, volumes=tuple(free))
             affinity = tuple(term for term in spec.placement.affinity if not self._moves_together(record, term))
             spec = replace(spec, placement=replace(spec.placement, affinity=affinity))
-            going = {each.id for each in attached(self._state, self._members)}
+            going = {replica.id for replica in attached(self._state, self._members)}
             self._boards[record.metadata.name] = Planner(
                 self._state, replace(record, spec=spec), weights=_WEIGHTS, usage={}, now_ms=0, ignoring=going
             )
         return self._boards[record.metadata.name]
 
     def _other_arrivals(self, node: Node) -> Iterator[tuple[WorkloadRecord, int]]:
-        """The users of other transfers to the node, for which nothing is reserved yet."""
-        volumes, ours = self._state.table(PersistentVolume), {id(each) for each in self._members}
+        """Yields the users of other transfers to the node, for which nothing is reserved yet, with their replica
+        counts."""
+        volumes, ours = self._state.table(PersistentVolume), {id(member) for member in self._members}
         coming: dict[tuple[str, str], list[PersistentVolume]] = {}
         for copy in volumes_on(self._state, node.id):
             volume = None if copy.deleting else volumes.get((copy.metadata.namespace, copy.status.copy_of))
@@ -213,8 +219,8 @@ class TargetRequirements:
 
 
 def _users(state: State, members: Members) -> Iterator[tuple[WorkloadRecord, int]]:
-    """The workloads that want replicas on these volumes, and how many."""
-    names, counts = {each.metadata.name for each in members}, Counter[str]()
+    """Yields each workload that wants replicas on these volumes, and how many."""
+    names, counts = {member.metadata.name for member in members}, Counter[str]()
     namespace = members[0].metadata.namespace
     for record, ordinal, used in consumers(state, namespace, members[0].status.node_id):
         spec = record.spec

@@ -46,7 +46,8 @@ class TransferVolumeRequest:
 
 
 def _reach_findings(state: State, request: pb.TransferVolumeRequest) -> Iterable[Finding]:
-    """The snapshot of another volume brings its data to every way in that leads to this one."""
+    """Returns the planner's findings on a restore from another volume's snapshot, which exposes that data through this
+    one."""
     stored, namespace = StoredState(state), namespace_or_default(request.namespace)
     volume = stored.get(("Volume", namespace, request.name))
     snapshot = stored.get(("VolumeSnapshot", namespace, request.snapshot))
@@ -62,7 +63,8 @@ def _reach_findings(state: State, request: pb.TransferVolumeRequest) -> Iterable
 
 
 def start_for(state: State, asked: TransferVolumeRequest, *, now_ms: int) -> StartVolumeTransfer:
-    """The entry for a user's request. Raises InvalidArgument, NotFound, FailedPrecondition (TransferImpossible)."""
+    """Returns the command that starts a user's transfer. Raises InvalidArgument, NotFound, FailedPrecondition
+    (TransferImpossible)."""
     volume, to_node = _volume(state, asked.namespace, asked.name), asked.to_node
     if asked.kind is None or (asked.snapshot and asked.kind is rules.MOVE):
         raise InvalidArgument("a kind is required, and a move takes no snapshot", reason="BadTransfer")
@@ -103,7 +105,7 @@ def warnings_for(state: State, command: StartVolumeTransfer) -> list[str]:
 
 
 def _stranded(state: State, command: StartVolumeTransfer) -> list[str]:
-    """A user may fail over to a standby whose node cannot run the replicas, but must learn that they stay down."""
+    """Returns a warning if a user fails over to a standby whose node cannot run the replicas."""
     if command.kind is not rules.FAILOVER or not command.direct:
         return []
     members = [state.table(PersistentVolume)[command.namespace, name] for name in command.volumes]
@@ -152,7 +154,7 @@ class Transfers(BaseHandlers):
                 await backend.write(command)
                 state = backend.state
         members = rules.members_of(state, _volume(state, asked.namespace, asked.name))
-        volumes = [to_proto(shown(state, each), volume_pb2.PersistentVolume) for each in members]
+        volumes = [to_proto(shown(state, member), volume_pb2.PersistentVolume) for member in members]
         return pb.TransferVolumeResponse(volumes=volumes, warnings=warnings)
 
     async def CancelVolumeTransfer(

@@ -83,7 +83,7 @@ def start_transfer(t: Transition, command: StartVolumeTransfer) -> ApplyResult:
     if kind is None or not names or len(set(names)) != len(names) or len(command.snapshots) != wanted:
         raise InvalidArgument("a transfer needs a kind, volumes and their snapshots", reason="BadTransfer")
     members: Members = [_startable(t.state, command, name) for name in names]
-    failures = max(failures_of(each, kind) for each in members) if command.automatic else 0
+    failures = max(failures_of(member, kind) for member in members) if command.automatic else 0
     transfer = VolumeTransfer(t.index, kind, TransferPhase.WAITING, command.automatic, names, command.from_node)
     transfer = replace(transfer, to_node=command.to_node, failures=failures, wait_ms=max(0, command.wait_ms))
     transfer = replace(transfer, started_at_ms=t.now_ms, phase_since_ms=t.now_ms, emptied=command.emptied)
@@ -100,11 +100,11 @@ def start_transfer(t: Transition, command: StartVolumeTransfer) -> ApplyResult:
         _store(t, volume, replace(transfer, snapshot=name, snapshot_at_ms=at_ms, direct=direct))
     members = _reloaded(t, members)
     if kind is FAILOVER:
-        for each in members:
-            wait, lost = format_duration(transfer.wait_ms // 1000 * 1000), loss(transfer_of(each), now_ms=t.now_ms)
+        for member in members:
+            wait, lost = format_duration(transfer.wait_ms // 1000 * 1000), loss(transfer_of(member), now_ms=t.now_ms)
             text = f"fails over in {wait} unless {command.from_node} has it again; that loses {lost}"
             text += f"; {second_writer(command.from_node)}" if transfer.unfenced else ""
-            table.emit(t, each, "failover_planned", text, Severity.WARNING)
+            table.emit(t, member, "failover_planned", text, Severity.WARNING)
     else:
         _begin(t, members, command.to_node)
     return t.accepted("updated")
@@ -133,6 +133,8 @@ def _snapshot_that_fits(state: State, volume: PersistentVolume, name: str) -> Vo
 
 
 def _promoted(state: State, volume: PersistentVolume, node_id: str) -> PersistentVolume:
+    """Returns the standby on this node that a failover uses. Raises FailedPrecondition if it is not the latest usable
+    one."""
     standby = latest_standby(state, volume)
     if standby is None or standby.status.node_id != node_id:
         what = f"volume {volume.metadata.name} has no current standby on node {node_id}"
@@ -148,18 +150,18 @@ def _standby_to_use(state: State, volume: PersistentVolume, node_id: str) -> Per
 
 def _refuse(t: Transition, members: Members, transfer: VolumeTransfer, why: str) -> None:
     failures = max(transfer.failures, FAILURES_MAX)
-    for each in members:
-        _store(t, each, replace(transfer, phase=TransferPhase.FAILED, failures=failures, message=why))
+    for member in members:
+        _store(t, member, replace(transfer, phase=TransferPhase.FAILED, failures=failures, message=why))
         verb = "move" if transfer.kind is MOVE else "fail over"
-        table.emit(t, each, f"{str(transfer.kind).lower()}_impossible", f"cannot {verb}: {why}", Severity.WARNING)
+        table.emit(t, member, f"{str(transfer.kind).lower()}_impossible", f"cannot {verb}: {why}", Severity.WARNING)
 
 
 def _begin(t: Transition, members: Members, to_node: str) -> None:
-    """Reserves the new copies."""
+    """Reserves the new copies or takes the standbys, and enters the transfer's first working phase."""
     kind = transfer_of(members[0]).kind
     node = t.state.nodes.get(to_node)
-    new = [each for each in members if _standby_to_use(t.state, each, to_node) is None]
-    _check_target(t.state, to_node, sum(copy_bytes(t.state, each, node) for each in new) if node else 0)
+    new = [member for member in members if _standby_to_use(t.state, member, to_node) is None]
+    _check_target(t.state, to_node, sum(copy_bytes(t.state, member, node) for member in new) if node else 0)
     assert node is not None
     if len(t.state.table(PersistentVolume)) + len(new) > VOLUMES_MAX:
         raise ResourceExhausted(f"the limit of {VOLUMES_MAX} volumes is reached", reason="TooManyVolumes")
@@ -215,7 +217,7 @@ def advance_transfer(t: Transition, command: AdvanceVolumeTransfer) -> ApplyResu
         _change(t, members, failures=0)
     elif step is TransferStep.FINISH and phase is TransferPhase.STARTING:
         _finish(t, members, command.message)
-    elif len(members) == len(transfer.volumes) and not any(each.deleting for each in members):
+    elif len(members) == len(transfer.volumes) and not any(member.deleting for member in members):
         if step is TransferStep.BEGIN and phase is TransferPhase.WAITING:
             _begin(t, members, command.to_node)
         elif step is not None and phase in _STEPS.get(step, ((), None))[0] and _copies_exist(t.state, members):
@@ -224,14 +226,15 @@ def advance_transfer(t: Transition, command: AdvanceVolumeTransfer) -> ApplyResu
 
 
 def _copies_exist(state: State, members: Members) -> bool:
-    """Whether every new copy exists, and a move still has the old ones to read."""
+    """Returns whether every new copy exists, and a move still has the old ones to read."""
     return all(
-        copy_of(state, each) and (transfer_of(each).kind is not MOVE or each.status.phase is VolumePhase.READY)
-        for each in members
+        copy_of(state, member) and (transfer_of(member).kind is not MOVE or member.status.phase is VolumePhase.READY)
+        for member in members
     )
 
 
 def _copy(t: Transition, members: Members) -> None:
+    """Begins another round of copying ahead while the replicas run."""
     for volume in members:
         _capture(t, volume, stopped=False)
     _enter(t, _reloaded(t, members), TransferPhase.COPYING, rounds=transfer_of(members[0]).rounds + 1)
@@ -261,11 +264,12 @@ def _resize(t: Transition, members: Members) -> None:
 
 
 def _stop(t: Transition, members: Members) -> None:
+    """Stops the attached replicas and enters Stopping, unless a move has to wait for them."""
     transfer = transfer_of(members[0])
     if transfer.kind is MOVE and stop_obstacle(t.state, members):
         return
     reason = "VolumeRestoring" if transfer.kind is RESTORE else "NodeDraining" if transfer.automatic else "VolumeMoving"
-    replicas = [each for each in attached(t.state, members) if not each.stopping]
+    replicas = [replica for replica in attached(t.state, members) if not replica.stopping]
     for replica in replicas:
         t.put_replica(replace(replica, stopping=True, stop_reason=reason))
         t.emit(
@@ -280,12 +284,13 @@ def _stop(t: Transition, members: Members) -> None:
         members,
         TransferPhase.STOPPING,
         stopped_at_ms=t.now_ms if replicas else 0,
-        workloads=tuple(sorted({each.workload for each in replicas})),
-        replicas=sum(each.status.phase is ReplicaPhase.READY and not each.run for each in replicas),
+        workloads=tuple(sorted({replica.workload for replica in replicas})),
+        replicas=sum(replica.status.phase is ReplicaPhase.READY and not replica.run for replica in replicas),
     )
 
 
 def _send(t: Transition, members: Members) -> None:
+    """Enters Sending with a new epoch once no replica is attached, and begins a move's final capture."""
     if attached(t.state, members):  # only their node's report removes them
         return
     for volume in members:
@@ -298,6 +303,7 @@ def _send(t: Transition, members: Members) -> None:
 
 
 def _switch(t: Transition, members: Members) -> None:
+    """Exchanges each volume's old copy for the filled new one, and enters Starting."""
     if not may_switch(t.state, members):
         return
     _resize(t, members)
@@ -324,9 +330,9 @@ def _switch(t: Transition, members: Members) -> None:
         lacks = "" if transfer.kind is MOVE else damage_of(new.fill)
         kept = _retire(t, volume, keep=transfer.kind is FAILOVER or bool(lacks), diverged=transfer.unfenced)
         _store(t, replace(volume, status=new), replace(transfer, copy=kept))
-        for each in snapshots_of(t.state, *TABLE.key(volume)):
-            if each.status.phase is SnapshotPhase.CAPTURING:
-                captures.fail(t, each, f"the {str(transfer.kind).lower()} of its volume ended it")
+        for snapshot in snapshots_of(t.state, *TABLE.key(volume)):
+            if snapshot.status.phase is SnapshotPhase.CAPTURING:
+                captures.fail(t, snapshot, f"the {str(transfer.kind).lower()} of its volume ended it")
         if transfer.kind is not RESTORE:
             scrubs.keep_good_snapshots(t, volume, transfer.snapshot or copy.metadata.name)
         if transfer.kind is FAILOVER:
@@ -346,7 +352,7 @@ def _switch(t: Transition, members: Members) -> None:
 
 
 def _vacated_node(state: State, volume: PersistentVolume, copy: PersistentVolume) -> str:
-    """Where the next default standby may go when `copy` replaces the volume, if no workload's rules say so."""
+    """Returns where the next default standby may go when `copy` replaces the volume, if no workload's rules say so."""
     if transfer_of(volume).kind is RESTORE:  # the files may be those of another volume
         return ""
     if is_standby(copy) and has_default_standby(state, volume) and not mounts.users(state, *TABLE.key(volume)):
@@ -370,8 +376,8 @@ def _empty(t: Transition, volume: PersistentVolume | None, transfer: VolumeTrans
 
 
 def _origin(state: State, volume: PersistentVolume, copy: PersistentVolume) -> VolumeFill | None:
-    """The snapshot that the new copy descends from. A standby may lack writes of a snapshot that ended after its round
-    began, and a later failover must not bring those back."""
+    """Returns the fill that names the snapshot from which the new copy descends. A standby may lack writes of a
+    snapshot that ended after its round began, and a later failover must not bring those back."""
     if not transfer_of(volume).direct:
         return copy.status.fill
     snapshot = latest_snapshot(state, volume, before=sync_of(copy).synced_round)
@@ -423,11 +429,11 @@ def _finish(t: Transition, members: Members, message: str) -> None:
     pause_ms = max(0, t.now_ms - transfer.stopped_at_ms) if transfer.stopped_at_ms else 0
     _enter(t, members, TransferPhase.DONE, pause_ms=pause_ms, message=message)
     paused = f"; replicas paused for {format_duration(pause_ms)}" if pause_ms else ""
-    for each in members:
+    for member in members:
         if transfer.kind is MOVE:
-            table.emit(t, each, "moved", f"moved from {transfer.from_node} to {transfer.to_node}{paused}")
-        elif transfer.kind is RESTORE and not damage_of(each.status.fill):
-            table.emit(t, each, "restored", f"has the contents of snapshot {transfer_of(each).snapshot}{paused}")
+            table.emit(t, member, "moved", f"moved from {transfer.from_node} to {transfer.to_node}{paused}")
+        elif transfer.kind is RESTORE and not damage_of(member.status.fill):
+            table.emit(t, member, "restored", f"has the contents of snapshot {transfer_of(member).snapshot}{paused}")
 
 
 def _fail(t: Transition, members: Members, message: str) -> None:
@@ -465,7 +471,7 @@ def _copy_record(t: Transition, volume: PersistentVolume) -> PersistentVolume:
 
 
 def _reloaded(t: Transition, members: Members) -> Members:
-    return [t.state.table(PersistentVolume)[TABLE.key(each)] for each in members]
+    return [t.state.table(PersistentVolume)[TABLE.key(member)] for member in members]
 
 
 def _store(t: Transition, volume: PersistentVolume, transfer: VolumeTransfer) -> None:

@@ -1,4 +1,4 @@
-"""SnapshotImportService."""
+"""Implements SnapshotImportService."""
 
 from __future__ import annotations
 

@@ -82,7 +82,8 @@ def violations(command: ImportVolumeSnapshot) -> Iterator[Violation]:
 
 
 def import_snapshot(t: Transition, command: ImportVolumeSnapshot) -> ApplyResult:
-    """Each import gets a repository record of its own, because this fabric may also be writing to the repository."""
+    """Records an external snapshot. Each import gets a repository record of its own, because this fabric may also be
+    writing to the repository."""
     found, (namespace, name) = command.snapshot, (command.metadata.namespace, command.metadata.name)
     to = replace(found.destination, secret=command.credentials.name) if command.credentials else found.destination
     repository = VolumeRepository(destination=to, imported_from=found.repository, include_deleted=found.include_deleted)

@@ -36,12 +36,14 @@ Seen = dict[tuple[str, str], int]  # by namespace and repository: the revision o
 
 
 def changes(state: State, envelope: Envelope, seen: Seen, *, now_ms: int) -> Iterator[Command]:
-    """Updates `seen`. Blocks, because a key takes a while to derive. Raises Unavailable (MasterKeyUnavailable)."""
+    """Yields the commands that record changed passwords, and updates `seen`. Blocks, because a key takes a while to
+    derive. Raises Unavailable (MasterKeyUnavailable)."""
     before = dict(seen)
     seen.clear()
 
     def new_password(namespace: str, repository: str, to: SnapshotDestination) -> bytes:
-        """Empty if it was compared before, or if the secret is unusable, which fails the next snapshot."""
+        """Returns the secret's password, or nothing if it was compared before or is unusable, which fails the next
+        snapshot."""
         if (record := state.table(SecretRecord).get((namespace, to.secret))) is not None:
             seen[namespace, repository] = record.secret.revision
             with contextlib.suppress(FailedPrecondition, Corrupt):

@@ -26,12 +26,14 @@ class RecordRepositoryPassword(Command):
 
 
 def is_watched(repository: VolumeRepository) -> bool:
-    """Sealed credentials never change their password, and an import's secret is only for one restore."""
+    """Returns whether the repository's password can change. That of sealed credentials cannot, and an import's secret
+    is only for one restore."""
     to = repository.destination
     return to is not None and not to.is_sealed and not repository.imported_from
 
 
 def is_news(repository: VolumeRepository, key_check: str) -> bool:
+    """Returns whether this key check differs from what the repository's record says."""
     return not repository.key_check or repository.stranded != (key_check != repository.key_check)
 
 
@@ -42,9 +44,9 @@ def record_password(t: Transition, command: RecordRepositoryPassword) -> ApplyRe
     key_check = repository.key_check or command.key_check
     repository = replace(repository, key_check=key_check, stranded=key_check != command.key_check)
     t.put(REPOSITORIES, repository)
-    ready = [each for each in stored_in(t.state, command.name) if each.status.phase is SnapshotPhase.READY]
+    ready = [snapshot for snapshot in stored_in(t.state, command.name) if snapshot.status.phase is SnapshotPhase.READY]
     if repository.stranded and ready:
-        text = f"{listed([each.metadata.name for each in ready])}: {password_note(t.state, repository)}"
+        text = f"{listed([snapshot.metadata.name for snapshot in ready])}: {password_note(t.state, repository)}"
         captures.emit(t, ready[-1], "password_changed", text, Severity.WARNING)
         volume = t.state.table(PersistentVolume).get((command.namespace, ready[-1].spec.volume))
         if volume is not None:  # its next scheduled snapshot is due at once
@@ -53,7 +55,7 @@ def record_password(t: Transition, command: RecordRepositoryPassword) -> ApplyRe
 
 
 def password_note(state: State, repository: VolumeRepository) -> str:
-    """Empty if the present password opens the repository's snapshots."""
+    """Returns which earlier password the repository's snapshots need, or "" if the present one opens them."""
     secret = repository.destination.secret if repository.destination else ""
     if repository.stranded:
         return f"needs the PASSWORD that secret {secret} had before it was changed"

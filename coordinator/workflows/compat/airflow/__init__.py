@@ -1,4 +1,4 @@
-"""Airflow 3's REST API for workflows: a DAG is a workflow, a task is a step, and its XCom is the step's output.
+"""Serves Airflow 3's REST API for workflows: a DAG is a workflow, a task is a step, and its XCom is the step's output.
 
 api, search, instances        the RPCs for the reads that no other service has
 routes                        the table of routes; those below only translate, and call RPCs

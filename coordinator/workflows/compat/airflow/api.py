@@ -1,4 +1,4 @@
-"""AirflowService."""
+"""Implements AirflowService."""
 
 from __future__ import annotations
 
@@ -49,7 +49,7 @@ class Airflow:
         names = (
             [workflow_name(request.name)]
             if request.name
-            else sorted(b for a, b in state.table(StoredWorkflow) if a == namespace)
+            else sorted(name for home, name in state.table(StoredWorkflow) if home == namespace)
         )
         dags = [self._dag(starts.version_in(state, namespace, name), state) for name in names]
         sources = Sources(state)
@@ -61,7 +61,7 @@ class Airflow:
         if request.name and (version := current_version(self._backend.state, namespace, names[0])) is not None:
             await self._engine.index.settle()
             kept = backfills.listed(self._backend.state, loop.catalog_of(self._engine), version)
-            dags[0].backfill_starts_ms.extend(each.first_ms for each in kept)
+            dags[0].backfill_starts_ms.extend(backfill.first_ms for backfill in kept)
         return pb.ListDagsResponse(dags=dags)
 
     def _dag(self, version: WorkflowVersion, state: State) -> pb.Dag:
@@ -135,17 +135,21 @@ class Airflow:
         run, _ = await reading.load_with_progress(self._engine, namespace, request.run, folded)
         if request.step:
             named = await work_pool.compute(namespace, _named, folded, run, request.step, request.map_index)
-            return pb.ListTaskInstancesResponse(instances=[await self._whole(folded.graph, run, x) for x in named])
+            return pb.ListTaskInstancesResponse(
+                instances=[await self._whole(folded.graph, run, instance) for instance in named]
+            )
         return await work_pool.compute(namespace, _all_instances, folded, run)
 
     async def _whole(self, graph: Graph, run: Run, instance: Instance) -> pb.TaskInstance:
+        """Returns an instance's message with its tries, error and output."""
         shown, failure, namespace = _instance(instance), instance.step.failure, run.header.origin.namespace
         shown.tries.extend(pb.TaskTry(token=token, attempt=attempt) for token, attempt in instance.tries)
         if failure is not None:
             message = await work_pool.compute(namespace, lambda: mask_of(graph, run).text(failure.message))
             shown.error = f"{failure.code}: {message}"
         succeeded, left_xcoms = instance.state == "success", shown.from_file and instance.state in ("failed", "skipped")
-        if sequence := instance.success if succeeded else instance.failure * left_xcoms:
+        failure_sequence = instance.failure if left_xcoms else 0
+        if sequence := instance.success if succeeded else failure_sequence:
             records, _ = await self._backend.store.tables.read(
                 lambda view: reading.history_page(view, run.id, after=sequence - 1, step="", limit=1)
             )
@@ -167,6 +171,7 @@ def _input(graph: Graph, run: Run) -> str:
 
 
 def _counted(folded: Instances, run: Run) -> Iterator[Instance]:
+    """Yields the instances that Airflow would show: those of tasks whose dates include the run."""
     logical_ms = 0 if run.header.origin.cause == "backfill" else run.header.origin.logical_ms
     for instance in folded.of(run):
         allowance.spend(views.MESSAGE_UNITS)
@@ -176,8 +181,9 @@ def _counted(folded: Instances, run: Run) -> Iterator[Instance]:
 
 
 def _named(folded: Instances, run: Run, step: str, map_index: int) -> list[Instance]:
-    found = (each for each in _counted(folded, run) if each.map_index == map_index)
-    return [each for each in found if step in (each.node.id, identity.task_id(each.node))]
+    """Returns the instances with this step or task id and this map index."""
+    found = (instance for instance in _counted(folded, run) if instance.map_index == map_index)
+    return [instance for instance in found if step in (instance.node.id, identity.task_id(instance.node))]
 
 
 def _all_instances(folded: Instances, run: Run) -> pb.ListTaskInstancesResponse:

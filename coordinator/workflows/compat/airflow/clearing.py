@@ -1,4 +1,5 @@
-"""The routes that clear a run or task instances. They name the steps of a rerun; the engine decides if it can be."""
+"""Serves the routes that clear a run or task instances. They name the steps of a rerun; the engine decides whether it
+is possible."""
 
 from __future__ import annotations
 
@@ -25,7 +26,7 @@ _LATEST: Final = "run_on_latest_version"
 
 @dataclass(frozen=True, slots=True)
 class Selection:
-    """`task_ids` None and empty `states` mean all."""
+    """Selects the tasks to clear. `task_ids` None and empty `states` mean all."""
 
     task_ids: Sequence[str] | None = None
     states: Collection[str] = ()
@@ -42,6 +43,7 @@ class Cleared:
 
 
 def _reached(start: Iterable[str], successors: Mapping[str, Sequence[str]]) -> set[str]:
+    """Returns `start` and every node that can be reached from it."""
     found, todo = set(start), list(start)
     while todo:
         new = set(successors.get(todo.pop(), ())) - found
@@ -51,11 +53,13 @@ def _reached(start: Iterable[str], successors: Mapping[str, Sequence[str]]) -> s
 
 
 def _named(graph: Graph, selection: Selection) -> set[str]:
-    """The top-level steps that the selection names, with their setups and teardowns, whatever their state."""
+    """Returns the top-level steps that the selection names, with their setups and teardowns, whatever their state."""
     top = graph.members.get(ROOT, [])
     if selection.task_ids is None:
         return {node.id for node in top}
-    if nested := [each for each in selection.task_ids if each in graph.nodes and graph.nodes[each].scope != ROOT]:
+    if nested := [
+        task_id for task_id in selection.task_ids if task_id in graph.nodes and graph.nodes[task_id].scope != ROOT
+    ]:
         raise unsupported("body", "task_ids", f"{nested[0]} is inside another step; clear that one")
     after = {node.id: views.downstream(graph, node) for node in top}
     before = {node.id: node.needs for node in top}
@@ -72,18 +76,29 @@ def _named(graph: Graph, selection: Selection) -> set[str]:
 async def _plan(
     exchange: Exchange, found: airflow_pb2.DagRun, selection: Selection, graphs: dict[int, Graph]
 ) -> Cleared:
+    """Returns the instances of a run that the selection clears, and the steps to rerun for that."""
     if found.run.version not in graphs:
         graphs[found.run.version], _ = await dags.graph_of(exchange, found.run.version)
     graph, instances = graphs[found.run.version], await tasks.instances_of(exchange, found)
     named = _named(graph, selection)
-    chosen = (each for each in instances if each.step in named and each.state in (selection.states or (each.state,)))
-    steps = list(dict.fromkeys(each.step for each in chosen))
+    chosen = (
+        instance
+        for instance in instances
+        if instance.step in named and instance.state in (selection.states or (instance.state,))
+    )
+    steps = list(dict.fromkeys(instance.step for instance in chosen))
     # A step runs again as a whole, with its items and the steps inside it.
-    whole = {node.id for node in graph.nodes.values() if {node.id, *(x.id for x in graph.scopes_of(node))} & {*steps}}
-    cleared = [each for each in instances if each.step in whole]
+    whole = {
+        node.id for node in graph.nodes.values() if {node.id, *(scope.id for scope in graph.scopes_of(node))} & {*steps}
+    }
+    cleared = [instance for instance in instances if instance.step in whole]
     if graph.root.dag or not steps:
         added = [node for node in graph.members[ROOT] if steps and not identity.is_task(graph, node)]
-        steps += [x.id for x in added if identity.owner(x) in steps or (x.needs and identity.owner(x) == x.id)]
+        steps += [
+            step.id
+            for step in added
+            if identity.owner(step) in steps or (step.needs and identity.owner(step) == step.id)
+        ]
         return Cleared(found, cleared, steps)
     if selection.task_ids is None and not selection.states:
         return Cleared(found, cleared, list(graph.root.starts))
@@ -92,18 +107,19 @@ async def _plan(
     if selection.task_ids is None or selection.upstream or not selection.downstream or selection.states:
         why = "a workflow with `next` runs again from a step: set task_ids and include_downstream, and no other filter"
         raise unsupported("body", "task_ids", why)
-    return Cleared(found, cleared, [each for each in steps if each in selection.task_ids])
+    return Cleared(found, cleared, [step for step in steps if step in selection.task_ids])
 
 
 async def _version_to_run(exchange: Exchange, given: Mapping[str, object]) -> Graph | None:
-    """The current version, or None for the run's own. In Airflow, a cleared task runs the DAG folder's current code."""
+    """Returns the current version's graph if the rerun is to use it, or None for the run's own. In Airflow, a cleared
+    task runs the DAG folder's current code."""
     graph, _ = await dags.graph_of(exchange)
     return graph if given.get(_LATEST, identity.stated(graph.root, "file")) else None
 
 
 async def _rerun(exchange: Exchange, plan: Cleared, selection: Selection, latest: Graph | None) -> None:
     if plan.instances:
-        steps = [each for each in plan.steps if not latest or each in latest.nodes]
+        steps = [step for step in plan.steps if not latest or step in latest.nodes]
         if plan.steps and not steps and selection.task_ids is not None:
             raise Refusal(409, f"The current version of the Dag has none of these tasks; set {_LATEST} to false")
         request = run_pb2.RerunWorkflowRunRequest(id=plan.found.run.id, steps=steps, only=True, latest=bool(latest))
@@ -117,7 +133,7 @@ async def clear_run(exchange: Exchange) -> Reply:
     selection = Selection(states=_FAILED if given.get("only_failed") else ())
     plan = await _plan(exchange, await dag_runs.one(exchange), selection, {})
     if given.get("dry_run", True):
-        listed = [views.instance(plan.found, each) for each in plan.instances]
+        listed = [views.instance(plan.found, instance) for instance in plan.instances]
         return Reply({"task_instances": listed, "total_entries": len(listed)})
     await _rerun(exchange, plan, selection, await _version_to_run(exchange, given))
     return await dag_runs.get_run(exchange)
@@ -129,7 +145,7 @@ async def clear_instances(exchange: Exchange) -> Reply:
     fixed = dict.fromkeys(("include_past", "include_future", "prevent_running_task"), False) | {"reset_dag_runs": True}
     given = await parameters.body(exchange, {**types, "task_ids": list}, fixed={**_UNSUPPORTED, **fixed})
     selection, graphs = _selection(given), dict[int, Graph]()
-    plans = [await _plan(exchange, found, selection, graphs) for found in await _runs(exchange, given)]
+    plans = [await _plan(exchange, run, selection, graphs) for run in await _runs(exchange, given)]
     if sum(len(plan.instances) for plan in plans) > tasks.ROWS_MAX:
         raise Refusal(400, f"More than {tasks.ROWS_MAX} task instances match; narrow the dates")
     listed, latest = [], await _version_to_run(exchange, given)
@@ -137,9 +153,11 @@ async def clear_instances(exchange: Exchange) -> Reply:
         instances = plan.instances
         if instances and not given.get("dry_run", True):
             await _rerun(exchange, plan, selection, latest)
-            steps = {each.step for each in instances}
-            instances = [each for each in await tasks.instances_of(exchange, plan.found) if each.step in steps]
-        listed += [views.instance(plan.found, each) for each in instances]
+            steps = {instance.step for instance in instances}
+            instances = [
+                instance for instance in await tasks.instances_of(exchange, plan.found) if instance.step in steps
+            ]
+        listed += [views.instance(plan.found, instance) for instance in instances]
     return Reply({"task_instances": listed, "total_entries": len(listed), **views.NO_CURSORS})
 
 
@@ -148,7 +166,7 @@ def _selection(given: Mapping[str, Any]) -> Selection:
     if failed and running:
         raise unsupported("body", "only_running", "only_failed and only_running both are set to True")
     task_ids = given.get("task_ids")
-    if task_ids is not None and not (task_ids and all(isinstance(each, str) for each in task_ids)):
+    if task_ids is not None and not (task_ids and all(isinstance(task_id, str) for task_id in task_ids)):
         raise unsupported("body", "task_ids", "list at least one task id, without a map index")
     states = _FAILED if failed else ("running",) if running else ()
     upstream, downstream = given.get("include_upstream", False), given.get("include_downstream", False)

@@ -1,4 +1,5 @@
-"""The routes of connections, which are the keys of a secret. They can be written, and only their ids can be read."""
+"""Serves the routes of connections, which are the keys of a secret. They can be written, and only their ids can be
+read."""
 
 from __future__ import annotations
 
@@ -24,19 +25,22 @@ _TYPES: Final[dict[str, type]] = {**dict.fromkeys(_TEXTS, str), "port": int}
 
 
 async def _ids(exchange: Exchange) -> list[str]:
-    """Raises Refusal if the path's connection is not among them."""
+    """Returns the ids of all connections. Raises Refusal if the path's connection is not among them."""
     try:
         entries = (await call(exchange, _GET, secret_pb2.GetSecretRequest(name=CONNECTIONS))).secret.entries
     except NotFound:
         entries = []
-    found = [each.key for each in entries]
+    found = [entry.key for entry in entries]
     if (name := exchange.variables.get("id")) and name not in found:
         raise Refusal(404, f"The Connection with connection_id: `{name[:250]}` was not found")
     return found
 
 
 async def _store(exchange: Exchange, connections: Mapping[str, Mapping[str, Any]]) -> None:
-    data = {name: json.dumps({x: each[x] for x in each if x != _ID}).encode() for name, each in connections.items()}
+    data = {
+        name: json.dumps({key: fields[key] for key in fields if key != _ID}).encode()
+        for name, fields in connections.items()
+    }
     try:
         await call(exchange, _UPDATE, secret_pb2.UpdateSecretRequest(name=CONNECTIONS, set_data=data))
     except NotFound:
@@ -67,7 +71,7 @@ async def put_connection(exchange: Exchange) -> Reply:
         raise Refusal(400, "The connection_id in the body differs from the one in the path")
     if given["conn_type"] == "secret":  # a client that writes back what it has read would erase the connection
         raise Refusal(400, "A connection cannot be read, and is replaced as a whole: give all its fields")
-    if not is_new and (omitted := ", ".join(each for each in _TYPES if each not in (*body, "description"))):
+    if not is_new and (omitted := ", ".join(key for key in _TYPES if key not in (*body, "description"))):
         raise Refusal(400, f"A connection is replaced as a whole: also give {omitted}, with null for none")
     await _store(exchange, {name: given})
     return Reply(_shown(name), 201 if is_new else 200)

@@ -1,4 +1,4 @@
-"""The routes of DAG runs."""
+"""Serves the routes of DAG runs."""
 
 from __future__ import annotations
 
@@ -44,28 +44,29 @@ _PHASES: Final = {"success": "Succeeded", "failed": "Failed"}
 
 
 async def find(exchange: Exchange, conditions: Sequence[Condition] = (), **fields: Any) -> Any:
+    """Searches the runs of the path's DAG. `fields` are further fields of the request."""
     dag_id = exchange.variables["dag_id"]
     request = airflow_pb2.SearchDagRunsRequest(workflow="" if dag_id == ALL else dag_id, **fields)
     for field, operator, values in conditions:
         texts = isinstance(values[0], str)
         name = _FIELDS.get(field, field)
         request.conditions.add(field=name, operator=operator, **{"texts" if texts else "numbers": values})
-    request.order_by[:] = [re.sub(r"\w+", lambda x: _FIELDS.get(x[0], x[0]), each) for each in request.order_by]
+    request.order_by[:] = [re.sub(r"\w+", lambda x: _FIELDS.get(x[0], x[0]), order) for order in request.order_by]
     return await call(exchange, "AirflowService/SearchDagRuns", request)
 
 
 async def one(exchange: Exchange, run_id: str = "", *, with_input: bool = False) -> Any:
-    """The run of the path, unless `run_id` is given."""
+    """Returns the run that the path or `run_id` names. Raises Refusal (404)."""
     dag_id, run_id = exchange.variables["dag_id"], run_id or exchange.variables["dag_run_id"]
     if ALL in (dag_id, run_id):
         raise unsupported("path", "dag_id" if dag_id == ALL else "dag_run_id", "name one DAG and one run")
-    for found in (await find(exchange, run_id=run_id, limit=1, with_input=with_input)).runs:
-        return found
+    for run in (await find(exchange, run_id=run_id, limit=1, with_input=with_input)).runs:
+        return run
     raise Refusal(404, f"The DagRun with dag_id: `{dag_id}` and run_id: `{run_id[:250]}` was not found")
 
 
 async def several(exchange: Exchange, conditions: Sequence[Condition]) -> list[airflow_pb2.DagRun]:
-    """For a request that reads every matching run."""
+    """Returns every matching run. Raises Refusal if there are more than `search.LIMIT_MAX`."""
     response = await find(exchange, conditions, limit=search.LIMIT_MAX)
     if response.total > search.LIMIT_MAX:
         raise Refusal(400, f"{response.total} runs match, and the limit is {search.LIMIT_MAX}; narrow the dates")
@@ -76,7 +77,7 @@ async def list_runs(exchange: Exchange) -> Reply:
     query = RUNS.read(exchange)
     paging = {"order_by": query.order, "limit": query.limit, "offset": query.offset}
     response = await find(exchange, query.conditions, with_input=True, **paging)
-    runs = [views.dag_run(each) for each in response.runs]
+    runs = [views.dag_run(run) for run in response.runs]
     return Reply({"dag_runs": runs, "total_entries": response.total, **views.NO_CURSORS})
 
 
@@ -140,16 +141,16 @@ async def delete_run(exchange: Exchange) -> Reply:
 
 
 async def delete_dag(exchange: Exchange) -> Reply:
-    """A DAG from a file loses its runs as in Airflow, or they would return with the file. They go first, so that an
-    interrupted request can be repeated."""
+    """Deletes a DAG. One from a file also loses its runs, as in Airflow, or they would return with the file. They go
+    first, so that an interrupted request can be repeated."""
     (dag,) = (await call(exchange, "AirflowService/ListDags", airflow_pb2.ListDagsRequest(name=name_of(exchange)))).dags
     if dag.file and (await find(exchange, [Condition("state", "eq", ["queued", "running"])], limit=1)).total:
         raise Refusal(409, f"The DAG `{dag.dag_id}` has unfinished runs; wait for them, or mark them as failed")
     ended = [Condition("state", "eq", list(_PHASES))]
     while dag.file and (runs := (await find(exchange, ended, limit=search.LIMIT_MAX)).runs):
-        for each in runs:
+        for entry in runs:
             await call(
-                exchange, "WorkflowRunService/DeleteWorkflowRun", run_pb2.DeleteWorkflowRunRequest(id=each.run.id)
+                exchange, "WorkflowRunService/DeleteWorkflowRun", run_pb2.DeleteWorkflowRunRequest(id=entry.run.id)
             )
     await call(exchange, "WorkflowService/DeleteWorkflow", workflow_pb2.DeleteWorkflowRequest(name=dag.name))
     return Reply(status=204)

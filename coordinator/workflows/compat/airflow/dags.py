@@ -1,4 +1,4 @@
-"""The routes of DAGs and their tasks."""
+"""Serves the routes of DAGs and their tasks."""
 
 from __future__ import annotations
 
@@ -30,12 +30,12 @@ TASKS: Final = Listing({}, ("task_id", "task_display_name", "operator_name", "tr
 
 
 def name_of(exchange: Exchange) -> str:
-    """The workflow of the path's DAG."""
+    """Returns the name of the workflow of the path's DAG."""
     return workflow_name(exchange.variables["dag_id"])
 
 
 async def call(exchange: Exchange, rpc: str, request: Any) -> Any:
-    """As `Exchange.call`, in the request's namespace, with Airflow's words for a missing DAG."""
+    """Calls an RPC in the request's namespace, and reports a missing DAG in Airflow's words."""
     request.namespace = exchange.namespace
     try:
         return await exchange.call(rpc, request)
@@ -52,19 +52,19 @@ async def list_dags(exchange: Exchange) -> Reply:
         query.conditions.extend([Condition("tags", "eq", [tag]) for tag in exchange.query.getall("tags", [])])
     rows = [
         {
-            "dag": each,
-            "dag_id": each.dag_id,
-            "dag_display_name": each.dag_id,
-            "tags": views.tags(each),
-            "owners": each.author,
-            "paused": each.paused,
+            "dag": dag,
+            "dag_id": dag.dag_id,
+            "dag_display_name": dag.dag_id,
+            "tags": views.tags(dag),
+            "owners": dag.author,
+            "paused": dag.paused,
             "has_import_errors": False,
             "bundle_name": exchange.namespace,
-            "next_dagrun": each.next_due_ms,
-            "last_run_state": each.last_run_state,
-            "last_run_start_date": each.last_run_started_ms,
+            "next_dagrun": dag.next_due_ms,
+            "last_run_state": dag.last_run_state,
+            "last_run_start_date": dag.last_run_started_ms,
         }
-        for each in (await call(exchange, "AirflowService/ListDags", airflow_pb2.ListDagsRequest())).dags
+        for dag in (await call(exchange, "AirflowService/ListDags", airflow_pb2.ListDagsRequest())).dags
     ]
     page, total = query.page(rows)
     return Reply({"dags": [views.dag(exchange.namespace, row["dag"]) for row in page], "total_entries": total})
@@ -87,7 +87,7 @@ async def patch_dag(exchange: Exchange) -> Reply:
 
 
 async def graph_of(exchange: Exchange, version: int = 0) -> tuple[Graph, str]:
-    """With the version's author."""
+    """Returns the graph and the author of a version of the path's DAG; by default of the current one."""
     request = workflow_pb2.GetWorkflowVersionRequest(name=name_of(exchange), version=version)
     found = (await call(exchange, "WorkflowService/GetWorkflowVersion", request)).version
     return graph.decode(found.graph), found.author

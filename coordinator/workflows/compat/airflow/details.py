@@ -1,4 +1,4 @@
-"""The routes for the details, versions, tags and statistics of DAGs."""
+"""Serves the routes for the details, versions, tags and statistics of DAGs."""
 
 from __future__ import annotations
 
@@ -15,11 +15,12 @@ from cloudless.workflow.engine.values import json_values
 _UNKNOWN: Final = ("asset_expression", "doc_md", "start_date", "end_date", "is_paused_upon_creation", "default_args")
 
 
-async def _all(exchange: Exchange) -> list[Any]:
+async def _all_dags(exchange: Exchange) -> list[Any]:
     return list((await dags.call(exchange, "AirflowService/ListDags", airflow_pb2.ListDagsRequest())).dags)
 
 
 async def _count(exchange: Exchange, dag_id: str, state: str) -> int:
+    """Returns the number of a DAG's runs that are in this state."""
     request = airflow_pb2.SearchDagRunsRequest(namespace=exchange.namespace, workflow=dag_id, limit=1)
     request.conditions.add(field="state", operator="eq", texts=[state])
     return int((await exchange.call("AirflowService/SearchDagRuns", request)).total)
@@ -30,10 +31,10 @@ async def _versions(exchange: Exchange) -> list[views.Body]:
     request = workflow_pb2.ListWorkflowVersionsRequest(name=dags.name_of(exchange))
     while True:
         page = await dags.call(exchange, "WorkflowService/ListWorkflowVersions", request)
-        found += [views.version(dag_id, each, each.created_at_ms) for each in page.versions]
+        found += [views.version(dag_id, version, version.created_at_ms) for version in page.versions]
         request.page_token = page.next_page_token
         if not request.page_token:
-            return sorted(found, key=lambda each: each["version_number"])
+            return sorted(found, key=lambda entry: entry["version_number"])
 
 
 async def get_details(exchange: Exchange) -> Reply:
@@ -44,7 +45,7 @@ async def get_details(exchange: Exchange) -> Reply:
         "catchup": schedule is not None and schedule.missed == MissedRuns.RUN_ALL,
         "timezone": (schedule and schedule.time_zone) or "UTC",
         "dag_run_timeout": f"PT{graph.root.timeout_ms // 1000}S" if graph.root.timeout_ms else None,
-        "params": {name: {"schema": each} for name, each in properties.items()},
+        "params": {name: {"schema": param} for name, param in properties.items()},
         "concurrency": dag["max_active_tasks"],
         "last_parsed": dag["last_parsed_time"],
         "latest_dag_version": (await _versions(exchange))[-1],
@@ -60,22 +61,24 @@ async def list_versions(exchange: Exchange) -> Reply:
 
 async def get_version(exchange: Exchange) -> Reply:
     number = exchange.variables["number"]
-    for each in await _versions(exchange):
-        if str(each["version_number"]) == number:
-            return Reply(each)
+    for version in await _versions(exchange):
+        if str(version["version_number"]) == number:
+            return Reply(version)
     raise Refusal(404, f"The DAG has no version {number[:20]}")
 
 
 async def list_tags(exchange: Exchange) -> Reply:
-    return Reply(page_of(exchange, "tags", sorted({tag for each in await _all(exchange) for tag in views.tags(each)})))
+    return Reply(
+        page_of(exchange, "tags", sorted({tag for dag in await _all_dags(exchange) for tag in views.tags(dag)}))
+    )
 
 
 async def get_stats(exchange: Exchange) -> Reply:
     given = exchange.query.getall("dag_ids", [])
-    if given and all(len(each) == 1 for each in given):  # airflowctl 0.1.5 sends each character as a value
+    if given and all(len(value) == 1 for value in given):  # airflowctl 0.1.5 sends each character as a value
         given = [*given, "".join(given)]
-    wanted = {name for each in given for name in each.split(",")}
-    names, found = [each.dag_id for each in await _all(exchange) if not wanted or each.dag_id in wanted], []
+    wanted = {name for value in given for name in value.split(",")}
+    names, found = [dag.dag_id for dag in await _all_dags(exchange) if not wanted or dag.dag_id in wanted], []
     if len(names) > LIMIT_MAX:
         raise unsupported("query", "dag_ids", f"name at most {LIMIT_MAX} DAGs")
     for name in names:
@@ -86,7 +89,7 @@ async def get_stats(exchange: Exchange) -> Reply:
 
 
 async def list_import_errors(exchange: Exchange) -> Reply:
-    """There are none: `apply` prints them, and stores no file that has one."""
+    """Returns an empty list: `apply` prints import errors, and stores no file that has one."""
     return Reply(page_of(exchange, "import_errors", []))
 
 
@@ -98,7 +101,7 @@ async def list_warnings(exchange: Exchange) -> Reply:
             "message": f"{what} changed after the file was imported; run `cloudlessctl workflow reimport {dag.name}`",
             "timestamp": views.time(dag.updated_at_ms),
         }
-        for dag in await _all(exchange)
+        for dag in await _all_dags(exchange)
         for what in dag.stale_settings
     ]
     return Reply(page_of(exchange, "dag_warnings", found))

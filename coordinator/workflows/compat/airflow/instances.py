@@ -1,4 +1,4 @@
-"""The task instances of a run: one for each step, or for each item of a step that fans out. Pure."""
+"""Derives a run's task instances: one for each step, or for each item of a step that fans out. Pure."""
 
 from __future__ import annotations
 
@@ -56,7 +56,7 @@ class Instance:
 
     @property
     def max_tries(self) -> int:
-        """As in Airflow, the tries before the last clear count too."""
+        """Returns Airflow's `max_tries`: the retries, plus the tries before the last clear."""
         earlier = len(self.tries) - sum(token == self.tries[-1][0] for token, _ in self.tries if self.step.started_ms)
         return earlier + self.node.retry.max_retries
 
@@ -81,7 +81,8 @@ class Instances(Progress):
         key = (record.node, record.index if mapped else UNMAPPED)
         if record.type == Type.ATTEMPT_STARTED:
             tries = self._tries.setdefault(key, [])
-            tries[len(tries) - (record.token in self._poking) :] = [(record.token, record.attempt)]
+            replaced = 1 if record.token in self._poking else 0
+            tries[len(tries) - replaced :] = [(record.token, record.attempt)]
             self._poking.discard(record.token)
         elif record.type == Type.ATTEMPT_FAILED and detail.get("error", {}).get("code") == sensors.NOT_READY:
             self._poking.add(record.token)
@@ -92,7 +93,7 @@ class Instances(Progress):
             self._marked.discard(record.node)
         elif record.type == Type.ITEMS_KEPT:
             earlier = self._earlier[record.node].items()
-            self._items[record.node] = {at: each for at, each in earlier if each.state in ("succeeded", "skipped")}
+            self._items[record.node] = {at: kept for at, kept in earlier if kept.state in ("succeeded", "skipped")}
         if record.type == Type.ATTEMPT_FAILED:
             self._failures[key] = record.sequence
         elif record.type == Type.STEP_STARTED or (record.type == Type.STEP_SKIPPED and not record.attempt):
@@ -123,23 +124,29 @@ class Instances(Progress):
             items = self._items.get(node.id) if step.started_ms else None
             if items is not None and node.id in self._marked:
                 items = _marked_items(step, items)
-            for index, each in sorted((items or {UNMAPPED: step}).items()):
+            for index, shown in sorted((items or {UNMAPPED: step}).items()):
                 key = (node.id, index)
                 yield Instance(
-                    node, index, each, self._tries.get(key, []), self._successes.get(key, 0), self._failures.get(key, 0)
+                    node,
+                    index,
+                    shown,
+                    self._tries.get(key, []),
+                    self._successes.get(key, 0),
+                    self._failures.get(key, 0),
                 )
 
 
 def _marked_items(step: Step, items: dict[int, Step]) -> dict[int, Step]:
-    """Airflow skips the unfinished instances of a mapped task, or else marks all of them, also the finished ones."""
+    """Returns a mapped task's items after the end of the run has set its state. Airflow skips the unfinished ones, or
+    else marks all of them, also the finished ones."""
     unstarted = Step("cancelled", ended_ms=step.ended_ms)
     every = dict.fromkeys(range(step.items), unstarted) | items
     kept = ("succeeded", "failed") if step.state == "skipped" else ()
-    return {index: each if each.state in kept else replace(each, state=step.state) for index, each in every.items()}
+    return {index: item if item.state in kept else replace(item, state=step.state) for index, item in every.items()}
 
 
 def _show_parts(graph: Graph, steps: dict[str, Step]) -> None:
-    """A task has the state of the step that prepares it, while that runs or after it has failed."""
+    """Gives a task the state of the step that prepares it, while that runs or after it has failed."""
     for name, step in list(steps.items()):
         node = graph.nodes[name]
         if step.state not in ("pending", "succeeded", "skipped", "upstreamFailed") and identity.owner(node) in steps:
@@ -148,13 +155,16 @@ def _show_parts(graph: Graph, steps: dict[str, Step]) -> None:
 
 
 def _show_abandoned(_graph: Graph, steps: dict[str, Step]) -> None:
-    """With fail_fast, Airflow skips every task that has not started."""
+    """Marks unstarted tasks as skipped once one has failed, as Airflow does with fail_fast."""
     if any(step.state == "failed" for step in steps.values()):
-        unstarted = (name for name, x in steps.items() if x.state in ("pending", "cancelled") and not x.started_ms)
+        unstarted = (
+            name for name, step in steps.items() if step.state in ("pending", "cancelled") and not step.started_ms
+        )
         steps |= {name: replace(steps[name], state="skipped") for name in unstarted}
 
 
 def _show_doomed(graph: Graph, steps: dict[str, Step]) -> None:
-    """Airflow shows upstream_failed as soon as it is certain. The engine waits for the other upstream steps."""
+    """Marks tasks as upstream_failed as soon as that is certain, as Airflow does. The engine waits for the other
+    upstream steps."""
     states = {name: None if step.state == "pending" else step.state for name, step in steps.items()}
     steps |= {name: replace(steps[name], state="upstreamFailed") for name in joins.doomed(graph, states)}

@@ -74,6 +74,7 @@ def one_of(*choices: str, none: bool = False) -> Parser:
 
 
 def _alternatives(_: str, value: str) -> list[str]:
+    """Splits a pattern at `|`. `~` gives the empty pattern, which matches everything."""
     return [""] if value == ALL else [term.strip() for term in value.split("|") if term.strip()] or [value]
 
 
@@ -84,7 +85,7 @@ class Filter(NamedTuple):
 
 
 class Condition(NamedTuple):
-    """It holds if it does for any of its values."""
+    """Tests a field. It holds if it does for any of its values."""
 
     field: str
     operator: str
@@ -92,20 +93,24 @@ class Condition(NamedTuple):
 
 
 def equal(field: str, parse: Parser = text, *, name: str = "") -> dict[str, Filter]:
+    """Returns the filter for a parameter that a field must equal."""
     return {name or field: Filter(field, "eq", parse)}
 
 
 def ranges(*fields: str, parse: Parser = instant) -> dict[str, Filter]:
+    """Returns the `_gt`, `_gte`, `_lt` and `_lte` filters of the fields."""
     return {f"{field}_{end}": Filter(field, end, parse) for field in fields for end in ("gt", "gte", "lt", "lte")}
 
 
 def patterns(*fields: str) -> dict[str, Filter]:
+    """Returns the `_pattern` and `_prefix_pattern` filters of the fields."""
     kinds = {"pattern": "like", "prefix_pattern": "prefix"}
     return {f"{field}_{name}": Filter(field, kind, _alternatives) for field in fields for name, kind in kinds.items()}
 
 
 def _like(value: str, pattern: str) -> bool:
-    glob = "".join({"%": "*", "_": "?"}.get(each, f"[{each}]" if each in "*?[" else each) for each in pattern)
+    """Returns whether the value contains the SQL LIKE pattern, ignoring case."""
+    glob = "".join({"%": "*", "_": "?"}.get(char, f"[{char}]" if char in "*?[" else char) for char in pattern)
     return fnmatch.fnmatchcase(value.lower(), f"*{glob.lower()}*")  # unlike a plain regex, it does not backtrack
 
 
@@ -121,11 +126,12 @@ _TESTS: Final[Mapping[str, Callable[[Any, Any], bool]]] = {
 
 def _holds(condition: Condition, value: object) -> bool:
     if condition.operator == "eq":
-        return any(each in condition.values for each in (value if isinstance(value, list) else [value]))
-    return value is not None and any(_TESTS[condition.operator](value, each) for each in condition.values)
+        return any(entry in condition.values for entry in (value if isinstance(value, list) else [value]))
+    return value is not None and any(_TESTS[condition.operator](value, operand) for operand in condition.values)
 
 
 def single(exchange: Exchange, name: str, parse: Parser, default: Any) -> Any:
+    """Returns the parsed last value of a query parameter, or `default`."""
     return parse(name, exchange.query.getall(name)[-1])[0] if name in exchange.query else default
 
 
@@ -137,8 +143,9 @@ class Query:
     offset: int
 
     def page(self, rows: Sequence[Mapping[str, Any]]) -> tuple[list[Mapping[str, Any]], int]:
-        """The page and the number of all matches. Ties keep their order, in the direction of the first field."""
-        found = [row for row in rows if all(_holds(each, row[each.field]) for each in self.conditions)]
+        """Filters and sorts the rows, and returns the page and the number of all matches. Ties keep their order, in the
+        direction of the first field."""
+        found = [row for row in rows if all(_holds(test, row[test.field]) for test in self.conditions)]
         if self.order[0].startswith("-"):
             found.reverse()
         for name in reversed(self.order):
@@ -149,8 +156,8 @@ class Query:
 
 @dataclass(frozen=True, slots=True)
 class Listing:
-    """The parameters of one list. `orders` are the values of `order_by`, the default first; `aliases` maps some of
-    them to the field that they sort by."""
+    """Describes the parameters of one list. `orders` are the values of `order_by`, the default first; `aliases` maps
+    some of them to the field that they sort by."""
 
     filters: Mapping[str, Filter]
     orders: tuple[str, ...]
@@ -164,7 +171,7 @@ class Listing:
         conditions = []
         for name, (field, test, parse) in self.filters.items():
             given = exchange.query.getall(name, [])
-            values = [each for value in (given if test == "eq" else given[-1:]) for each in parse(name, value)]
+            values = [parsed for value in (given if test == "eq" else given[-1:]) for parsed in parse(name, value)]
             if len(values) > VALUES_MAX or any(len(value) > TEXT_CHARS_MAX for value in given):
                 raise unsupported("query", name, f"give at most {VALUES_MAX} values of {TEXT_CHARS_MAX} characters")
             if values:
@@ -184,12 +191,13 @@ class Listing:
 
 
 def page_of(exchange: Exchange, name: str, items: Sequence[Any]) -> dict[str, Any]:
-    """The body of a list that takes only PAGING."""
+    """Returns the response body of a list that takes only PAGING."""
     limit, offset = min(_count(exchange, "limit", LIMIT_DEFAULT), LIMIT_MAX), _count(exchange, "offset", 0)
     return {name: items[offset : offset + limit], "total_entries": len(items)}
 
 
 def _count(exchange: Exchange, name: str, default: int) -> int:
+    """Reads a query parameter that is a non-negative integer."""
     if exchange.query.get(name) == "":  # airflowctl sends this for an option that was left out
         return default
     if (value := int(single(exchange, name, integer, default))) < 0:
@@ -207,14 +215,15 @@ async def body(
     required: Collection[str] = (),
     fixed: Mapping[str, Any] | None = None,
 ) -> dict[str, Any]:
-    """The fields of `types` that are not null. `fixed` has the fields that Airflow knows and this API supports with
-    only one value: clients send their defaults."""
+    """Validates the JSON body, and returns its fields of `types` that are not null. `fixed` has the fields that Airflow
+    knows and this API supports with only one value: clients send their defaults."""
     return fields_of(await exchange.json(), types, required=required, fixed=fixed or {})
 
 
 def fields_of(
     given: Mapping[str, object], types: Mapping[str, type], *, required: Collection[str], fixed: Mapping[str, object]
 ) -> dict[str, Any]:
+    """Validates an object as `body` does, and returns its fields that are not null."""
     for name in required:
         if name not in given:
             raise invalid("body", name, "missing", "Field required")

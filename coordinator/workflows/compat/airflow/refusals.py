@@ -1,4 +1,4 @@
-"""Errors in the form of Airflow's: `detail` is a text, or FastAPI's list of validation errors."""
+"""Builds errors in Airflow's form: `detail` is a text, or FastAPI's list of validation errors."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ class Refusal(CloudlessError):
 
 
 def invalid(where: str, name: str, type_: str, text: str) -> Refusal:
-    """Unlike Airflow's, it does not repeat the input, which may be a password."""
+    """Returns a validation error (422). Unlike Airflow's, it does not repeat the input, which may be a password."""
     return Refusal(422, [{"type": type_, "loc": [where, name[:100]], "msg": text}])
 
 
@@ -26,6 +26,7 @@ def unsupported(where: str, name: str, why: str = "") -> Refusal:
 
 
 def refusal(error: CloudlessError, status: int, _path: str) -> Reply:
+    """Converts an error into Airflow's reply."""
     if isinstance(error, Refusal):
         return error.reply
     text = f"{error.message}; {error.remedy}" if error.remedy else error.message

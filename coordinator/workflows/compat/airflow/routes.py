@@ -1,4 +1,4 @@
-"""The routes below /airflow/{namespace}, and those that are about no DAG: login, version and health."""
+"""Declares the routes below /airflow/{namespace}, and serves those that are about no DAG: login, version and health."""
 
 from __future__ import annotations
 
@@ -27,7 +27,8 @@ _WHO: Final = "UserService/WhoAmI"
 
 
 async def login(exchange: Exchange) -> Reply:
-    """The password is a bearer token, and is its own answer: no credential is made that could outlive it."""
+    """Checks the password as a bearer token, and returns it as the access token, so that no new credential outlives
+    it."""
     given = await parameters.body(exchange, {"username": str, "password": str}, required=("username", "password"))
     try:
         await exchange.call(_WHO, control_pb2.WhoAmIRequest(), token=given["password"])
@@ -41,14 +42,15 @@ async def version(_: Exchange) -> Reply:
 
 
 async def health(exchange: Exchange) -> Reply:
-    """The database is the log and the scheduler is its leader. A linearizable read needs both."""
+    """Reports the database and the scheduler as healthy if a linearizable read succeeds. They stand for the log and its
+    leader, and the read needs both."""
     try:
         await exchange.call(_WHO, control_pb2.WhoAmIRequest())
         status = "healthy"
     except (Unavailable, DeadlineExceeded):
         status = "unhealthy"
     parts = {"scheduler": status, "triggerer": None, "dag_processor": None}
-    others = {name: {"status": each, f"latest_{name}_heartbeat": None} for name, each in parts.items()}
+    others = {name: {"status": state, f"latest_{name}_heartbeat": None} for name, state in parts.items()}
     return Reply({"metadatabase": {"status": status}, **others})
 
 

@@ -1,4 +1,4 @@
-"""The routes of backfills, assets and pools."""
+"""Serves the routes of backfills, assets and pools."""
 
 from __future__ import annotations
 
@@ -50,7 +50,8 @@ async def create_backfill(exchange: Exchange) -> Reply:
     types |= {"dag_run_conf": dict, "max_active_runs": int, "run_on_latest_version": bool}
     given = await parameters.body(exchange, types, required=required, fixed={"run_backwards": False})
     # airflowctl sends times without a zone, which mean UTC.
-    start, end = (given[name] + "Z" * (len(given[name]) == len("2026-01-01T00:00:00")) for name in required[1:])
+    texts = (given[name] for name in required[1:])
+    start, end = (f"{text}Z" if len(text) == len("2026-01-01T00:00:00") else text for text in texts)
     answer = await _call(
         exchange,
         "CreateBackfill",
@@ -68,18 +69,18 @@ async def list_backfills(exchange: Exchange) -> Reply:
     if not (dag_id := exchange.query.get("dag_id")):
         raise invalid("query", "dag_id", "missing", "Field required")
     found = (await _call(exchange, "ListBackfills", workflow=workflow_name(dag_id))).backfills
-    return Reply(page_of(exchange, "backfills", [_backfill(dag_id, each) for each in found]))
+    return Reply(page_of(exchange, "backfills", [_backfill(dag_id, backfill) for backfill in found]))
 
 
 async def _backfill_of(exchange: Exchange) -> tuple[str, Any]:
-    """With the id of its DAG."""
+    """Returns the DAG id and the backfill that the path's id names. Raises Refusal (404)."""
     text = exchange.variables["id"][:20]
     code, number = divmod(int(text) if text.isdecimal() else 0, _BACKFILLS_MAX)
     listed = await exchange.call("AirflowService/ListDags", airflow_pb2.ListDagsRequest(namespace=exchange.namespace))
-    for dag in (each for each in listed.dags if zlib.crc32(each.name.encode()) == code):
-        for found in (await _call(exchange, "ListBackfills", workflow=dag.name)).backfills:
-            if found.id == number:
-                return dag.dag_id, found
+    for dag in (candidate for candidate in listed.dags if zlib.crc32(candidate.name.encode()) == code):
+        for backfill in (await _call(exchange, "ListBackfills", workflow=dag.name)).backfills:
+            if backfill.id == number:
+                return dag.dag_id, backfill
     raise Refusal(404, f"The Backfill with id: `{text}` was not found")
 
 
@@ -95,10 +96,10 @@ async def cancel_backfill(exchange: Exchange) -> Reply:
 
 async def _assets(exchange: Exchange, datasets: Sequence[lineage_pb2.Dataset]) -> list[views.Body]:
     graphs = {}
-    for name in {step.workflow for each in datasets for step in (*each.writers, *each.readers)}:
+    for name in {step.workflow for dataset in datasets for step in (*dataset.writers, *dataset.readers)}:
         request = workflow_pb2.GetWorkflowVersionRequest(namespace=exchange.namespace, name=name)
         graphs[name] = graph.decode((await exchange.call("WorkflowService/GetWorkflowVersion", request)).version.graph)
-    return [_asset(each, graphs) for each in datasets]
+    return [_asset(dataset, graphs) for dataset in datasets]
 
 
 def _task(step: Any, found: graph.Graph) -> views.Body:
@@ -116,7 +117,7 @@ def _asset(dataset: lineage_pb2.Dataset, graphs: Mapping[str, graph.Graph]) -> v
         "uri": dataset.name,
         "group": "asset",
         **times,
-        **{key: [_task(x, graphs[x.workflow]) | times for x in steps] for key, steps in tasks.items()},
+        **{key: [_task(step, graphs[step.workflow]) | times for step in steps] for key, steps in tasks.items()},
         **{key: [] for key in ("scheduled_dags", "aliases", "watchers")},
     }
 
@@ -137,25 +138,25 @@ async def list_assets(exchange: Exchange) -> Reply:
 
 
 async def get_asset(exchange: Exchange) -> Reply:
-    for found in await _datasets(exchange):
-        if str(zlib.crc32(found.name.encode())) == exchange.variables["id"]:
-            return Reply((await _assets(exchange, [found]))[0])
+    for dataset in await _datasets(exchange):
+        if str(zlib.crc32(dataset.name.encode())) == exchange.variables["id"]:
+            return Reply((await _assets(exchange, [dataset]))[0])
     raise Refusal(404, f"The Asset with ID: `{exchange.variables['id'][:20]}` was not found")
 
 
 async def _pools(exchange: Exchange) -> dict[str, views.Body]:
     return {
-        each.name: {
-            "name": each.name,
-            "slots": each.slots if each.HasField("slots") else -1,
-            "open_slots": max(each.slots - each.used_slots, 0) if each.HasField("slots") else -1,
-            "scheduled_slots": each.waiting_tasks,
+        pool.name: {
+            "name": pool.name,
+            "slots": pool.slots if pool.HasField("slots") else -1,
+            "open_slots": max(pool.slots - pool.used_slots, 0) if pool.HasField("slots") else -1,
+            "scheduled_slots": pool.waiting_tasks,
             "include_deferred": False,
-            **dict.fromkeys(("occupied_slots", "running_slots"), each.used_slots),
+            **dict.fromkeys(("occupied_slots", "running_slots"), pool.used_slots),
             **dict.fromkeys(("queued_slots", "deferred_slots"), 0),
             **dict.fromkeys(("description", "team_name")),
         }
-        for each in (await _call(exchange, "ListPools")).pools
+        for pool in (await _call(exchange, "ListPools")).pools
     }
 
 
@@ -186,11 +187,11 @@ async def patch_pool(exchange: Exchange) -> Reply:
 
 
 async def import_pools(exchange: Exchange) -> Reply:
-    limited = [name for name, each in (await _pools(exchange)).items() if each["slots"] >= 0]
+    limited = [name for name, pool in (await _pools(exchange)).items() if pool["slots"] >= 0]
     found, reply = await bulk.to_create(exchange, limited, _POOL, ("name", "slots"))
-    for name, each in found.items():
-        if each["slots"] != -1:
-            await _call(exchange, "PutPool", name=name, slots=each["slots"])
+    for name, pool in found.items():
+        if pool["slots"] != -1:
+            await _call(exchange, "PutPool", name=name, slots=pool["slots"])
         elif name in limited:  # a pool that is not defined has no limit
             await _call(exchange, "DeletePool", name=name)
     return reply

@@ -75,12 +75,15 @@ class Found(NamedTuple):
 def check(request: airflow_pb2.SearchDagRunsRequest) -> None:
     if not 0 <= request.limit <= LIMIT_MAX or request.offset < 0:
         raise _bad(f"limit is 0 to {LIMIT_MAX}, and offset is not negative")
-    texts = [text for each in request.conditions for text in each.texts]
-    terms = len(texts) + sum(len(each.numbers) + 1 for each in request.conditions) + len(request.order_by)
+    texts = [text for condition in request.conditions for text in condition.texts]
+    terms = len(texts) + sum(len(condition.numbers) + 1 for condition in request.conditions) + len(request.order_by)
     if terms > TERMS_MAX or any(len(text) > TEXT_CHARS_MAX for text in texts):
         raise _bad(f"a search has at most {TERMS_MAX} terms of {TEXT_CHARS_MAX} characters")
-    fields = {*(each.field for each in request.conditions), *(name.removeprefix("-") for name in request.order_by)}
-    if not fields <= FIELDS.keys() or any(each.operator not in _OPERATORS for each in request.conditions):
+    fields = {
+        *(condition.field for condition in request.conditions),
+        *(name.removeprefix("-") for name in request.order_by),
+    }
+    if not fields <= FIELDS.keys() or any(condition.operator not in _OPERATORS for condition in request.conditions):
         raise _bad(f"the fields are {', '.join(FIELDS)}; the operators are {', '.join(_OPERATORS)}")
     if request.run_id and not request.workflow:
         raise _bad("run_id needs a workflow")
@@ -91,18 +94,22 @@ def _bad(cause: str) -> InvalidArgument:
 
 
 def _term(field: str, operator: str, value: object, schedule: Schedule | None) -> tuple[str, list[Any]]:
-    """For a run without a stored logical date, the DAG's timetable turns a condition on that into one on due times."""
+    """Returns the SQL and the values of one comparison. For a run without a stored logical date, the DAG's timetable
+    turns a condition on that into one on due times."""
     plain = _OPERATORS[operator].format(FIELDS[field])
     if schedule is None or not schedule.timetable or field not in _BY_TIMETABLE or not isinstance(value, int):
         return plain, [value]
-    first, after = (timetable.first_due_from(schedule, min(max(value + x, 1), _END_MS)) or _END_MS for x in (0, 1))
+    first, after = (
+        timetable.first_due_from(schedule, min(max(value + offset, 1), _END_MS)) or _END_MS for offset in (0, 1)
+    )
     ranges = {"gt": (after, _END_MS), "gte": (first, _END_MS), "lt": (0, first), "lte": (0, after)}
     due = ranges.get(operator, (first, after))
     return f"CASE WHEN {_UNSTORED} THEN date_ms >= ? AND date_ms < ? ELSE {plain} END", [*due, value]
 
 
 def with_dates(found: Found, schedule: Schedule | None) -> Found:
-    """A run of release 0.2 gets the dates that its tasks have computed from the same timetable."""
+    """Fills in the logical date and interval of a run of release 0.2, as its tasks computed them from the same
+    timetable."""
     row = found.row
     if row.logical_ms or row.cause not in ("schedule", "backfill") or schedule is None or not schedule.timetable:
         return found
@@ -116,7 +123,8 @@ def with_dates(found: Found, schedule: Schedule | None) -> Found:
 def search(
     view: View, namespace: str, request: airflow_pb2.SearchDagRunsRequest, schedule: Schedule | None
 ) -> tuple[list[Found], int]:
-    """One page, and the number of all matches. `request` has passed `check`, and `schedule` is its workflow's."""
+    """Returns one page of runs, and the number of all matches. `request` has passed `check`, and `schedule` is its
+    workflow's."""
     clauses, values = ["namespace = ?", "cause != 'inference'"], [namespace]
     if request.workflow:
         clauses.append("workflow = ?")
@@ -124,8 +132,11 @@ def search(
     if request.run_id:
         clauses.append("id = ?")
         values.append(_id_of(view, namespace, request.workflow, request.run_id))
-    for each in request.conditions:
-        terms = [_term(each.field, each.operator, value, schedule) for value in (*each.texts, *each.numbers)]
+    for condition in request.conditions:
+        terms = [
+            _term(condition.field, condition.operator, value, schedule)
+            for value in (*condition.texts, *condition.numbers)
+        ]
         clauses.append(f"({' OR '.join(text for text, _ in terms) or 0})")
         values += (value for _, listed in terms for value in listed)
     where, names = " AND ".join(clauses), list(request.order_by) or ["id"]
@@ -141,14 +152,16 @@ def search(
 
 
 def _in_order(field: str, schedule: Schedule | None) -> str:
-    """A run without a stored logical date comes just before its due time, where the next interval starts."""
+    """Returns the SQL expression that sorts by `field`. A run without a stored logical date comes just before its due
+    time, where the next interval starts."""
     if schedule is None or not (schedule.timetable == timetable.DATA_INTERVAL or schedule.intervals_ms):
         return field
     return f"CASE WHEN {_UNSTORED} THEN date_ms - 1 ELSE {field} END"
 
 
 def _id_of(view: View, namespace: str, workflow: str, run_id: str) -> Any:
-    """A run's id in Airflow is its key. Without one, it ends in the run's number. 0: there is no such run."""
+    """Returns the number of the run with this Airflow id, or 0. That id is the run's key, or else ends in its
+    number."""
     where = "SELECT id FROM workflow_runs WHERE namespace = ? AND workflow = ? AND"
     rows = view.query(f"{where} start_key = ? LIMIT 1", (namespace, workflow, run_id))
     if not rows and (numbered := _NUMBERED.fullmatch(run_id)):
@@ -157,7 +170,7 @@ def _id_of(view: View, namespace: str, workflow: str, run_id: str) -> Any:
 
 
 def last_run(view: View, namespace: str, workflow: str) -> tuple[str, int]:
-    """Its state and its start."""
+    """Returns the state and the start time of a workflow's newest run, or ("", 0)."""
     rows = view.query(
         f"SELECT {FIELDS['state']}, started_ms FROM workflow_runs WHERE namespace = ? AND workflow = ? "  # noqa: S608
         "AND cause != 'inference' ORDER BY created_ms DESC LIMIT 1",

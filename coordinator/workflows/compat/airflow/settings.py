@@ -1,5 +1,5 @@
-"""The routes of variables, which are the keys of a config map. A key of the secret with the same name has precedence in
-tasks, so it is changed there. It cannot be read."""
+"""Serves the routes of variables, which are the keys of a config map. A key of the secret with the same name has
+precedence in tasks, so it is changed there. It cannot be read."""
 
 from __future__ import annotations
 
@@ -26,29 +26,32 @@ _TRIES: Final = 32
 
 
 async def _stored(exchange: Exchange) -> Any:
+    """Returns the config map of variables, or an empty one."""
     try:
         return (await call(exchange, _GET, configmap_pb2.GetConfigMapRequest(name=VARIABLES))).configmap
     except NotFound:
         return configmap_pb2.ConfigMap(metadata={"namespace": exchange.namespace, "name": VARIABLES})
 
 
-async def _confidential(exchange: Exchange) -> set[str]:
+async def _secret_keys(exchange: Exchange) -> set[str]:
     try:
         found = await call(exchange, "SecretService/GetSecret", secret_pb2.GetSecretRequest(name=VARIABLES))
     except NotFound:
         return set()
-    return {each.key for each in found.secret.entries}
+    return {entry.key for entry in found.secret.entries}
 
 
 async def _change(exchange: Exchange, decide: Callable[[set[str]], Mapping[str, str | None]]) -> set[str]:
-    """`decide` gets the existing names, and returns new values by name, with None to delete. It is called again if
-    another writer came first. Returns the keys of the secret."""
+    """Changes variables in the config map and the secret, and returns the secret's keys. `decide` gets the existing
+    names and returns new values by name, with None to delete. It is called again if another writer came first."""
     for _ in range(_TRIES):
-        found, hidden = await _stored(exchange), await _confidential(exchange)
+        found, hidden = await _stored(exchange), await _secret_keys(exchange)
         decided = decide(set(map(variable_name, (*found.spec.data, *hidden))))
         changes = {variable_key(name): value for name, value in decided.items()}
         with suppress(Conflict):
-            await _store(exchange, found, {x: each for x, each in changes.items() if x not in hidden or each is None})
+            await _store(
+                exchange, found, {key: value for key, value in changes.items() if key not in hidden or value is None}
+            )
             break
     else:
         raise Refusal(409, "The variables are being changed by others; repeat the request")
@@ -81,7 +84,7 @@ def _variable(name: str, value: str, *, hidden: bool = False) -> dict[str, Any]:
 
 async def list_variables(exchange: Exchange) -> Reply:
     found = sorted((variable_name(key), value) for key, value in (await _stored(exchange)).spec.data.items())
-    return Reply(page_of(exchange, "variables", [_variable(*each) for each in found]))
+    return Reply(page_of(exchange, "variables", [_variable(*pair) for pair in found]))
 
 
 async def get_variable(exchange: Exchange) -> Reply:
@@ -121,9 +124,9 @@ async def delete_variable(exchange: Exchange) -> Reply:
 
 
 async def import_variables(exchange: Exchange) -> Reply:
-    keys = (*(await _stored(exchange)).spec.data, *await _confidential(exchange))
+    keys = (*(await _stored(exchange)).spec.data, *await _secret_keys(exchange))
     new, reply = await bulk.to_create(exchange, set(map(variable_name, keys)), _TYPES, ("key", "value"))
-    await _change(exchange, lambda _: {name: _text(each.get("value")) for name, each in new.items()})
+    await _change(exchange, lambda _: {name: _text(entity.get("value")) for name, entity in new.items()})
     return reply
 
 

@@ -25,7 +25,8 @@ _ARCHIVE_BYTES: Final = 2**16  # headers and padding
 
 
 async def reply(exchange: Exchange, entry: dict[str, Any], value: Any, *, as_text: bool) -> Reply:
-    """`entry` with the value, or with the one that it stands for."""
+    """Returns a reply of `entry` with the XCom's value, which is read from the workspace if `value` refers to a
+    file."""
     if (path := layout.xcom_path(value)) is None:
         return Reply({**entry, "value": str(value) if as_text else value})
     bytes_max = _TEXT_BYTES_MAX if as_text else BYTES_MAX
@@ -59,7 +60,8 @@ async def _archive(exchange: Exchange, path: str, bytes_max: int) -> bytes:
 
 
 def _body(entry: dict[str, object], archive: bytes, as_text: bool) -> bytes:
-    """A task can write anything to the file."""
+    """Returns the JSON of `entry` with the archive's file as its value. It validates the file, since a task can write
+    anything to it."""
     try:
         with tarfile.open(fileobj=io.BytesIO(archive), mode="r:") as members:
             first = members.next()

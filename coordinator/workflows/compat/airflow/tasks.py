@@ -1,4 +1,4 @@
-"""The routes of task instances, with their logs and XComs."""
+"""Serves the routes of task instances, with their logs and XComs."""
 
 from __future__ import annotations
 
@@ -64,54 +64,54 @@ async def instances_of(exchange: Exchange, found: Any, **fields: Any) -> list[An
 async def list_instances(exchange: Exchange) -> Reply:
     query = INSTANCES.read(exchange)
     if exchange.variables["dag_run_id"] == ALL:
-        runs = await dag_runs.several(exchange, [each for each in query.conditions if each.field in _OF_RUN])
+        runs = await dag_runs.several(exchange, [test for test in query.conditions if test.field in _OF_RUN])
     else:
         runs = [await dag_runs.one(exchange)]
     instances: list[tuple[Any, list[Any]]] = []
     count = 0
-    for found in runs:
-        instances.append((found, await instances_of(exchange, found)))
+    for run in runs:
+        instances.append((run, await instances_of(exchange, run)))
         if (count := count + len(instances[-1][1])) > ROWS_MAX:
             raise Refusal(400, f"The runs have more than {ROWS_MAX} task instances; narrow the dates")
     return await work_pool.compute(exchange.namespace, _page, query, instances)
 
 
 def _page(query: Query, instances: list[tuple[Any, list[Any]]]) -> Reply:
-    """`instances`: those of each run."""
+    """Returns the reply with one page of task instances. `instances` pairs each run with its instances."""
     allowance.spend(sum(len(some) for _, some in instances) * (_ROW_UNITS + len(query.conditions)))
-    pairs = ((found, each) for found, some in instances for each in some)
-    page, total = query.page([_row(found, each, position) for position, (found, each) in enumerate(pairs)])
+    pairs = ((run, instance) for run, some in instances for instance in some)
+    page, total = query.page([_row(run, instance, position) for position, (run, instance) in enumerate(pairs)])
     listed = [views.instance(*row["of"]) for row in page]
     return Reply({"task_instances": listed, "total_entries": total, **views.NO_CURSORS})
 
 
-def _row(found: airflow_pb2.DagRun, each: airflow_pb2.TaskInstance, position: int) -> dict[str, object]:
+def _row(found: airflow_pb2.DagRun, task: airflow_pb2.TaskInstance, position: int) -> dict[str, object]:
     return {
-        "of": (found, each),
+        "of": (found, task),
         "id": position,
         "dag_id": found.dag_id,
         "run_id": found.run_id,
         "dag_version": found.run.generation,
         "run_after": views.run_after_ms(found),
         "logical_date": views.logical_date_ms(found),
-        "task_id": each.task_id,
-        "task_display_name": each.name or each.step,
-        "operator": each.type,
-        "state": each.state or None,
-        "try_number": each.try_number,
-        "map_index": each.map_index,
-        "start_date": each.started_ms or None,
-        "end_date": each.ended_ms or None,
-        "duration": views.duration_ms(each),
+        "task_id": task.task_id,
+        "task_display_name": task.name or task.step,
+        "operator": task.type,
+        "state": task.state or None,
+        "try_number": task.try_number,
+        "map_index": task.map_index,
+        "start_date": task.started_ms or None,
+        "end_date": task.ended_ms or None,
+        "duration": views.duration_ms(task),
     }
 
 
 async def _instance(exchange: Exchange) -> tuple[Any, Any]:
-    """The run, and the instance of the path and of the parameter `map_index`."""
+    """Returns the run and the instance that the path and `map_index` name. Raises Refusal (404)."""
     index, step = parameters.single(exchange, "map_index", integer, UNMAPPED), exchange.variables["task_id"]
     found = await dag_runs.one(exchange)
-    for each in await instances_of(exchange, found, step=step, map_index=index):
-        return found, each
+    for instance in await instances_of(exchange, found, step=step, map_index=index):
+        return found, instance
     if index == UNMAPPED and await instances_of(exchange, found, step=step, map_index=0):
         raise Refusal(404, "Task instance is mapped, add the map_index value to the URL")
     names = f"dag_id: `{found.run.workflow}`, run_id: `{found.run_id}` and task_id: `{step[:250]}`"
@@ -127,18 +127,18 @@ async def get_log(exchange: Exchange) -> Reply:
     text = exchange.variables["try_number"]
     if not (text.isascii() and text.isdigit() and len(text) < 10):
         raise invalid("path", "try_number", "int_parsing", "Input should be a valid integer")
-    found, each = await _instance(exchange)
+    found, task = await _instance(exchange)
     number = int(text)
-    if number > each.try_number or (each.try_number and not number):
+    if number > task.try_number or (task.try_number and not number):
         raise Refusal(404, "TaskInstance not found")
     if not number:
-        lines = [f"Task did not run; its state is {each.state or 'none'}."]
-    elif each.job and each.tries:
-        lines = await _job_log(exchange, found, each.tries[number - 1])
+        lines = [f"Task did not run; its state is {task.state or 'none'}."]
+    elif task.job and task.tries:
+        lines = await _job_log(exchange, found, task.tries[number - 1])
     else:
-        lines = [f"This is a step of type {each.type}; only jobs have a log."]
-    if each.error and number == each.try_number:
-        lines.append(each.error)
+        lines = [f"This is a step of type {task.type}; only jobs have a log."]
+    if task.error and number == task.try_number:
+        lines.append(task.error)
     content = [{"event": line} for line in lines]
     if exchange.headers.get("Accept", "").startswith(NDJSON):
         return Reply("".join(json.dumps(line) + "\n" for line in content).encode(), content_type=NDJSON)
@@ -166,9 +166,10 @@ async def _job_log(exchange: Exchange, found: airflow_pb2.DagRun, wanted: Any) -
     return [*notes, *lines[-LOG_LINES_MAX:]]
 
 
-def _xcoms(each: airflow_pb2.TaskInstance) -> dict[str, Any]:
-    output = json_values.decode(each.output_json or json_values.NULL)
-    if each.from_file:
+def _xcoms(task: airflow_pb2.TaskInstance) -> dict[str, Any]:
+    """Returns an instance's XComs by key."""
+    output = json_values.decode(task.output_json or json_values.NULL)
+    if task.from_file:
         return output["xcom"] if isinstance(output, dict) and isinstance(output.get("xcom"), dict) else {}
     return {} if output is None else {XCOM_KEY: output}
 
@@ -177,15 +178,15 @@ async def list_xcoms(exchange: Exchange) -> Reply:
     query, step = XCOMS.read(exchange), exchange.variables["task_id"]
     if step == ALL:
         raise unsupported("path", "task_id", "name one task")
-    found, each = await _instance(exchange)
-    page, total = query.page([views.xcom(found, each, key) for key in _xcoms(each)])
+    found, task = await _instance(exchange)
+    page, total = query.page([views.xcom(found, task, key) for key in _xcoms(task)])
     return Reply({"xcom_entries": page, "total_entries": total})
 
 
 async def get_xcom(exchange: Exchange) -> Reply:
     parameters.single(exchange, "deserialize", parameters.boolean, False)  # JSON is its own deserialized form
     as_text, key = parameters.single(exchange, "stringify", parameters.boolean, False), exchange.variables["xcom_key"]
-    found, each = await _instance(exchange)
-    if key not in (values := _xcoms(each)):
+    found, task = await _instance(exchange)
+    if key not in (values := _xcoms(task)):
         raise Refusal(404, f"XCom entry with key: `{key[:250]}` not found")
-    return await stored_xcoms.reply(exchange, views.xcom(found, each, key), values[key], as_text=as_text)
+    return await stored_xcoms.reply(exchange, views.xcom(found, task, key), values[key], as_text=as_text)

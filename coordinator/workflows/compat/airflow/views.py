@@ -1,4 +1,4 @@
-"""The response bodies. A field for something that workflows do not have is null, or has Airflow's default."""
+"""Builds the response bodies. A field for something that workflows do not have is null, or has Airflow's default."""
 
 from __future__ import annotations
 
@@ -45,13 +45,13 @@ def time(time_ms: int | None) -> str | None:
     return None if time_ms is None else (EPOCH + timedelta(milliseconds=time_ms)).isoformat().replace("+00:00", "Z")
 
 
-def duration_ms(each: airflow_pb2.TaskInstance) -> int | None:
-    return each.ended_ms - each.started_ms if each.ended_ms and each.started_ms else None
+def duration_ms(task: airflow_pb2.TaskInstance) -> int | None:
+    return task.ended_ms - task.started_ms if task.ended_ms and task.started_ms else None
 
 
-def _times(each: Any) -> Body:
-    took_ms = duration_ms(each)
-    start, end = time(each.started_ms or None), time(each.ended_ms or None)
+def _times(task: Any) -> Body:
+    took_ms = duration_ms(task)
+    start, end = time(task.started_ms or None), time(task.ended_ms or None)
     return {"start_date": start, "end_date": end, "duration": None if took_ms is None else took_ms / 1000}
 
 
@@ -104,12 +104,12 @@ def _delta(duration_ms: int) -> Body:
 
 
 def downstream(graph: Graph, node: Node) -> list[str]:
-    return sorted({*node.targets, *(each.id for each in graph.dependents.get(node.id, ()))})
+    return sorted({*node.targets, *(dependent.id for dependent in graph.dependents.get(node.id, ()))})
 
 
 def task(graph: Graph, node: Node, owner: str) -> Body:
-    retry, after = node.retry, [graph.nodes[each] for each in downstream(graph, node)]
-    after = [graph.nodes.get(identity.owner(each), each) for each in after]
+    retry, after = node.retry, [graph.nodes[name] for name in downstream(graph, node)]
+    after = [graph.nodes.get(identity.owner(step), step) for step in after]
     return {
         "task_id": identity.task_id(node),
         "task_display_name": identity.stated(node, "task") or node.name or node.id,
@@ -124,7 +124,7 @@ def task(graph: Graph, node: Node, owner: str) -> Body:
         "retry_delay": _delta(retry.delay_ms),
         "retry_exponential_backoff": retry.factor_percent / 100 if retry.max_retries else 0.0,
         "execution_timeout": _delta(node.timeout_ms) if node.timeout_ms else None,
-        "downstream_task_ids": [identity.task_id(each) for each in after if identity.is_task(graph, each)],
+        "downstream_task_ids": [identity.task_id(step) for step in after if identity.is_task(graph, step)],
         "is_mapped": node.each is not None,
         "queue": "default",
         "pool": "default_pool",
@@ -155,7 +155,7 @@ def _version(found: airflow_pb2.DagRun) -> Body:
 
 
 def version(dag_id: str, run: run_pb2.WorkflowRun, created_ms: int) -> Body:
-    """`run` is a run of the version, or the version itself."""
+    """Returns the body of a DAG version. `run` is a run of the version, or the version itself."""
     return {
         **_names(dag_id),
         "id": str(uuid.UUID(int=run.version, version=4)),
@@ -190,24 +190,24 @@ def dag_run(found: airflow_pb2.DagRun) -> Body:
     }
 
 
-def instance(found: airflow_pb2.DagRun, each: airflow_pb2.TaskInstance) -> Body:
-    began = time(each.started_ms) if each.started_ms and each.try_number else None
+def instance(found: airflow_pb2.DagRun, task: airflow_pb2.TaskInstance) -> Body:
+    began = time(task.started_ms) if task.started_ms and task.try_number else None
     return {
         **_names(found.dag_id),
         **_dates(found),
-        **_times(each),
-        "id": str(uuid.uuid5(uuid.UUID(found.run.uid), f"{each.step}/{each.map_index}")),
-        "task_id": each.task_id,
-        "task_display_name": each.name or each.step,
+        **_times(task),
+        "id": str(uuid.uuid5(uuid.UUID(found.run.uid), f"{task.step}/{task.map_index}")),
+        "task_id": task.task_id,
+        "task_display_name": task.name or task.step,
         "dag_run_id": found.run_id,
-        "map_index": each.map_index,
-        "rendered_map_index": None if each.map_index < 0 else str(each.map_index),
-        "state": each.state or None,
-        "try_number": each.try_number,
-        "max_tries": each.max_tries,
-        "hostname": each.holder,
-        "operator": each.type,
-        "operator_name": each.type,
+        "map_index": task.map_index,
+        "rendered_map_index": None if task.map_index < 0 else str(task.map_index),
+        "state": task.state or None,
+        "try_number": task.try_number,
+        "max_tries": task.max_tries,
+        "hostname": task.holder,
+        "operator": task.type,
+        "operator_name": task.type,
         "queued_when": began,
         "scheduled_when": began,
         "queue": "default",
@@ -221,14 +221,14 @@ def instance(found: airflow_pb2.DagRun, each: airflow_pb2.TaskInstance) -> Body:
     }
 
 
-def xcom(found: airflow_pb2.DagRun, each: airflow_pb2.TaskInstance, key: str) -> Body:
+def xcom(found: airflow_pb2.DagRun, task: airflow_pb2.TaskInstance, key: str) -> Body:
     return {
         **_names(found.dag_id),
         **_dates(found),
         "key": key,
-        "timestamp": time(each.ended_ms),
-        "map_index": each.map_index,
-        "task_id": each.task_id,
-        "task_display_name": each.name or each.step,
+        "timestamp": time(task.ended_ms),
+        "map_index": task.map_index,
+        "task_id": task.task_id,
+        "task_display_name": task.name or task.step,
         "run_id": found.run_id,
     }

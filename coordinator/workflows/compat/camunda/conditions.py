@@ -1,4 +1,5 @@
-"""The conditions of a search's filter: a value, or an object of operators such as `{"$in": [...]}`. Pure."""
+"""Parses and evaluates a search filter's conditions: a value, or an object of operators such as `{"$in": [...]}`.
+Pure."""
 
 from __future__ import annotations
 
@@ -25,21 +26,25 @@ class Condition:
     operand: Any
 
     def holds(self, value: Any) -> bool:
-        """A list, as of candidates, has each of its entries as its value. As in SQL, null equals and differs from
-        nothing."""
-        values = [_comparable(self.field, x) for x in (value if isinstance(value, list) else [value]) if x is not None]
+        """Returns whether the value satisfies the condition. A list, as of candidates, has each of its entries as its
+        value. As in SQL, null equals and differs from nothing."""
+        values = [
+            _comparable(self.field, entry)
+            for entry in (value if isinstance(value, list) else [value])
+            if entry is not None
+        ]
         if self.operator == "$exists":
             return bool(values) is self.operand
         if self.operator in _ORDERS:
-            return any(_ORDERS[self.operator](each, self.operand) for each in values)
+            return any(_ORDERS[self.operator](entry, self.operand) for entry in values)
         if self.operator == "$like":
-            return any(self.operand.match(each) for each in values)
-        found = any(each in self.operand for each in values)
+            return any(self.operand.match(entry) for entry in values)
+        found = any(entry in self.operand for entry in values)
         return found if self.operator in ("$eq", "$in") else bool(values) and not found
 
 
 def read(field: str, stated: Any, kind: type, path: str) -> Iterator[Condition]:
-    """Raises InvalidArgument."""
+    """Yields the conditions that a filter states for one field. Raises InvalidArgument."""
 
     def value(given: Any) -> Any:
         checked = Fields({field: given}, path, **{field: kind}).get(field)
@@ -75,6 +80,8 @@ def _is_time(field: str) -> bool:
 
 
 def _comparable(field: str, value: Any) -> Any:
+    """Parses the value of a time field, and returns others unchanged. Raises ValueError for a time without an
+    offset."""
     if not _is_time(field):
         return value
     if (time := datetime.fromisoformat(value)).tzinfo is None:
@@ -83,7 +90,8 @@ def _comparable(field: str, value: Any) -> Any:
 
 
 def _pattern(text: str) -> re.Pattern[str]:
-    """`*` is any text, `?` is one character, and a backslash escapes the next. fnmatch's stars never backtrack."""
+    """Compiles a `$like` pattern: `*` is any text, `?` is one character, and a backslash escapes the next. fnmatch's
+    stars never backtrack."""
     if len(text) > _PATTERN_CHARS_MAX:
         raise unsupported(f"a $like of more than {_PATTERN_CHARS_MAX} characters")
     shell = re.sub(r"\\(.)|(\[)", lambda found: glob.escape(found[1] or found[2]), text, flags=re.DOTALL)

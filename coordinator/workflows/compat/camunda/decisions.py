@@ -32,7 +32,7 @@ class _Found(NamedTuple):
 
 
 async def evaluate(exchange: Exchange) -> Reply:
-    """As in Camunda, a decision that fails gives status 200, with `failureMessage`."""
+    """Evaluates a decision by id or key. As in Camunda, one that fails gives status 200, with `failureMessage`."""
     given = await body(exchange, decisionDefinitionId=str, decisionDefinitionKey=str, variables=dict)
     name, key = given.get("decisionDefinitionId"), given.get("decisionDefinitionKey")
     if bool(name) == bool(key):
@@ -42,8 +42,10 @@ async def evaluate(exchange: Exchange) -> Reply:
         if (found := await (_by_id(exchange, name) if name else _by_key(exchange, key))) is None:
             what = f"no current decision has the {'id' if name else 'key'} {(name or key)[:100]!r}"
             raise NotFound(what, reason="DecisionNotFound", remedy="deploy its DMN file")
-        kept = await deployments.kept_resources(exchange, {Link("decision", each) for each in found.file.decisions})
-        versions = {each: _version(kept.get(Link("decision", each))) for each in found.file.decisions}
+        kept = await deployments.kept_resources(
+            exchange, {Link("decision", decision) for decision in found.file.decisions}
+        )
+        versions = {decision: _version(kept.get(Link("decision", decision))) for decision in found.file.decisions}
         return Reply(await work_pool.run(exchange.namespace, partial(_evaluated, found, versions, context)))
     except (Unreadable, OverBudget) as error:
         raise InvalidArgument(f"the decision cannot be evaluated: {error}", reason="BadResource") from None
@@ -58,17 +60,19 @@ async def _parsed(exchange: Exchange, xml: str) -> DecisionFile:
 
 
 async def _by_id(exchange: Exchange, name: str) -> _Found | None:
-    """A deployed decision, or else the copy in the workflow that was last applied with it."""
+    """Finds a deployed decision, or else the copy in the workflow that was last applied with it."""
     for data in (await deployments.kept_resources(exchange, {Link("decision", name)})).values():
         return _Found(name, await _parsed(exchange, data["text"]))
     request = workflow_pb2.ListWorkflowsRequest(options=control_pb2.ListOptions(namespace=exchange.namespace))
     workflows = searching.listed(exchange, "WorkflowService/ListWorkflows", request, "workflows")
-    copies = [(each.version, xml) async for each in workflows if (xml := each.spec.bpmn.decisions.get(name))]
+    copies = [
+        (workflow.version, xml) async for workflow in workflows if (xml := workflow.spec.bpmn.decisions.get(name))
+    ]
     return _Found(name, await _parsed(exchange, max(copies)[1])) if copies else None
 
 
 async def _by_key(exchange: Exchange, key: str) -> _Found | None:
-    """A key is a hash, so this reads the deployed decisions until one has it."""
+    """Finds a decision by its key. A key is a hash, so this reads the deployed decisions until one has it."""
     request = configmap_pb2.ListConfigMapsRequest(options=control_pb2.ListOptions(namespace=exchange.namespace))
     async for stored in searching.listed(exchange, "ConfigMapService/ListConfigMaps", request, "configmaps"):
         if stored.metadata.name.startswith("camunda-decision-") and "text" in (data := dict(stored.spec.data)):
@@ -82,6 +86,8 @@ async def _by_key(exchange: Exchange, key: str) -> _Found | None:
 
 
 def _evaluated(found: _Found, versions: Mapping[str, int], context: Detached) -> Item:
+    """Evaluates the decision and returns the response body."""
+
     def definition(name: str) -> Item:
         return {
             "decisionDefinitionId": name,
@@ -106,23 +112,24 @@ def _evaluated(found: _Found, versions: Mapping[str, int], context: Detached) ->
         "failureMessage": failure,
         "failedDecisionDefinitionId": failure and traces[-1].id,
         "evaluatedDecisions": [
-            definition(each.id)
-            | _explained(found.file.decisions[each.id].child("dmn:decisionTable"), each)
-            | {"output": encode(each.result), "decisionEvaluationInstanceKey": f"{key}-{number}"}
-            for number, each in enumerate(traces, 1)
+            definition(trace.id)
+            | _explained(found.file.decisions[trace.id].child("dmn:decisionTable"), trace)
+            | {"output": encode(trace.result), "decisionEvaluationInstanceKey": f"{key}-{number}"}
+            for number, trace in enumerate(traces, 1)
         ],
     }
 
 
 def _explained(table: Element | None, trace: decisions.Trace) -> Item:
+    """Returns a decision's type, evaluated inputs and matched rules."""
     if table is None:
         return {"decisionDefinitionType": "LITERAL_EXPRESSION", "evaluatedInputs": [], "matchedRules": []}
     rules, outputs, matched = table.all("dmn:rule"), table.all("dmn:output"), []
     for number, row in trace.hits.items():
         rule: Item = {"ruleId": rules[number - 1].id, "ruleIndex": number}
-        cells = [rule | _cell("output", *each) for each in zip(outputs, row, strict=True)]
+        cells = [rule | _cell("output", *pair) for pair in zip(outputs, row, strict=True)]
         matched.append(rule | {"evaluatedOutputs": cells})
-    inputs = [_cell("input", *each) for each in zip(table.all("dmn:input"), trace.inputs, strict=False)]
+    inputs = [_cell("input", *pair) for pair in zip(table.all("dmn:input"), trace.inputs, strict=False)]
     return {"decisionDefinitionType": "DECISION_TABLE", "evaluatedInputs": inputs, "matchedRules": matched}
 
 

@@ -1,4 +1,4 @@
-"""The topology and process definitions."""
+"""Serves the topology and process definitions."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from cloudless.workflow.engine.model import graph
 
 @dataclass(frozen=True, slots=True)
 class Definition:
-    """A version of a workflow. One in YAML has its name as its process id."""
+    """Holds a version of a workflow. One in YAML has its name as its process id."""
 
     view: Any
     graph: graph.Graph
@@ -66,12 +66,13 @@ class Definitions:
 
 
 def workflow_in(search: searching.Search) -> str:
-    """The workflow that a filter names, for the list RPC."""
+    """Returns the workflow that a filter names, for the list RPC, or ""."""
     return workflow_name(search.filter["processDefinitionId"]) if "processDefinitionId" in search.filter else ""
 
 
 async def topology(exchange: Exchange) -> Reply:
-    """Each coordinator is a broker with the one partition. Only the health of the one that answers is known."""
+    """Describes each coordinator as a broker with the one partition. Only the health of the one that answers is
+    known."""
     status = await exchange.call("ClusterService/GetStatus", control_pb2.GetStatusRequest())
     members = (
         await exchange.call("ClusterService/ListCoordinators", control_pb2.ListCoordinatorsRequest())
@@ -90,7 +91,8 @@ async def topology(exchange: Exchange) -> Reply:
 
 
 def form_fields(form_id: str, *, version: int, generation: int) -> Item:
-    """A form has no versions of its own: it is part of a version of its workflow."""
+    """Returns the fields that identify a form. It has no versions of its own: it is part of a version of its
+    workflow."""
     return {"formId": form_id, "formKey": keys.derived(version, form_id), "version": generation, "tenantId": TENANT}
 
 
@@ -108,7 +110,7 @@ async def search(exchange: Exchange) -> Reply:
                 namespace=exchange.namespace, name=workflow.metadata.name
             )
             versions = searching.listed(exchange, "WorkflowService/ListWorkflowVersions", request, "versions")
-            for version in [workflow.version] if latest else reversed([each.version async for each in versions]):
+            for version in [workflow.version] if latest else reversed([entry.version async for entry in versions]):
                 yield await _described(exchange, await definitions.by_key(version))
 
     return Reply(await wanted.without("isLatestVersion").answer(items()))
@@ -123,6 +125,8 @@ async def _described(exchange: Exchange, definition: Definition) -> Item:
 
 
 async def _start_form(exchange: Exchange, definition: Definition) -> tuple[str, str | None]:
+    """Returns the id and schema of the start form. The id is empty if there is none, and the schema None if it is not
+    deployed."""
     bpmn = definition.view.spec.bpmn
     if "formDefinition" not in bpmn.xml and "formRef" not in bpmn.xml:
         return "", None
@@ -130,6 +134,7 @@ async def _start_form(exchange: Exchange, definition: Definition) -> tuple[str, 
 
 
 async def _named(exchange: Exchange) -> Definition:
+    """Returns the definition that the path's key names."""
     return await Definitions(exchange).by_key(keys.number(exchange.variables["key"], "processDefinitionKey"))
 
 

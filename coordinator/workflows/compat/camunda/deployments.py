@@ -1,4 +1,4 @@
-"""Deployments of processes, DMN files and forms.
+"""Deploys processes, DMN files and forms.
 
 Camunda's tools deploy them in any order, often one file at a time, while a version of a workflow holds all that it
 links to. Each decision and form is therefore also kept in a config map, for the processes that come later, and the
@@ -53,16 +53,16 @@ class _Deployment:
 
     @property
     def linked(self) -> set[Link]:
-        return {link for each in self.processes.values() for link in each.links}
+        return {link for process in self.processes.values() for link in process.links}
 
 
 async def deploy(exchange: Exchange) -> Reply:
-    """Everything is validated before anything is stored. After an interruption, a repeat stores the rest."""
+    """Stores the uploaded files, after validating all of them. After an interruption, a repeat stores the rest."""
     content_type, body = exchange.headers.get("Content-Type", ""), await exchange.body()
     deployment = await work_pool.run(exchange.namespace, _read, content_type, body, size_bytes=len(body))
     kept = await kept_resources(exchange, deployment.linked | deployment.resources.keys())
     available = {link: Resource("", data["text"]) for link, data in kept.items()} | deployment.resources
-    versions = {link: next_version(kept.get(link), each.text) for link, each in deployment.resources.items()}
+    versions = {link: next_version(kept.get(link), resource.text) for link, resource in deployment.resources.items()}
     writes: dict[Link | str, tuple[str, Any]] = {}
     for link, resource in deployment.resources.items():
         config_map = configmap_pb2.PutConfigMapRequest()
@@ -82,13 +82,16 @@ async def deploy(exchange: Exchange) -> Reply:
             request.dry_run = dry_run
             stored[subject] = await exchange.call(rpc, request)
     workflows = {name: stored[name].workflow for name in deployment.processes}
-    key = max([each.version for each in workflows.values()] or [stored[link].configmap.revision for link in versions])
+    key = max(
+        [record.version for record in workflows.values()] or [stored[link].configmap.revision for link in versions]
+    )
     items = (*_processes_and_forms(deployment, workflows, versions), *_decisions(deployment, versions))
-    deployed = [dict.fromkeys(_KINDS) | each for each in items]
+    deployed = [dict.fromkeys(_KINDS) | item for item in items]
     return Reply({"deploymentKey": str(key), "tenantId": TENANT, "deployments": deployed})
 
 
 def _files(content_type: str, data: bytes) -> list[tuple[str, bytes]]:
+    """Returns the name and content of each resource in a multipart body."""
     head = f"Content-Type: {content_type}\r\n\r\n".encode("ascii", "replace")
     if data.lower().count(b"content-type:") + data.lower().count(b"content-disposition:") > 4 * RESOURCES_MAX:
         raise InvalidArgument(f"a deployment can have at most {RESOURCES_MAX} files", reason="BadValue")
@@ -106,6 +109,7 @@ def _files(content_type: str, data: bytes) -> list[tuple[str, bytes]]:
 
 
 def _read(content_type: str, data: bytes) -> _Deployment:
+    """Parses a multipart body into a deployment, within its limits. Raises InvalidArgument."""
     try:
         given = _files(content_type, data)
     except (ValueError, TypeError):  # the library raises these for malformed RFC 2231 parameters
@@ -119,7 +123,7 @@ def _read(content_type: str, data: bytes) -> _Deployment:
         except Unreadable as error:
             raise InvalidArgument(f"{file}: {error}", reason="BadResource") from None
         too_many = max(len(found.processes), len(found.resources)) > RESOURCES_MAX or len(found.linked) > _LINKS_MAX
-        if too_many or sum(len(each.text) for each in found.resources.values()) > _KEPT_CHARS_MAX:
+        if too_many or sum(len(resource.text) for resource in found.resources.values()) > _KEPT_CHARS_MAX:
             raise InvalidArgument(
                 f"{file}: a deployment can have {RESOURCES_MAX} processes with {_LINKS_MAX} links,"
                 f" and {RESOURCES_MAX} decisions and forms of 8 MiB in all",
@@ -130,6 +134,7 @@ def _read(content_type: str, data: bytes) -> _Deployment:
 
 
 def _add(deployment: _Deployment, file: str, content: bytes, budget: Budget) -> None:
+    """Parses one file, and adds its processes, decisions or form to the deployment."""
     if links.is_resource(file, content):
         deployment.resources |= (defined := links.read_resource(file, content, deployment.resources))
         link, resource = next(iter(defined.items()))
@@ -147,13 +152,14 @@ def _add(deployment: _Deployment, file: str, content: bytes, budget: Budget) -> 
 
 
 def config_map_name(link: Link) -> str:
-    """Stored config maps depend on this mapping, so it can never change."""
+    """Returns the name of a decision's or form's config map. Stored ones depend on this mapping, so it can never
+    change."""
     digest = hashlib.sha256(link.id.encode(errors="replace")).hexdigest()[:8]
     return f"camunda-{link.kind}-{workflow_name(link.id)[:36]}-{digest}"
 
 
 async def kept_resources(exchange: Exchange, wanted: set[Link]) -> dict[Link, dict[str, str]]:
-    """The data of the config maps that earlier deployments have left."""
+    """Returns the data of the config maps that earlier deployments have left."""
     found = {}
     for link in sorted(wanted):
         request = configmap_pb2.GetConfigMapRequest(namespace=exchange.namespace, name=config_map_name(link))
@@ -165,22 +171,24 @@ async def kept_resources(exchange: Exchange, wanted: set[Link]) -> dict[Link, di
 
 
 def next_version(kept: dict[str, str] | None, text: str) -> int:
+    """Returns the version that a resource has with this text: the stored one, or one more if the text differs."""
     if kept is None or not (version := kept.get("version", "")[:9]).isdecimal():
         return 1
-    return int(version) + (kept["text"] != text)
+    return int(version) if kept["text"] == text else int(version) + 1
 
 
 async def _dependents(exchange: Exchange, deployment: _Deployment) -> list[workflow_pb2.PutWorkflowRequest]:
-    """New versions of the stored processes that link to the deployment's decisions and forms."""
+    """Returns the writes that update the stored processes which link to the deployment's decisions and forms."""
     found = []
     listing = workflow_pb2.ListWorkflowsRequest(options=control_pb2.ListOptions(namespace=exchange.namespace))
     async for stored in searching.listed(exchange, "WorkflowService/ListWorkflows", listing, "workflows"):
         if (size := len(stored.spec.bpmn.xml)) and stored.metadata.name not in deployment.processes:
             found.append(await work_pool.run(exchange.namespace, _relinked, stored, deployment, size_bytes=size))
-    return [each for each in found if each is not None]
+    return [request for request in found if request is not None]
 
 
 def _relinked(stored: workflow_pb2.Workflow, deployment: _Deployment) -> workflow_pb2.PutWorkflowRequest | None:
+    """Returns the write that links a stored process to the deployment's resources, or None if nothing changes."""
     before = convert.from_proto(stored.spec, WorkflowSpec)
     if (after := links.attach(before, deployment.resources, links.links_of(before, pinned=False))) == before:
         return None
@@ -190,7 +198,7 @@ def _relinked(stored: workflow_pb2.Workflow, deployment: _Deployment) -> workflo
 
 
 def _processes_and_forms(deployment: _Deployment, stored: dict[str, Any], versions: dict[Link, int]) -> Iterator[Item]:
-    forms = {link.id: each.file for link, each in deployment.resources.items() if link.kind == "form"}
+    forms = {link.id: resource.file for link, resource in deployment.resources.items() if link.kind == "form"}
     for name, workflow in stored.items():
         numbers = {"version": workflow.version, "generation": workflow.generation}
         process = process_fields(workflow.spec.bpmn.process_id, **numbers)
@@ -205,11 +213,14 @@ def _processes_and_forms(deployment: _Deployment, stored: dict[str, Any], versio
 
 def _decisions(deployment: _Deployment, versions: dict[Link, int]) -> Iterator[Item]:
     for file, content in deployment.decision_files:
-        own, root = {each: versions[Link("decision", each)] for each in content.decisions}, content.definitions
+        own, root = (
+            {decision: versions[Link("decision", decision)] for decision in content.decisions},
+            content.definitions,
+        )
         shared = {"decisionRequirementsId": root.id, "decisionRequirementsKey": keys.derived(own), "tenantId": TENANT}
         about = {"decisionRequirementsName": root.get("name"), "resourceName": file, "version": max(own.values())}
         yield {"decisionRequirements": {**shared, **about}}
-        for each, version in own.items():
-            ids = {"decisionDefinitionId": each, "decisionDefinitionKey": keys.derived(each, version)}
-            name = content.decisions[each].get("name")
+        for decision, version in own.items():
+            ids = {"decisionDefinitionId": decision, "decisionDefinitionKey": keys.derived(decision, version)}
+            name = content.decisions[decision].get("name")
             yield {"decisionDefinition": {**shared, **ids, "name": name, "version": version}}

@@ -1,4 +1,4 @@
-"""Searches of element instances and jobs."""
+"""Serves the searches of element instances and jobs."""
 
 from __future__ import annotations
 
@@ -36,6 +36,7 @@ def _process(run: visit_pb2.RunVisits) -> Item:
 
 
 def _root(run: visit_pb2.RunVisits) -> Item:
+    """Returns the element instance that stands for the whole process."""
     return _process(run) | {
         "elementInstanceKey": str(run.run.id),
         _SCOPE: None,
@@ -51,7 +52,7 @@ def _root(run: visit_pb2.RunVisits) -> Item:
 
 
 def _element(run: visit_pb2.RunVisits, visit: visit_pb2.StepVisit) -> Item:
-    """The steps of a workflow in YAML have the type UNKNOWN."""
+    """Returns the element instance of a visit. The steps of a workflow in YAML have the type UNKNOWN."""
     kind = re.sub(r"(?=[A-Z])", "_", visit.element).upper() if _BPMN.fullmatch(visit.element) else "UNKNOWN"
     return _process(run) | {
         "elementInstanceKey": keys.element(run.run.id, visit.token),
@@ -67,7 +68,7 @@ def _element(run: visit_pb2.RunVisits, visit: visit_pb2.StepVisit) -> Item:
     }
 
 
-def _published(item: Item) -> Item:
+def _without_scope_key(item: Item) -> Item:
     return {name: value for name, value in item.items() if name != _SCOPE}
 
 
@@ -76,14 +77,14 @@ async def get(exchange: Exchange) -> Reply:
     run, visit = await visits.one(exchange, run_id, token, executor=visits.NONE if token == ROOT_TOKEN else "")
     if run is None or (visit is None and token != ROOT_TOKEN):
         raise NotFound(f"no element instance has the key {exchange.variables['key']}", reason="KeyUnknown")
-    return Reply(_published(_element(run, visit) if visit else _root(run)))
+    return Reply(_without_scope_key(_element(run, visit) if visit else _root(run)))
 
 
 async def search(exchange: Exchange) -> Reply:
     own = ("elementInstanceKey", "elementId", "elementName", "type", "state", "incidentKey", "startDate", "endDate")
     filters = dict.fromkeys((*_OF_PROCESS, *own, _SCOPE), str)
     wanted = await searching.read(exchange, (*_OF_PROCESS, *own), **filters, hasIncident=bool)
-    live = not any(wanted.admits("state", each) for each in ("COMPLETED", "TERMINATED"))
+    live = not any(wanted.admits("state", state) for state in ("COMPLETED", "TERMINATED"))
 
     async def items() -> AsyncIterator[Item]:
         async for run, _ in visits.runs(exchange, wanted, live=live or wanted.filter.get("hasIncident", False)):
@@ -92,7 +93,7 @@ async def search(exchange: Exchange) -> Reply:
                 yield _element(run, visit)
 
     answer = await wanted.answer(items())
-    return Reply(answer | {"items": list(map(_published, answer["items"]))})
+    return Reply(answer | {"items": list(map(_without_scope_key, answer["items"]))})
 
 
 def _job_state(visit: visit_pb2.StepVisit) -> str:
@@ -133,11 +134,11 @@ async def search_jobs(exchange: Exchange) -> Reply:
     texts = (*_OF_PROCESS, *own, "listenerEventType", "deadline", "creationTime", "lastUpdateTime", "endTime")
     filters = dict.fromkeys(texts, str) | {"retries": int, "priority": int, "hasFailedWithRetriesLeft": bool}
     wanted = await searching.read(exchange, tuple(filters), **filters)
-    live = not any(wanted.admits("state", each) for each in ("COMPLETED", "CANCELED", "FAILED", "ERROR_THROWN"))
+    live = not any(wanted.admits("state", state) for state in ("COMPLETED", "CANCELED", "FAILED", "ERROR_THROWN"))
 
     async def items() -> AsyncIterator[Item]:
         async for run, _ in visits.runs(exchange, wanted, executor="worker", live=live):
-            for visit in (each for each in run.visits if each.task_type):
+            for visit in (candidate for candidate in run.visits if candidate.task_type):
                 yield _job(run, visit)
 
     return Reply(await wanted.answer(items()))

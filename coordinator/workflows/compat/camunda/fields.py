@@ -27,7 +27,7 @@ def unsupported(what: str) -> InvalidArgument:
 
 
 class Fields:
-    """`known` gives the type of each field. Null counts as absent."""
+    """Validates a JSON object and reads its fields. `known` gives the type of each field. Null counts as absent."""
 
     def __init__(self, tree: Any, path: str = "", /, **known: type) -> None:
         if not isinstance(tree, dict):
@@ -56,16 +56,17 @@ class Fields:
         return int(value)
 
     def json(self, name: str) -> str:
-        """Empty if it is absent."""
+        """Returns a field as JSON text, or "" if it is absent."""
         return json_values.checked(self._tree[name], self._path + name) if name in self._tree else ""
 
     def texts(self, name: str) -> list[str]:
-        if not all(isinstance(each, str) for each in self.get(name, ())):
+        if not all(isinstance(entry, str) for entry in self.get(name, ())):
             raise InvalidArgument(f"{self._path}{name} must be a list of text", reason="BadValue")
         return list(self.get(name, ()))
 
     def each(self, name: str, /, **known: type) -> list[Fields]:
-        return [Fields(each, f"{self._path}{name}[{at}].", **known) for at, each in enumerate(self.get(name, ()))]
+        """Returns the objects of a list field, each validated against `known`."""
+        return [Fields(entry, f"{self._path}{name}[{at}].", **known) for at, entry in enumerate(self.get(name, ()))]
 
 
 async def body(exchange: Exchange, /, **known: type) -> Fields:
@@ -73,12 +74,14 @@ async def body(exchange: Exchange, /, **known: type) -> Fields:
 
 
 def date(time_ms: int) -> str | None:
+    """Formats a time as ISO 8601 in UTC; 0 gives None."""
     moment = datetime(1970, 1, 1, tzinfo=UTC) + timedelta(milliseconds=time_ms)
     return moment.isoformat(timespec="milliseconds").replace("+00:00", "Z") if time_ms else None
 
 
 def variables_of(text: str, wanted: list[str], *, otherwise: str) -> dict[str, Any]:
-    """A value of a YAML workflow that is no object becomes the variable `otherwise`."""
+    """Parses JSON into variables, limited to `wanted` if that is not empty. A value of a YAML workflow that is no
+    object becomes the variable `otherwise`."""
     value = json_values.decode(text) if text else None
     found = value if isinstance(value, dict) else {} if value is None else {otherwise: value}
     return {name: found[name] for name in wanted if name in found} if wanted else found

@@ -1,4 +1,4 @@
-"""Process instances, with their incidents."""
+"""Serves process instances and their incidents."""
 
 from __future__ import annotations
 
@@ -64,7 +64,7 @@ async def create(exchange: Exchange) -> Reply:
         namespace=exchange.namespace,
         workflow=definition.view.name,
         input_json=given.json("variables") or "{}",
-        at=[each.need("elementId") for each in given.each("startInstructions", elementId=str)],
+        at=[start.need("elementId") for start in given.each("startInstructions", elementId=str)],
         version=definition.view.version if key or generation else 0,
     )
     run = (await exchange.call(RUNS + "StartWorkflowRun", request)).run
@@ -79,13 +79,15 @@ async def create(exchange: Exchange) -> Reply:
 
 
 async def _output(exchange: Exchange, run_id: int, timeout_ms: int) -> str:
+    """Waits for a run to end, and returns its output. Raises DeadlineExceeded, or FailedPrecondition unless it
+    succeeded."""
     request = pb.WatchWorkflowRunRequest(namespace=exchange.namespace, id=run_id, outcome_only=True)
     try:
         async with (
             asyncio.timeout(timeout_ms / 1000),
             aclosing(exchange.stream(RUNS + "WatchWorkflowRun", request)) as runs,
         ):
-            (run,) = [each.run async for each in runs]
+            (run,) = [response.run async for response in runs]
     except TimeoutError:
         raise DeadlineExceeded(f"process instance {run_id} has not completed in time; it continues") from None
     if run.phase != "Succeeded":
@@ -150,10 +152,10 @@ async def search(exchange: Exchange) -> Reply:
 
     async def items() -> AsyncIterator[Item]:
         if wanted.variable_names():
-            live = not any(wanted.admits("state", each) for each in ("COMPLETED", "TERMINATED"))
-            async for found, scopes in visits.runs(exchange, wanted, executor=visits.NONE, live=live):
+            live = not any(wanted.admits("state", state) for state in ("COMPLETED", "TERMINATED"))
+            async for entry, scopes in visits.runs(exchange, wanted, executor=visits.NONE, live=live):
                 if wanted.has_variables("variables", scopes.values()):
-                    yield _instance(found.run, await definitions.by_key(found.run.version))
+                    yield _instance(entry.run, await definitions.by_key(entry.run.version))
             return
         if run_id := run_in(wanted):
             try:
@@ -187,27 +189,28 @@ async def modify(exchange: Exchange) -> Reply:
     tokens = (await _run(exchange, request.id)).tokens
 
     def chosen(fields: Fields, by_id: str, by_key: str) -> list[int]:
+        """Returns the tokens that an instruction names, by element instance key or by element id."""
         if fields.get(by_key) is not None:
             return [_token_in(request.id, fields.get(by_key))]
-        return [each.id for each in tokens if each.step == fields.need(by_id) and each.role in ("step", "body")]
+        return [token.id for token in tokens if token.step == fields.need(by_id) and token.role in ("step", "body")]
 
-    for each in given.each("terminateInstructions", elementId=str, elementInstanceKey=str):
-        request.cancel_tokens.extend(chosen(each, "elementId", "elementInstanceKey"))
-    for each in moved:
+    for termination in given.each("terminateInstructions", elementId=str, elementInstanceKey=str):
+        request.cancel_tokens.extend(chosen(termination, "elementId", "elementInstanceKey"))
+    for move in moved:
         known = dict.fromkeys(("sourceType", "sourceElementId", "sourceElementInstanceKey"), str)
-        source = Fields(each.need("sourceElementInstruction"), "sourceElementInstruction.", **known)
+        source = Fields(move.need("sourceElementInstruction"), "sourceElementInstruction.", **known)
         sources = chosen(source, "sourceElementId", "sourceElementInstanceKey")
         request.cancel_tokens.extend(sources)
-        request.start_steps.extend([each.need("targetElementId")] * len(sources))
-    request.start_steps.extend(each.need("elementId") for each in activated)
-    ancestors = {each.get("ancestorElementInstanceKey", "-1") for each in (*activated, *moved)}
+        request.start_steps.extend([move.need("targetElementId")] * len(sources))
+    request.start_steps.extend(activation.need("elementId") for activation in activated)
+    ancestors = {change.get("ancestorElementInstanceKey", "-1") for change in (*activated, *moved)}
     if len(ancestors) > 1:
         raise unsupported("more than one ancestor in one modification")
     if ancestors - {"-1"}:
         request.scope = _token_in(request.id, ancestors.pop())
     variables: dict[str, Any] = {}
-    for each in (*activated, *moved):
-        for instruction in each.each("variableInstructions", variables=dict, scopeId=str):
+    for entry in (*activated, *moved):
+        for instruction in entry.each("variableInstructions", variables=dict, scopeId=str):
             if instruction.get("scopeId"):
                 raise unsupported("variableInstructions with a scopeId")
             variables |= instruction.need("variables")

@@ -1,4 +1,4 @@
-"""Jobs and messages. Camunda's `retries` counts the attempt that is under way too."""
+"""Serves jobs and messages. Camunda's `retries` counts the attempt that is under way too."""
 
 from __future__ import annotations
 
@@ -19,6 +19,7 @@ _JOBS_MAX: Final = 1000
 
 
 def _job(exchange: Exchange) -> dict[str, Any]:
+    """Returns the request fields that identify the job of the path's key."""
     run_id, token = keys.split(exchange.variables["key"], "jobKey")
     return {"namespace": exchange.namespace, "id": pb.TaskAttempt(run_id=run_id, token=token)}
 

@@ -1,4 +1,4 @@
-"""The routes of Camunda 8's REST API, and its error body (RFC 9457)."""
+"""Declares the routes of Camunda 8's REST API, and builds its error body (RFC 9457)."""
 
 from __future__ import annotations
 

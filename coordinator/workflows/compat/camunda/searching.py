@@ -31,37 +31,41 @@ class Search:
 
     @property
     def filter(self) -> dict[str, Any]:
-        """The fields that must have one value. A list RPC can select by them."""
-        single = (x for x in self.conditions if x.operator in ("$eq", "$in") and len(x.operand) == 1)
-        return {each.field: next(iter(each.operand)) for each in single}
+        """Returns the fields that must have exactly one value, with those values. A list RPC can select by them."""
+        single = (test for test in self.conditions if test.operator in ("$eq", "$in") and len(test.operand) == 1)
+        return {test.field: next(iter(test.operand)) for test in single}
 
     def names(self, *fields: str) -> bool:
-        return any(each.field in fields for each in self.conditions)
+        """Returns whether a condition is about one of these fields."""
+        return any(test.field in fields for test in self.conditions)
 
     def admits(self, field: str, value: Any) -> bool:
-        return all(each.holds(value) for each in self.conditions if each.field == field)
+        return all(test.holds(value) for test in self.conditions if test.field == field)
 
     def without(self, *fields: str) -> Search:
-        return replace(self, conditions=[each for each in self.conditions if each.field not in fields])
+        return replace(self, conditions=[test for test in self.conditions if test.field not in fields])
 
     def matches(self, item: Item) -> bool:
-        """`candidateUser` looks into `candidateUsers`."""
-        return all(each.holds(item[each.field if each.field in item else f"{each.field}s"]) for each in self.conditions)
+        """Returns whether the item meets all conditions. A singular field such as `candidateUser` looks into its
+        plural."""
+        return all(test.holds(item[test.field if test.field in item else f"{test.field}s"]) for test in self.conditions)
 
     def variable_names(self) -> list[str]:
         return sorted({name for listed in self.variables.values() for name, _ in listed})
 
     def has_variables(self, field: str, scopes: Iterable[Mapping[str, Any]]) -> bool:
-        """Whether each variable of that filter has its value in one of the scopes. Values compare as JSON text."""
+        """Returns whether each variable of that filter has its value in one of the scopes. Values compare as JSON
+        text."""
         scopes = list(scopes)
         for name, wanted in self.variables.get(field, ()):
-            values = [json_values.encode(each[name]) for each in scopes if name in each]
-            if not any(all(each.holds(value) for each in wanted) for value in values or (None,)):
+            values = [json_values.encode(scope[name]) for scope in scopes if name in scope]
+            if not any(all(test.holds(value) for test in wanted) for value in values or (None,)):
                 return False
         return True
 
     async def answer(self, items: AsyncIterator[Item], *, ordered: bool = False) -> Item:
-        """`ordered`: the items come in the wanted order."""
+        """Filters, sorts and pages the items into a response body. `ordered` means that they already come in the wanted
+        order."""
         found: list[Item] = []
         examined, more = 0, False
         async for item in items:
@@ -87,6 +91,7 @@ class Search:
 
 
 def run_in(search: Search) -> int:
+    """Returns the run id that the filter's `processInstanceKey` names, or 0."""
     key = search.filter.get("processInstanceKey")
     return 0 if key is None else keys.number(key, "filter.processInstanceKey")
 
@@ -96,7 +101,7 @@ def _rank(name: str, value: Any) -> tuple[bool, object]:
 
 
 async def read(exchange: Exchange, sortable: Sequence[str], /, **filters: type) -> Search:
-    """A filter of type `list` is one of variables."""
+    """Parses a search request. `filters` gives each filter's type; one of type `list` is a filter of variables."""
     request = await body(exchange, filter=dict, sort=list, page=dict)
     stated = {name: value for name, value in request.get("filter", {}).items() if value is not None}
     if stated.get("tenantId") in ({"$eq": TENANT}, {"$in": [TENANT]}):
@@ -104,17 +109,17 @@ async def read(exchange: Exchange, sortable: Sequence[str], /, **filters: type) 
     Fields({name: value for name, value in stated.items() if name not in filters}, "filter.")  # refuses them
     wanted: list[Condition] = []
     variables = {}
-    for name in (each for each in filters if each in stated):
+    for name in (known for known in filters if known in stated):
         if filters[name] is list:
             variables[name] = list(map(_variable, Fields({name: stated[name]}, "filter.", **{name: list}).get(name)))
         else:
             wanted += conditions.read(name, stated[name], filters[name], "filter.")
     sort = []
-    for each in request.each("sort", field=str, order=str):
-        order = each.get("order", "ASC").upper()  # @camunda8/sdk sends `asc`
-        if each.need("field") not in sortable or order not in ("ASC", "DESC"):
-            raise unsupported(f"sorting by {each.need('field')} {each.get('order', 'ASC')}")
-        sort.append((each.need("field"), order == "DESC"))
+    for entry in request.each("sort", field=str, order=str):
+        order = entry.get("order", "ASC").upper()  # @camunda8/sdk sends `asc`
+        if entry.need("field") not in sortable or order not in ("ASC", "DESC"):
+            raise unsupported(f"sorting by {entry.need('field')} {entry.get('order', 'ASC')}")
+        sort.append((entry.need("field"), order == "DESC"))
     return Search(wanted, list(dict.fromkeys(sort)), *_page(request.get("page", {})), variables)
 
 
@@ -125,6 +130,7 @@ def _variable(stated: Any) -> tuple[str, list[Condition]]:
 
 
 def _page(tree: Any) -> tuple[int, int]:
+    """Parses the `page` object into an offset and a limit."""
     page = Fields(tree, "page.", limit=int, after=str, before=str, **{"from": int})
     limit, offset = page.get("limit", LIMIT), page.get("from", 0)
     if sum(page.get(name) is not None for name in ("from", "after", "before")) > 1:
@@ -140,7 +146,7 @@ def _page(tree: Any) -> tuple[int, int]:
 
 
 async def listed(exchange: Exchange, rpc: str, request: Any, field: str) -> AsyncIterator[Any]:
-    """The items of every page of a list RPC."""
+    """Yields the items of every page of a list RPC."""
     paging = getattr(request, "options", request)
     while True:
         response = await exchange.call(rpc, request)

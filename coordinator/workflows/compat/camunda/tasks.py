@@ -1,4 +1,4 @@
-"""User tasks."""
+"""Serves user tasks."""
 
 from __future__ import annotations
 
@@ -37,6 +37,7 @@ _EMBEDDED: Final = "camunda-forms:bpmn:"
 
 
 def _named(exchange: Exchange) -> dict[str, Any]:
+    """Returns the request fields that identify the task of the path's key."""
     run_id, token = keys.split(exchange.variables["key"], "userTaskKey")
     return {"namespace": exchange.namespace, "run_id": run_id, "token": token}
 
@@ -65,8 +66,8 @@ def _task(task: pb.HumanTask, state: str = _OPEN, ended_ms: int = 0) -> Item:
         "state": state,
         "completionDate": date(ended_ms),
         "assignee": task.assignee or None,
-        "candidateUsers": [each for each in task.candidates if not each.startswith(_GROUP)],
-        "candidateGroups": [each.removeprefix(_GROUP) for each in task.candidates if each.startswith(_GROUP)],
+        "candidateUsers": [name for name in task.candidates if not name.startswith(_GROUP)],
+        "candidateGroups": [name.removeprefix(_GROUP) for name in task.candidates if name.startswith(_GROUP)],
         "creationDate": date(task.created_ms),
         "formKey": _form(task)["formKey"] if form_id else None,
         "externalFormReference": None if form_id else headers.get(FORM_KEY),
@@ -77,7 +78,7 @@ def _task(task: pb.HumanTask, state: str = _OPEN, ended_ms: int = 0) -> Item:
 
 
 def _visited(run: visit_pb2.RunVisits, visit: visit_pb2.StepVisit) -> Any:
-    """As the list of open tasks has it."""
+    """Converts a visit into a task, as the list of open tasks has it."""
     return pb.HumanTask(
         run_id=run.run.id,
         version=run.run.version,
@@ -110,7 +111,9 @@ async def search(exchange: Exchange) -> Reply:
         localVariables=list,
     )
     # Release 0.2 found only open tasks, and a program written for it would take an ended one for open.
-    with_ended = wanted.names("state", "completionDate") and any(wanted.admits("state", x) for x in _ENDED.values())
+    with_ended = wanted.names("state", "completionDate") and any(
+        wanted.admits("state", state) for state in _ENDED.values()
+    )
 
     async def open_ones() -> AsyncIterator[Item]:
         request = pb.ListHumanTasksRequest(
@@ -136,7 +139,7 @@ async def search(exchange: Exchange) -> Reply:
 
 
 async def _open(exchange: Exchange, *, with_process: bool = True) -> Any:
-    """None if the task has ended, or the caller may not see it."""
+    """Returns the path's open task, or None if it has ended or the caller may not see it."""
     request = pb.GetHumanTaskRequest(**_named(exchange), with_process=with_process)
     try:
         return (await exchange.call(TASKS + "GetHumanTask", request)).task
@@ -145,7 +148,7 @@ async def _open(exchange: Exchange, *, with_process: bool = True) -> Any:
 
 
 async def _ended(exchange: Exchange) -> tuple[Any, Any]:
-    """Its run and its visit. Raises NotFound."""
+    """Returns the run and the visit of the path's ended task. Raises NotFound."""
     run_id, token = keys.split(exchange.variables["key"], "userTaskKey")
     run, visit = await visits.one(exchange, run_id, token, executor="human")
     if visit is None or visit.state not in _ENDED or not visit.task_type:
@@ -167,8 +170,8 @@ async def form(exchange: Exchange) -> Reply:
 
 
 async def variables(exchange: Exchange) -> Reply:
-    """They come with an open task, because its candidates need not be allowed to read the run. An ended one has
-    those of its process instance."""
+    """Searches a task's variables. An open task brings its own, because its candidates need not be allowed to read the
+    run. An ended one has those of its process instance."""
     wanted = await searching.read(exchange, ("name", "value", "variableKey", "scopeKey"), name=str)
 
     async def items() -> AsyncIterator[Item]:

@@ -1,4 +1,4 @@
-"""Searches of variables."""
+"""Serves the searches of variables."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ VALUE_CHARS_MAX: Final = 8191  # of a truncated variable
 
 
 async def scopes_of(exchange: Exchange, run_id: int) -> dict[str, dict[str, Any]]:
-    """A run's variables, by token."""
+    """Returns a run's variables by token; empty if the run does not exist."""
     request = run_pb2.GetWorkflowRunContextRequest(namespace=exchange.namespace, id=run_id, scopes=True)
     try:
         context = await exchange.call("WorkflowRunService/GetWorkflowRunContext", request)
@@ -31,7 +31,9 @@ async def search(exchange: Exchange) -> Reply:
     wanted = await searching.read(exchange, ("name", "value", "scopeKey", "processInstanceKey"), **filters)
     scope = wanted.filter.get("scopeKey")
     run_id = keys.split_element(scope, "scopeKey")[0] if scope else run_in(wanted)
-    named = next((x.operand for x in wanted.conditions if x.field == "name" and x.operator in ("$eq", "$in")), None)
+    named = next(
+        (test.operand for test in wanted.conditions if test.field == "name" and test.operator in ("$eq", "$in")), None
+    )
     if not run_id and named is None:
         raise unsupported("a search of variables without a name, processInstanceKey or scopeKey")
 
@@ -39,8 +41,8 @@ async def search(exchange: Exchange) -> Reply:
         if run_id:
             yield run_id, await scopes_of(exchange, run_id)
         elif named:
-            async for found, scopes in visits.runs(exchange, wanted, executor=visits.NONE, variables=sorted(named)):
-                yield found.run.id, scopes
+            async for entry, scopes in visits.runs(exchange, wanted, executor=visits.NONE, variables=sorted(named)):
+                yield entry.run.id, scopes
 
     async def items() -> AsyncIterator[Item]:
         async for owner, scopes in runs():
@@ -58,7 +60,7 @@ def variable(name: str, value: Any, *, run_id: int, token: int) -> Item:
 
 
 def truncated(exchange: Exchange, answer: Item) -> Reply:
-    """The reply to a search of variables."""
+    """Returns the reply to a search of variables, with long values truncated unless `truncateValues` is false."""
     if (truncate := exchange.query.get("truncateValues", "true").lower()) not in ("true", "false"):
         raise InvalidArgument("truncateValues must be true or false", reason="BadValue")
     for item in answer["items"]:

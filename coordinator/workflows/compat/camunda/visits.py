@@ -24,7 +24,7 @@ async def runs(
     live: bool = False,
     variables: Sequence[str] = (),
 ) -> AsyncIterator[tuple[Any, dict[str, dict[str, Any]]]]:
-    """The runs in which the search can find something, each with the variables that it names, by token."""
+    """Yields the runs in which the search can find something, each with the variables that it names, by token."""
     given = wanted.filter
     owners = [keys.split_element(given[name], f"filter.{name}")[0] for name in _INNER_KEYS if name in given]
     version = given.get("processDefinitionKey")
@@ -43,7 +43,7 @@ async def runs(
 
 
 async def one(exchange: Exchange, run_id: int, token: int, *, executor: str = "") -> tuple[Any, Any]:
-    """A run and its visit. Each is None if it does not exist, or the caller may not see it."""
+    """Returns a run and a token's visit. Each is None if it does not exist, or the caller may not see it."""
     request = pb.ListStepVisitsRequest(namespace=exchange.namespace, run_id=run_id, executor=executor)
     run = next(iter((await exchange.call(RPC, request)).runs), None)
-    return run, next((each for each in run.visits if each.token == token), None) if run else None
+    return run, next((visit for visit in run.visits if visit.token == token), None) if run else None

@@ -25,9 +25,11 @@ _RECORDS_MAX: Final = 10 * ENTRIES_MAX  # of all runs together; a fan-out has up
 
 def read(view: View, dataset: str, writers: Sequence[WorkflowVersion]) -> pb.GetDatasetHistoryResponse:
     """Returns the newest writes of these workflows. Each run counts with the `writes` of its own version."""
-    filters = (listing.RunFilter(each.namespace, workflow=each.name) for each in writers)
+    filters = (listing.RunFilter(writer.namespace, workflow=writer.name) for writer in writers)
     found = (
-        run for each in filters for run in listing.runs(view, each, after=(), limit=RUNS_MAX + 1, oldest_first=False)
+        run
+        for wanted in filters
+        for run in listing.runs(view, wanted, after=(), limit=RUNS_MAX + 1, oldest_first=False)
     )
     runs = heapq.nlargest(RUNS_MAX + 1, found, key=lambda run: (run.created_ms, run.id))
     steps: dict[int, list[str]] = {}
@@ -55,7 +57,8 @@ def read(view: View, dataset: str, writers: Sequence[WorkflowVersion]) -> pb.Get
 
 
 def _entries(run: StoredRun, records: Iterable[HistoryRecord]) -> Iterator[pb.DatasetHistoryEntry]:
-    """A failed check is an entry at once, because a retry may replace its result, or an incident may hold the step."""
+    """Yields the dataset writes in a run's records. A failed check is an entry at once, because a retry may replace its
+    result, or an incident may hold the step."""
     checks: dict[int, dict[str, Any]] = {}
     for record in records:
         detail = json_values.decode(record.detail or "{}")

@@ -27,6 +27,7 @@ _STARTS_MAX: Final = 100  # of partitions, in one interval
 
 
 def decide(transaction: Transaction, catalog: Catalog, subject: Subject) -> int | None:
+    """Starts the runs that changed datasets and ready partitions call for, and returns when to look again, or None."""
     current, now_ms = current_version(transaction.state, subject.namespace, subject.name), transaction.now_ms
     if current is None:
         return None
@@ -53,15 +54,16 @@ def decide(transaction: Transaction, catalog: Catalog, subject: Subject) -> int 
 
 
 def _last_change(state: State, catalog: Catalog, current: WorkflowVersion, dataset: str) -> int:
-    """By another workflow of the namespace: a tenant must not start another's runs."""
+    """Returns the revision of a dataset's last change by another workflow of the namespace: a tenant must not start
+    another's runs."""
     names = (name for namespace, name in catalog.datasets.get(dataset, ()) if namespace == current.namespace)
     versions = (current_version(state, current.namespace, name) for name in names if name != current.name)
-    keys = ((each.namespace, record_name(each, CHANGE, dataset)) for each in versions if each is not None)
+    keys = ((version.namespace, record_name(version, CHANGE, dataset)) for version in versions if version is not None)
     return max((found.revision for key in keys if (found := state.table(EngineRecord).get(key))), default=0)
 
 
 def _room(transaction: Transaction, catalog: Catalog, current: WorkflowVersion) -> int:
-    """How many runs may start now."""
+    """Returns how many runs may start now."""
     workflow, limit = catalog.workflow(current.namespace, current.name), graph_of(current).definition.max_active_runs
     if schedules.state_of(transaction, current).paused_by:
         return 0

@@ -37,7 +37,8 @@ NOTED = (Type.CHECKS_EVALUATED, Type.STEP_SUCCEEDED, Type.STEP_FAILED)
 
 
 def observe(transaction: Transaction, graph: Graph, before: Run | None, advanced: Advanced) -> None:
-    noted = [each for each in advanced.history if each.type in NOTED and graph.nodes[each.node].writes]
+    """Records the dataset writes, failures and changes of the steps that have just ended."""
+    noted = [entry for entry in advanced.history if entry.type in NOTED and graph.nodes[entry.node].writes]
     run = advanced.run
     if not noted or (current := successor(transaction.state, transaction.runs[run.id].version)) is None:
         return
@@ -49,7 +50,7 @@ def observe(transaction: Transaction, graph: Graph, before: Run | None, advanced
             checks[record.token] = detail
             continue
         good = record.type == Type.STEP_SUCCEEDED and "error" not in detail
-        datasets = [each for each in graph.nodes[record.node].writes if each in declared(current).writers]
+        datasets = [name for name in graph.nodes[record.node].writes if name in declared(current).writers]
         for dataset in datasets if good else ():
             if transaction.upgraded and (keys := partitions.stated(detail.get("output"), dataset)) is not None:
                 partitions.announce(transaction, current, run.id, record, dataset, keys)
@@ -68,21 +69,25 @@ def observe(transaction: Transaction, graph: Graph, before: Run | None, advanced
 
 
 def _is_whole(detail: dict[str, Any], dataset: str) -> bool:
-    """A consumer of the whole dataset must not start on half of a fan-out, or on one that has written partitions."""
+    """Returns whether a step's success changes the whole dataset. One item of a fan-out does not, nor a fan-out that
+    has written partitions."""
     if detail.get("role") == Role.BODY and isinstance(items := detail.get("output"), list):
-        return all(partitions.stated(each, dataset) is None for each in items)
+        return all(partitions.stated(item, dataset) is None for item in items)
     return detail.get("role") != Role.ITEM
 
 
 def last(state: State, kind: str, dataset: str, workflows: Iterable[Key]) -> tuple[Key, Write] | None:
-    """The latest WRITE or FAILURE of a dataset by any of the workflows."""
+    """Returns the latest WRITE or FAILURE of a dataset by any of the workflows, with that workflow, or None."""
     versions = (current_version(state, *key) for key in sorted(workflows))
-    found = (((each.namespace, each.name), data_of(state, each, kind, dataset)) for each in versions if each)
+    found = (
+        ((version.namespace, version.name), data_of(state, version, kind, dataset)) for version in versions if version
+    )
     return max(((key, decode(data, Write)) for key, data in found if data), key=lambda x: x[1].time_ms, default=None)
 
 
 def decide_freshness(transaction: Transaction, catalog: Catalog, subject: Subject) -> int | None:
-    """Only writes in the same namespace count: another tenant must neither silence an alert nor show in one."""
+    """Marks datasets as stale or fresh again, and returns when to look next. Only writes in the same namespace count:
+    another tenant must neither silence an alert nor show in one."""
     current, now_ms = current_version(transaction.state, subject.namespace, subject.name), transaction.now_ms
     if current is None:
         return None

@@ -1,4 +1,4 @@
-"""The graph of datasets: a step that reads one and writes another is an edge. It shows the current versions."""
+"""Builds the graph of datasets from the current versions: a step that reads one and writes another is an edge."""
 
 from __future__ import annotations
 
@@ -23,7 +23,8 @@ STEPS_MAX: Final = 100  # readers of a dataset in a response, and writers
 
 
 class Lineage:
-    """Only the workflows of `visible` namespaces exist here, so no path leads through a hidden one."""
+    """Queries the graph of datasets. Only the workflows of `visible` namespaces count, so no path crosses a hidden
+    one."""
 
     def __init__(self, state: State, catalog: Catalog, visible: Callable[[str], bool]) -> None:
         self._state, self._catalog, self._visible = state, catalog, visible
@@ -36,10 +37,10 @@ class Lineage:
 
     def _workflows(self, dataset: str) -> list[WorkflowVersion]:
         keys = sorted(key for key in self._catalog.datasets.get(dataset, ()) if self._visible(key[0]))
-        return [each for key in keys if (each := current_version(self._state, *key)) is not None]
+        return [version for key in keys if (version := current_version(self._state, *key)) is not None]
 
     def writers(self, dataset: str) -> list[WorkflowVersion]:
-        return [each for each in self._workflows(dataset) if dataset in declared(each).writers]
+        return [version for version in self._workflows(dataset) if dataset in declared(version).writers]
 
     def _steps(self, dataset: str, *, writing: bool) -> Iterator[tuple[pb.DatasetStep, Node]]:
         for version in self._workflows(dataset):
@@ -49,11 +50,11 @@ class Lineage:
 
     def dataset(self, name: str) -> pb.Dataset:
         state, versions = self._state, self._workflows(name)
-        keys = [(each.namespace, each.name) for each in versions]
+        keys = [(version.namespace, version.name) for version in versions]
         write, failure = (datasets.last(state, kind, name, keys) for kind in (records.WRITE, records.FAILURE))
         if write and failure and failure[1].time_ms < write[1].time_ms:
             failure = None
-        limits = (graph_of(each).definition.freshness.get(name) for each in versions)
+        limits = (graph_of(version).definition.freshness.get(name) for version in versions)
         return pb.Dataset(
             name=name,
             writers=[step for step, _ in self._steps(name, writing=True)][:STEPS_MAX],
@@ -61,11 +62,12 @@ class Lineage:
             last_write=_write(*write) if write else None,
             last_failure=_write(*failure) if failure else None,
             freshness_ms=min(filter(None, limits), default=0),
-            stale=any(records.data_of(state, each, records.STALE, name) for each in versions),
+            stale=any(records.data_of(state, version, records.STALE, name) for version in versions),
         )
 
     def edges(self, start: str, *, upstream: bool, depth_max: int) -> Iterator[pb.LineageEdge]:
-        """Nearest first. Each dataset is followed once, so a cycle ends."""
+        """Yields the edges upstream or downstream of a dataset, nearest first. Each dataset is followed once, so a
+        cycle ends."""
         seen, level, depth = {start}, [start], 0
         while level and (depth < depth_max or not depth_max):
             depth += 1

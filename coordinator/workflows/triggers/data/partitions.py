@@ -40,7 +40,7 @@ _KEY_COST: Final = 40  # of one mapper and key, in the unit of `Transaction.cost
 
 
 def stated(output: Any, dataset: str) -> Any:
-    """What a step's output has under `partitions` for the dataset, or None."""
+    """Returns the entry for the dataset under `partitions` in a step's output, or None."""
     found = output.get("partitions") if isinstance(output, dict) else None
     return found.get(dataset) if isinstance(found, dict) else None
 
@@ -48,7 +48,8 @@ def stated(output: Any, dataset: str) -> Any:
 def announce(
     transaction: Transaction, current: WorkflowVersion, run: int, record: HistoryRecord, dataset: str, keys: Any
 ) -> None:
-    """`keys` is as `stated`: a list, or a map from each key to its time."""
+    """Stores the partitions that a step has written in the outbox, or warns if they are invalid. `keys` comes from
+    `stated`: a list, or a map from each key to its time."""
     try:
         valid = msgspec.convert(keys, list[Key] | dict[Key, Key | None])
     except msgspec.ValidationError:
@@ -63,6 +64,8 @@ def announce(
 
 
 def oldest_first(transaction: Transaction, catalog: Catalog, current: WorkflowVersion, kind: str) -> list[str]:
+    """Returns the items of a workflow's records of that kind, least recently written first."""
+
     def revision(item: str) -> tuple[int, str]:
         found = transaction.state.table(EngineRecord).get((current.namespace, record_name(current, kind, item)))
         return found.revision if found else 0, item
@@ -71,13 +74,15 @@ def oldest_first(transaction: Transaction, catalog: Catalog, current: WorkflowVe
 
 
 def decide(transaction: Transaction, catalog: Catalog, subject: Subject) -> int | None:
-    """Empties a producer's outbox."""
+    """Delivers a producer's outbox to its consumers. Returns the current time if work is left, or else None."""
     if (producer := current_version(transaction.state, subject.namespace, subject.name)) is None:
         return None
     records = Records(transaction, producer)
     for item in oldest_first(transaction, catalog, producer, OUTBOX):
         if (outbox := records.get(Outbox, OUTBOX, item)) is not None:
-            rest = next((each for each in _deliver(transaction, catalog, producer, outbox) if transaction.full), None)
+            rest = next(
+                (remaining for remaining in _deliver(transaction, catalog, producer, outbox) if transaction.full), None
+            )
             records.put(OUTBOX, item, rest)
         if transaction.full:
             return transaction.now_ms
@@ -85,7 +90,7 @@ def decide(transaction: Transaction, catalog: Catalog, subject: Subject) -> int 
 
 
 def _deliver(transaction: Transaction, catalog: Catalog, producer: WorkflowVersion, outbox: Outbox) -> Iterator[Outbox]:
-    """Yields what is left after each piece of work."""
+    """Delivers an outbox to each consumer, and yields the remainder after each piece of work."""
     for namespace, name in sorted(catalog.datasets.get(outbox.dataset, ())):
         if namespace != producer.namespace or name == producer.name or name < outbox.consumer:
             continue
@@ -120,7 +125,8 @@ def _arrive(
     source: tuple[str, str],
     window: frozenset[str],
 ) -> None:
-    """Until its run starts, a partition takes further keys. Raises ValueError."""
+    """Adds a source key to a consumer's partition, which becomes READY once it is complete. It takes further keys until
+    its run starts. Raises ValueError."""
     records, mapper = Records(transaction, consumer), partition_mappers.parse(declared(consumer).mappers[dataset])
     if window and source[0] not in window:
         raise ValueError(f"{key!r} does not wait for it, but for keys such as {min(window)!r}")
@@ -142,9 +148,10 @@ def _arrive(
 
 
 def drop_excess(transaction: Transaction, catalog: Catalog, current: WorkflowVersion) -> None:
-    """A partition may never become complete, and a pause may never end."""
+    """Drops the oldest incomplete or ready partitions beyond the limit, since one may never become complete, and a
+    pause may never end."""
     records, names = Records(transaction, current), catalog.workflow(current.namespace, current.name).records
-    for kind in (each for each in (INCOMPLETE, READY) if len(names.get(each, ())) > PENDING_MAX):
+    for kind in (state for state in (INCOMPLETE, READY) if len(names.get(state, ())) > PENDING_MAX):
         excess = oldest_first(transaction, catalog, current, kind)[:-PENDING_MAX][:500]
         if dropped := [key for key in excess if records.text(kind, key)]:
             what = f"the {len(dropped)} oldest partitions, such as {dropped[0]!r}"

@@ -15,31 +15,31 @@ _DOWN: Final = ScalingRules(300, (ScalingPolicy(percent=100, period_ms=15_000),)
 
 @dataclass(frozen=True, slots=True)
 class History:
-    """What the leader remembers of one autoscaler, by its monotonic clock. A new leader starts with the present count
-    as its only recommendation, so it waits a whole window before it scales down."""
+    """Holds one autoscaler's recent recommendations and changes, by the leader's monotonic clock. A new leader starts
+    with the present count as its only recommendation, so it waits a whole window before it scales down."""
 
     recommendations: tuple[tuple[int, int], ...] = ()  # (time, replicas)
     changes: tuple[tuple[int, int], ...] = ()  # (time, replicas added, or removed if negative)
 
     def with_change(self, change: int, *, now_ms: int) -> History:
-        recent = (each for each in self.changes if each[0] > now_ms - PERIOD_MS_MAX)
+        recent = (entry for entry in self.changes if entry[0] > now_ms - PERIOD_MS_MAX)
         return History(self.recommendations, (*recent, (now_ms, change)))
 
 
 def stabilized(
     spec: AutoscalerSpec, history: History, *, current: int, recommended: int, now_ms: int
 ) -> tuple[int, History]:
-    """The count nearest to `current` that the stabilization windows allow, and the updated history."""
+    """Returns the count nearest to `current` that the stabilization windows allow, and the updated history."""
     up_ms, down_ms = _window_ms(spec.scale_up, _UP), _window_ms(spec.scale_down, _DOWN)
     past = history.recommendations or ((now_ms, current),)
     at_least = min([recommended, *(count for at_ms, count in past if at_ms > now_ms - up_ms)])
     at_most = max([recommended, *(count for at_ms, count in past if at_ms > now_ms - down_ms)])
-    kept = (each for each in past if each[0] > now_ms - max(up_ms, down_ms))
+    kept = (entry for entry in past if entry[0] > now_ms - max(up_ms, down_ms))
     return min(max(current, at_least), at_most), History((*kept, (now_ms, recommended)), history.changes)
 
 
 def rate_limited(spec: AutoscalerSpec, history: History, *, current: int, wanted: int, now_ms: int) -> int:
-    """As far from `current` towards `wanted` as the policies of that direction allow."""
+    """Returns the count as far from `current` towards `wanted` as the policies of that direction allow."""
     sign, stated, default = (1, spec.scale_up, _UP) if wanted > current else (-1, spec.scale_down, _DOWN)
     rules = stated or default
     if rules.select == "Disabled":

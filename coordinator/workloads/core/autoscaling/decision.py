@@ -49,7 +49,7 @@ class Decision:
 
 
 def decide(state: State, autoscaler: Autoscaler, sample: Sample, history: History, *, monotonic_ms: int) -> Decision:
-    """For an autoscaler that is active (`targets.why_inactive`)."""
+    """Decides the replica count for an active autoscaler (`targets.why_inactive`) from a sample and its history."""
     spec = autoscaler.spec
     record = state.workloads[autoscaler.metadata.namespace, spec.workload]
     count = record.spec.replicas
@@ -59,9 +59,9 @@ def decide(state: State, autoscaler: Autoscaler, sample: Sample, history: Histor
         return Decision(min(max(count, least), most), history, because=f"the count must be from {least} to {most}")
     metrics = metrics_of(spec)
     results = [_recommendation(state, record, metric, sample) for metric in metrics]
-    current = tuple(UNKNOWN if isinstance(each, str) else each.current for each in results)
-    problem = next((each for each in results if isinstance(each, str)), "")
-    counts = [(each.replicas, at) for at, each in enumerate(results) if not isinstance(each, str)]
+    current = tuple(UNKNOWN if isinstance(result, str) else result.current for result in results)
+    problem = next((result for result in results if isinstance(result, str)), "")
+    counts = [(result.replicas, at) for at, result in enumerate(results) if not isinstance(result, str)]
     recommended, decisive = max(counts, default=(0, 0))
     if problem and recommended < count:
         return Decision(count, history, current, problem)  # the missing metric might forbid scaling down
@@ -78,7 +78,7 @@ def decide(state: State, autoscaler: Autoscaler, sample: Sample, history: Histor
 
 
 def is_worth_recording(before: AutoscalerStatus | None, after: AutoscalerStatus) -> bool:
-    """Whether a status is worth a log entry. Usage fluctuates, and an idle fabric should not write constantly."""
+    """Returns whether a status is worth a log entry. Usage fluctuates, and an idle fabric should rarely write."""
     if before is None or (before.replicas, before.message) != (after.replicas, after.message):
         return True
     if len(before.current) != len(after.current):
@@ -94,23 +94,23 @@ def is_worth_recording(before: AutoscalerStatus | None, after: AutoscalerStatus)
 def _recommendation(
     state: State, record: WorkloadRecord, metric: AutoscalerMetric, sample: Sample
 ) -> Recommendation | str:
-    """The metric's recommendation, or why it has none."""
+    """Returns the metric's recommendation, or why it has none."""
     if metric.resource in OF_DEMAND:
         return recommend_for(state, record, metric, sample.demand)
-    if metric.container and all(each.name != metric.container for each in running_containers(record.spec)):
+    if metric.container and all(container.name != metric.container for container in running_containers(record.spec)):
         return f"workload {record.metadata.name} has no container {metric.container}"
     field = "cpu_millis" if metric.resource == "cpu" else "memory_bytes"
     readings = []
     for replica in _counted(state, record):
         running = running_containers(state.spec_of(replica) or record.spec)
-        containers = [each for each in running if metric.container in ("", each.name)]
+        containers = [container for container in running if metric.container in ("", container.name)]
         if not containers:
             continue
-        requests = [getattr(requested(each), field) for each in containers]
+        requests = [getattr(requested(container), field) for container in containers]
         if metric.utilization and not all(requests):
             return f"a container has no {metric.resource} request; set one, or use an average as the target"
-        amounts = [sample.used.get((replica.id, each.name)) for each in containers]
-        used = None if None in amounts else sum(getattr(each, field) for each in amounts)
+        amounts = [sample.used.get((replica.id, container.name)) for container in containers]
+        used = None if None in amounts else sum(getattr(amount, field) for amount in amounts)
         warming = metric.resource == "cpu" and used is not None and _warms_up(replica, sample)
         readings.append(Reading(used, sum(requests), warming or replica.status.phase in _NOT_STARTED))
     found = recommend(
@@ -120,7 +120,7 @@ def _recommendation(
 
 
 def _counted(state: State, record: WorkloadRecord) -> list[Replica]:
-    """The live replicas, except those on unreachable nodes that already have a replacement."""
+    """Returns the live replicas, except those on unreachable nodes that already have a replacement."""
     reachable: list[Replica] = []
     unreachable: list[Replica] = []
     for replica in state.replicas_of(record.metadata.namespace, record.metadata.name):
@@ -131,7 +131,7 @@ def _counted(state: State, record: WorkloadRecord) -> list[Replica]:
 
 
 def _warms_up(replica: Replica, sample: Sample) -> bool:
-    """A replica that became unready later in its life may be overloaded, so its use counts."""
+    """Returns whether a replica's CPU use is start-up work. One that became unready later may be overloaded instead."""
     ready = replica.status.phase is ReplicaPhase.READY
     if sample.began_at_ms - replica.assigned_at_ms < _WARM_UP_MS:
         return not ready or replica.phase_since_ms > sample.began_at_ms

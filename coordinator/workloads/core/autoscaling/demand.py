@@ -37,13 +37,16 @@ def requests_by_workload(state: State, by_service: Mapping[str, int]) -> Mapping
 
 
 def _ready(state: State, key: WorkloadKey) -> int:
-    return sum(each.status.phase is ReplicaPhase.READY and not each.stopping for each in state.replicas_of(*key))
+    """Returns the number of the workload's ready replicas that are not stopping."""
+    return sum(
+        replica.status.phase is ReplicaPhase.READY and not replica.stopping for replica in state.replicas_of(*key)
+    )
 
 
 def recommend_for(
     state: State, record: WorkloadRecord, metric: AutoscalerMetric, demand: Demand
 ) -> Recommendation | str:
-    """The metric's recommendation, or why it has none."""
+    """Returns the recommendation of a metric of requests or steps, or why it has none."""
     key, replicas = (record.metadata.namespace, record.metadata.name), record.spec.replicas
     if metric.resource == STEPS:
         steps = demand.steps.get((key[0], metric.worker_type))
@@ -57,5 +60,6 @@ def recommend_for(
 
 
 def _spread(millis: int, metric: AutoscalerMetric, replicas: int) -> Recommendation:
+    """Recommends the count at which each replica's share of the demand meets the target, within the tolerance."""
     needed = Fraction(millis, target_of(metric))
     return Recommendation(replicas if abs(needed / replicas - 1) <= TOLERANCE else ceil(needed), millis // replicas)

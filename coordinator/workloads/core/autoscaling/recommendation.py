@@ -13,7 +13,7 @@ TOLERANCE: Final = Fraction(1, 10)  # a ratio of use to target that is this near
 
 @dataclass(frozen=True, slots=True)
 class Reading:
-    """One replica's use and request of a resource."""
+    """Holds one replica's use and request of a resource."""
 
     used: int | None  # None: it runs, and was not measured
     request: int
@@ -27,20 +27,25 @@ class Recommendation:
 
 
 def recommend(readings: Sequence[Reading], *, replicas: int, target: int, relative: bool) -> Recommendation | None:
-    """None if no ready replica was measured. A `relative` target is a percentage of the requests, which are above 0.
+    """Recommends a replica count, or returns None if no ready replica was measured. A `relative` target is a percentage
+    of the requests, which are above 0.
 
     Replicas without a usable measurement damp the change: they count as idle when scaling up. When scaling down,
     unmeasured ones count as fully used.
     """
-    counted = [(each.used, each.request) for each in readings if each.used is not None and not each.unready]
+    counted = [
+        (reading.used, reading.request) for reading in readings if reading.used is not None and not reading.unready
+    ]
     if not counted:
         return None
     current = _average(counted, relative=relative)
     first = Fraction(current, target)
-    missing = [each.request for each in readings if each.used is None and not each.unready]
+    missing = [reading.request for reading in readings if reading.used is None and not reading.unready]
     assumed = []
     if first > 1:
-        assumed = [(0, request) for request in (*missing, *(each.request for each in readings if each.unready))]
+        assumed = [
+            (0, request) for request in (*missing, *(reading.request for reading in readings if reading.unready))
+        ]
     elif first < 1:
         assumed = [(request * max(100, target) // 100 if relative else target, request) for request in missing]
     ratio = Fraction(_average(counted + assumed, relative=relative), target)
@@ -52,5 +57,6 @@ def recommend(readings: Sequence[Reading], *, replicas: int, target: int, relati
 
 
 def _average(pairs: Sequence[tuple[int, int]], *, relative: bool) -> int:
+    """Returns the mean use of (use, request) pairs or, if `relative`, their use as a percentage of their requests."""
     used = sum(use for use, _ in pairs)
     return 100 * used // sum(request for _, request in pairs) if relative else used // len(pairs)

@@ -23,13 +23,13 @@ def _by_workload(autoscalers: Map[Key, Autoscaler]) -> Mapping[WorkloadKey, Sequ
 
 
 def autoscalers_of(state: State, key: WorkloadKey) -> Sequence[str]:
-    """The names of the autoscalers that target the workload, in order."""
+    """Returns the sorted names of the autoscalers that target the workload."""
     autoscalers = state.table(Autoscaler)
     return _by_workload(autoscalers).get(key, ()) if autoscalers else ()
 
 
 def why_inactive(state: State, autoscaler: Autoscaler) -> str:
-    """Why the autoscaler has nothing to measure or decide; empty if it is active."""
+    """Returns why the autoscaler has nothing to measure or decide, or "" if it is active."""
     name = autoscaler.spec.workload
     key = autoscaler.metadata.namespace, name
     record = state.workloads.get(key)
@@ -37,7 +37,7 @@ def why_inactive(state: State, autoscaler: Autoscaler) -> str:
         return f"workload {name} does not exist"
     if record.spec.type not in (WorkloadType.SERVICE, None):
         return f"workload {name} is not of type service"
-    if other := next((each for each in autoscalers_of(state, key) if each != autoscaler.metadata.name), ""):
+    if other := next((rival for rival in autoscalers_of(state, key) if rival != autoscaler.metadata.name), ""):
         return f"inactive while autoscaler {other} also targets workload {name}; delete one of them"
     if record.stopped_by:
         return f"inactive while workload {name} {'sleeps' if record.sleep else 'is stopped'}"
@@ -45,8 +45,8 @@ def why_inactive(state: State, autoscaler: Autoscaler) -> str:
 
 
 def with_autoscaled_count(state: State, stored: WorkloadRecord, spec: WorkloadSpec) -> WorkloadSpec:
-    """`spec` with the replica count that an autoscaler has set. If the stored count or the manifest's count is 0, the
-    user is starting or stopping the workload, so the manifest's count applies."""
+    """Returns `spec` with the replica count that an autoscaler has set. If the stored count or the manifest's count is
+    0, the user is starting or stopping the workload, so the manifest's count applies."""
     if not autoscalers_of(state, (stored.metadata.namespace, stored.metadata.name)):
         return spec
     if spec.type is not WorkloadType.SERVICE or spec.replicas <= 0 or not stored.spec.replicas or stored.deleting:

@@ -1,4 +1,4 @@
-"""The workload reconciler: compares desired with actual state and plans the next step.
+"""Reconciles workloads: compares desired with actual state and plans the next step.
 
 `reconcile` takes one workload in one state and returns a plan. It is level-triggered and stateless, so any leader may
 call it at any time, any number of times. `replica_groups` classifies a workload's replicas; `service`, `stateful`,

@@ -56,7 +56,7 @@ def due_runs(record: WorkloadRecord, deadlines: Deadlines) -> tuple[list[JobRun]
 def choose(
     schedule: Schedule, due: tuple[int, ...], *, unfinished: int, now_ms: int, behind: bool = False
 ) -> tuple[list[int], list[tuple[int, str]]]:
-    """The due times that get a run, and the latest skipped times with their reasons. Workflows use it too.
+    """Returns the due times that get a run, and the latest skipped times with their reasons. Workflows use it too.
 
     `behind`: earlier due times are still being made up.
     """
@@ -84,6 +84,7 @@ def choose(
 
 
 def _decide(record: WorkloadRecord, schedule: Schedule, due: tuple[int, ...], now_ms: int) -> list[JobRun]:
+    """Returns a new run, started or skipped, for each due time that `choose` selects."""
     unfinished = list(filter(runs.is_unfinished, record.runs))
     behind = any(0 < run.scheduled_at_ms < (run.started_at_ms or now_ms) - ON_TIME_MS for run in unfinished)
     starting, skipped = choose(schedule, due, unfinished=len(unfinished), now_ms=now_ms, behind=behind)

@@ -29,7 +29,7 @@ _VERBS: Final = {
 
 
 def waits_for(state: State, record: WorkloadRecord, *, assume_success: bool = False) -> str:
-    """Why no replica of the newest generation may be placed yet; empty if one may.
+    """Returns why no replica of the newest generation may be placed yet, or "" if one may.
 
     With `assume_success`, as in a dry run, only a dependency that cannot be met without user action counts.
     """
@@ -48,8 +48,8 @@ def waits_for(state: State, record: WorkloadRecord, *, assume_success: bool = Fa
 
 
 def has_begun(state: State, record: WorkloadRecord) -> bool:
-    """Whether a replica of the newest generation has had a node. A failed or lost replica stays on record until a plan
-    replaces it. An unschedulable replacement remembers the failure."""
+    """Returns whether a replica of the newest generation has had a node. A failed or lost replica stays on record until
+    a plan replaces it. An unschedulable replacement remembers the failure."""
     progress, generation = record.rollout, record.generation
     if progress is not None and progress.generation == generation and progress.available:
         return True
@@ -57,29 +57,35 @@ def has_begun(state: State, record: WorkloadRecord) -> bool:
         return True
     return any(
         replica.generation == generation and (replica.node_id or replica.attempt) and replica.stop_reason != STOPPED
-        for replica in _all(state, record)
+        for replica in _replicas_of(state, record)
     )
 
 
 def awaited_after_restart(state: State, record: WorkloadRecord, names: Collection[str]) -> Iterator[tuple[str, str]]:
-    """The required dependencies that the newest generation waits for if `names` restart together, each with why it
-    cannot be met; that is empty if it may. One that has failed is expected to fail again."""
+    """Yields each required dependency that the newest generation waits for if `names` restart together, with why it
+    cannot be met, or "" if it may. One that has failed is expected to fail again."""
     progress = record.rollout
     has_served = progress is not None and progress.generation == record.generation and progress.available
-    if has_served and not any(each.workload in names for each in record.spec.depends_on):
+    if has_served and not any(needed.workload in names for needed in record.spec.depends_on):
         return
     unmet = _unmet(state, record)
-    for each in (each for each in record.spec.depends_on if not each.optional):
-        other = _target(state, record, each)
-        starts = other is not None and other.stopped_by and (each.workload in names or other.stopped_by == (SLEEP,))
-        yield each.workload, _why_unsatisfiable(state, record, each) if each in unmet and not starts else ""
+    for dependency in (needed for needed in record.spec.depends_on if not needed.optional):
+        other = _target(state, record, dependency)
+        starts = (
+            other is not None and other.stopped_by and (dependency.workload in names or other.stopped_by == (SLEEP,))
+        )
+        yield (
+            dependency.workload,
+            _why_unsatisfiable(state, record, dependency) if dependency in unmet and not starts else "",
+        )
 
 
-def _all(state: State, record: WorkloadRecord) -> list[Replica]:
+def _replicas_of(state: State, record: WorkloadRecord) -> list[Replica]:
     return state.replicas_of(record.metadata.namespace, record.metadata.name)
 
 
 def _target(state: State, record: WorkloadRecord, dependency: Dependency) -> WorkloadRecord | None:
+    """Returns a dependency's workload, at the generation that the dependent waits for, or None if it is gone."""
     found = state.workloads.get((record.metadata.namespace, dependency.workload))
     if found is None or found.deleting:
         return None
@@ -90,13 +96,13 @@ def _target(state: State, record: WorkloadRecord, dependency: Dependency) -> Wor
 
 
 def _starts_with_update(state: State, record: WorkloadRecord, updated: WorkloadRecord) -> bool:
-    """Whether one deployment started `record` and updates `updated`, and nothing is known against that update. The
-    previous version is then about to stop, which would fail a migration that runs against it."""
+    """Returns whether one deployment started `record` and updates `updated`, and nothing is known against that update.
+    The previous version is then about to stop, which would fail a migration that runs against it."""
     pending, namespace = updated.preparation, record.metadata.namespace
     if pending is None or record.rollout is None or record.rollout.started_at_ms != updated.history[-1].created_at_ms:
         return False
-    others = (each.preparation for key, each in state.workloads.items() if key[0] == namespace)
-    return not any(each is not None and each.id == pending.id and each.reason for each in others)
+    others = (workload.preparation for key, workload in state.workloads.items() if key[0] == namespace)
+    return not any(other is not None and other.id == pending.id and other.reason for other in others)
 
 
 def _unmet(state: State, record: WorkloadRecord) -> list[Dependency]:
@@ -111,7 +117,12 @@ def _unmet(state: State, record: WorkloadRecord) -> list[Dependency]:
 
 
 def _newest(state: State, record: WorkloadRecord) -> list[Replica]:
-    return [r for r in _all(state, record) if r.generation == record.generation and not r.stopping]
+    """Returns the replicas of the workload's newest generation that are not stopping."""
+    return [
+        replica
+        for replica in _replicas_of(state, record)
+        if replica.generation == record.generation and not replica.stopping
+    ]
 
 
 def _meets(state: State, record: WorkloadRecord, condition: DependencyCondition) -> bool:
@@ -163,7 +174,7 @@ def _why_unsatisfiable(state: State, record: WorkloadRecord, dependency: Depende
 
 
 def _cycle(state: State, record: WorkloadRecord) -> Sequence[str]:
-    """The shortest dependency cycle of waiting workloads through this workload; empty if there is none."""
+    """Returns the shortest dependency cycle of waiting workloads through this workload, or () if there is none."""
     me = record.metadata.name
     came_from: dict[str, str] = {}
     queue = deque([record])

@@ -18,7 +18,7 @@ from cloudless.core.rules.annotation import rebalances
 
 
 def dirty_keys(changes: Iterable[Change], state: State) -> set[WorkloadKey]:
-    """The (namespace, name) of each workload for which `reconcile` may now plan something different.
+    """Returns the (namespace, name) of each workload for which `reconcile` may now plan something different.
 
     `state` is the state after the changes. A change marks these workloads:
 
@@ -72,9 +72,9 @@ def dirty_keys(changes: Iterable[Change], state: State) -> set[WorkloadKey]:
 
 
 def _depends_on(state: State, key: WorkloadKey, changed: set[WorkloadKey]) -> bool:
-    """Whether the workload may be waiting for a `changed` workload to start, be ready or complete."""
+    """Returns whether the workload may be waiting for a `changed` workload to start, be ready or complete."""
     record = state.workloads[key]
-    return any((key[0], each.workload) in changed for each in record.spec.depends_on) and not has_begun(state, record)
+    return any((key[0], need.workload) in changed for need in record.spec.depends_on) and not has_begun(state, record)
 
 
 def _rebalances(state: State, key: WorkloadKey) -> bool:
@@ -83,7 +83,7 @@ def _rebalances(state: State, key: WorkloadKey) -> bool:
 
 
 def _waits_for(state: State, key: WorkloadKey, there: Iterable[WorkloadKey]) -> bool:
-    """Whether the workload has required affinity to a workload in `there`."""
+    """Returns whether the workload has required affinity to a workload in `there`."""
     near = [term for term in state.workloads[key].spec.placement.affinity if term.required]
     others = [(name, state.workloads.get((namespace, name))) for namespace, name in there if namespace == key[0]]
     return any(
@@ -96,7 +96,7 @@ def _waits_for(state: State, key: WorkloadKey, there: Iterable[WorkloadKey]) -> 
 
 
 def in_order(keys: Iterable[WorkloadKey], state: State) -> list[WorkloadKey]:
-    """The reconciliation order: by descending priority, so that freed capacity goes to the workload that preempted."""
+    """Sorts workloads for reconciling by descending priority, so freed capacity goes to the one that preempted."""
 
     def rank(key: WorkloadKey) -> tuple[int, WorkloadKey]:
         record = state.workloads.get(key)

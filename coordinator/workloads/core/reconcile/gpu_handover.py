@@ -17,11 +17,11 @@ from cloudless.core.spec import RolloutStrategy
 
 
 def during_handover(builder: PlanBuilder, position: RolloutPosition, target: Targets) -> Targets:
-    """The targets, without restoring the old replica that gave way: it would take its GPU back."""
+    """Returns the targets without restoring the old replica that gave way, as it would take its GPU back."""
     groups = builder.groups
     if not target.old or not _applies(builder, position):
         return target
-    starts = any(each.placement.gpus and each.id not in groups.available for each in groups.current)
+    starts = any(replica.placement.gpus and replica.id not in groups.available for replica in groups.current)
     if starts or (_waits(builder) and _fits_without(builder, groups.stopping)):
         return replace(target, old=target.old - 1)
     return target
@@ -35,7 +35,7 @@ def hand_over(builder: PlanBuilder, position: RolloutPosition, target: Targets, 
     if _fits_without(builder, groups.stopping):
         return
     floor = min(target.floor, max(spec.replicas - 1, spec.rollout.min_available))
-    for replica in sorted(groups.outdated, key=lambda each: (each in serving, each.id)):
+    for replica in sorted(groups.outdated, key=lambda old: (old in serving, old.id)):
         spared = replica.id not in groups.unsettled and serving.may_lose(replica, floor=floor)
         if spared and _fits_without(builder, (*groups.stopping, replica)):
             builder.stop(replica, "Replaced")
@@ -43,17 +43,21 @@ def hand_over(builder: PlanBuilder, position: RolloutPosition, target: Targets, 
 
 
 def _applies(builder: PlanBuilder, position: RolloutPosition) -> bool:
+    """Returns whether a handover applies: the workload uses devices, and is in a rolling update that does not hold."""
     spec = builder.record.spec
     rolling = spec.rollout.strategy in (RolloutStrategy.ROLLING_UPDATE, None)
     return rolling and not position.holds and uses_devices(spec)
 
 
 def _waits(builder: PlanBuilder) -> bool:
-    return any(each.filter == GPUS for replica in builder.groups.pending for each in replica.placement.rejections)
+    """Returns whether a pending replica was rejected because the GPUs are in use."""
+    return any(
+        rejection.filter == GPUS for replica in builder.groups.pending for rejection in replica.placement.rejections
+    )
 
 
 def _fits_without(builder: PlanBuilder, replicas: Iterable[Replica]) -> bool:
-    state, old = builder.state, {each.id for each in builder.groups.outdated}
+    state, old = builder.state, {outdated.id for outdated in builder.groups.outdated}
     for replica in replicas:
         state = state.without_replica(replica.id)
         old.discard(replica.id)

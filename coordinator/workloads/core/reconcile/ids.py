@@ -12,7 +12,7 @@ _NAME_MAX: Final = 63 - 1 - _SUFFIX  # an id is a DNS label, too
 
 
 def id_prefix(name: str) -> str:
-    """What precedes the last hyphen in the ids of the workload's replicas."""
+    """Returns the text before the last hyphen in the ids of the workload's replicas."""
     return name[:_NAME_MAX].rstrip("-")
 
 

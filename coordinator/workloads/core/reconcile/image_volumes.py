@@ -18,16 +18,16 @@ from cloudless.core.translated import image_volumes
 
 
 def amendment(state: State, record: WorkloadRecord) -> AmendGeneration | None:
-    """The amendment that adds the requested volumes, or None. If they cannot be provided, the replicas run with
+    """Returns the amendment that adds the requested volumes, or None. If they cannot be provided, the replicas run with
     ephemeral directories, and the API refuses changes that would erase their data."""
-    if record.deleting or not any(image_volumes.keeps(each.spec) for each in record.history):
+    if record.deleting or not any(image_volumes.keeps(revision.spec) for revision in record.history):
         return None
     namespace, name = record.metadata.namespace, record.metadata.name
-    replicas = [each for each in state.replicas_of(namespace, name) if each.node_id and not each.stopping]
+    replicas = [replica for replica in state.replicas_of(namespace, name) if replica.node_id and not replica.stopping]
     first = next(filter(_requested, replicas), None)
     if first is None or (spec := state.spec_of(first)) is None or not image_volumes.keeps(spec):
         return None
-    peers = [each for each in replicas if each.generation == first.generation]
+    peers = [replica for replica in replicas if replica.generation == first.generation]
     paths = ", ".join(sorted({path for own in _requested(first).values() for path in own}))[:400]
     amended = image_volumes.with_volumes(record.metadata, spec, _requested(first))
     if why := _obstacle(state, record, spec, amended, peers):
@@ -35,17 +35,19 @@ def amendment(state: State, record: WorkloadRecord) -> AmendGeneration | None:
         message = f"the image's VOLUME {paths} is erased with its replica, because {why}"
     else:
         message = f"the image's VOLUME {paths} is kept in a volume for each replica"
-    stops = tuple(each.id for each in peers)
+    stops = tuple(replica.id for replica in peers)
     return AmendGeneration(namespace, name, record.revision, first.generation, amended, stops, message, bool(why))
 
 
 def _requested(replica: Replica) -> dict[str, tuple[str, ...]]:
-    return {each.name: each.requested_volumes for each in replica.status.containers if each.requested_volumes}
+    """Returns the paths for which a replica's containers request volumes, by container."""
+    return {status.name: status.requested_volumes for status in replica.status.containers if status.requested_volumes}
 
 
 def _obstacle(
     state: State, record: WorkloadRecord, spec: WorkloadSpec, amended: WorkloadSpec, peers: list[Replica]
 ) -> str:
+    """Returns why the workload cannot get the volumes of the amended spec, or "" if it can."""
     if amended == spec:
         return "the manifest mounts something there"
     for violation in (*validation.validate_spec(amended), *ordinal_name_violations(record.metadata.name, amended)):
@@ -57,10 +59,10 @@ def _obstacle(
 
 
 def _lack_of_space(state: State, record: WorkloadRecord, spec: WorkloadSpec) -> str:
-    """Why the suitable nodes lack space for all replicas' new volumes; empty if they have it."""
+    """Returns why the suitable nodes lack space for all replicas' new volumes, or "" if they have it."""
     namespace, name = record.metadata.namespace, record.metadata.name
     granted = grant_filters(state, record.metadata, spec)
-    parts = [part for each in filters.kind_filters(spec, granted) for part in each.parts]
+    parts = [part for rule in filters.kind_filters(spec, granted) for part in rule.parts]
     free = {
         node.id: free_bytes(state, node)
         for node in state.nodes.values()
@@ -68,13 +70,13 @@ def _lack_of_space(state: State, record: WorkloadRecord, spec: WorkloadSpec) -> 
     }
     start = spec.ordinals.start if spec.ordinals else 0
     ordinals = range(start, start + record.spec.replicas)
-    new = [size for each in ordinals for size in sizes_to_create(state, record.metadata, spec, each)]
+    new = [size for ordinal in ordinals for size in sizes_to_create(state, record.metadata, spec, ordinal)]
     if new and (why := storage_excess(state, namespace, more_bytes=sum(new), more_volumes=len(new))):
         return why
     for ordinal in ordinals:
         # A lost or moving volume needs no space. The replica waits for it: an empty directory would hide its data.
         demand = volume_demand(state, namespace=namespace, workload=name, spec=spec, ordinal=ordinal)
-        node_id = demand.node_id or max(free, key=lambda each: (free[each], each), default="")
+        node_id = demand.node_id or max(free, key=lambda candidate: (free[candidate], candidate), default="")
         needed_bytes = demand.bytes_on(state, state.nodes[node_id]) if node_id in free else demand.new_bytes
         if needed_bytes > free.get(node_id, 0):
             return f"no node that suits the workload has {format_bytes(needed_bytes)} of lent disk space free"

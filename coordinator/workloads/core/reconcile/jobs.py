@@ -62,17 +62,17 @@ def plan_runs(builder: PlanBuilder, deadlines: Deadlines) -> None:
 
 
 def _is_due(replica: Replica, todo: set[int] | None) -> bool:
-    """Whether the replica's work is still needed. `todo`: the unfinished indexes, if its run has indexes."""
+    """Returns whether the replica's work is still needed. `todo` has the unfinished indexes, if its run has any."""
     return todo is None or replica.ordinal in todo
 
 
 def _worth(result: Replica) -> tuple[bool, int, str]:
-    """Orders results by the use of their logs: the newest last, and after those the failures of indexes."""
+    """Returns a sort key by the value of a result's logs: the newest last, and after those the failures of indexes."""
     return result.ordinal is not None and result.status.phase is ReplicaPhase.FAILED, result.phase_since_ms, result.id
 
 
 class _Runs:
-    """A working copy of the workload's runs while the plan is built."""
+    """Plans a workload's runs, on a working copy of them."""
 
     def __init__(self, builder: PlanBuilder, deadlines: Deadlines) -> None:
         self._builder, self._deadlines = builder, deadlines
@@ -105,9 +105,9 @@ class _Runs:
         self._builder.note_runs(changed, scheduled_until_ms=self._until_ms, expired=not changed and self._expired())
 
     def _restamped(self, run: JobRun) -> JobRun:
-        """The run with corrected start and end times, if a wrong clock wrote them and a deadline depends on them.
-        The correction waits until this leader's clock has been stable for a while, because that clock may be wrong
-        too."""
+        """Returns the run with corrected start and end times, if a wrong clock wrote them and a deadline depends on
+        them. The correction waits until this leader's clock has been stable for a while, because that clock may be
+        wrong too."""
         of_interest = of_runs.is_unfinished(run) or self._ends_with_its_time
         if not of_interest or not versions.correct_times(self._state):
             return run
@@ -120,6 +120,7 @@ class _Runs:
         return mended
 
     def _sort(self) -> None:
+        """Groups the replicas by run, and stops those of a forgotten run, an outdated pending one or another mode."""
         for replica in self._state.replicas_of(self._record.metadata.namespace, self._record.metadata.name):
             if replica.status.phase is ReplicaPhase.LOST:
                 continue
@@ -135,7 +136,7 @@ class _Runs:
                 self._held[replica.run].append(replica)
 
     def _generation_of(self, number: int) -> int:
-        """The generation of the run's replicas: the run's original generation, if that is still kept."""
+        """Returns the generation of the run's replicas: the run's own if that is still kept, else the current one."""
         generation = self._runs[number].generation
         known = versions.keep_runs(self._state) and spec_of_generation(self._record, generation) is not None
         return generation if known else self._record.generation
@@ -144,7 +145,8 @@ class _Runs:
         return is_indexed(spec_of_generation(self._record, self._generation_of(number)) or self._spec)
 
     def _is_of_other_mode(self, replica: Replica) -> bool:
-        """Whether the replica's run has outlived its generation, and the current one differs in having indexes."""
+        """Returns whether the replica's run has outlived its generation, and the current one differs in having
+        indexes."""
         is_active = of_runs.is_unfinished(self._runs[replica.run])
         return is_active and (replica.ordinal is not None) != self._is_indexed(replica.run)
 
@@ -166,24 +168,26 @@ class _Runs:
             return run
         succeeded = replica.status.phase is ReplicaPhase.SUCCEEDED
         run = of_runs.counted(run, (replica,), self._spec)
-        failed_on = tuple(each for each in run.failed_on if not succeeded or each != replica.node_id)
+        failed_on = tuple(node_id for node_id in run.failed_on if not succeeded or node_id != replica.node_id)
         if retries.blames_node(replica) and suspended.are_kept(self._state):
             failed_on = (*failed_on, replica.node_id)[-_FAILURES_KEPT:]
         return replace(run, failed=run.failed - of_runs.pauses_of(replica), failed_on=failed_on)
 
     def _tally(self, run: JobRun) -> tuple[int, int]:
+        """Returns the run's numbers of successes and failures, including its present replicas and excluding pauses."""
         held = self._held[run.number]
         succeeded, failed = of_runs.tally(run, held)
         return succeeded, failed - sum(map(of_runs.pauses_of, held))
 
     def _counted(self, run: JobRun) -> JobRun:
+        """Returns the run with the results of its present replicas added."""
         return of_runs.counted(run, self._held[run.number], self._spec)
 
     def _node_of(self, replica: Replica) -> Node | None:
         return self._state.nodes.get(replica.node_id)
 
     def _is_away(self, replica: Replica) -> bool:
-        """Whether the replica's node is lost, or unreachable for longer than the grace period."""
+        """Returns whether the replica's node is lost, or unreachable for longer than the grace period."""
         node = self._node_of(replica)
         if node is None or node.state is NodeState.LOST:
             return True
@@ -195,9 +199,11 @@ class _Runs:
         return suspended.is_long_frozen(self._state, self._record, replica, self._deadlines)
 
     def _may_run(self, replica: Replica) -> bool:
+        """Returns whether the replica may still be running: it is placed, has not ended, and its node is not away."""
         return replica.status.phase not in of_runs.ENDED and bool(replica.node_id) and not self._is_away(replica)
 
     def _begin(self) -> None:
+        """Adds the new runs: those that are due for a cron, or one for a job's new generation."""
         record = self._record
         if record.spec.type is WorkloadType.CRON:
             begun, self._until_ms = due_runs(record, self._deadlines)
@@ -222,13 +228,13 @@ class _Runs:
             self._finish(run, RunPhase.FAILED, "Replaced")
 
     def _may_start(self, run: JobRun) -> bool:
-        """Whether the run may start: concurrency is allowed, or no other run can still be running."""
+        """Returns whether the run may start: concurrency is allowed, or no other run can still be running."""
         schedule = self._spec.schedule
         if self._spec.type is WorkloadType.CRON and schedule and schedule.concurrency is ConcurrencyPolicy.ALLOW:
             return True
         if any(of_runs.is_unfinished(other) for number, other in self._runs.items() if number < run.number):
             return False
-        others = [r for number, held in sorted(self._held.items()) if number != run.number for r in held]
+        others = [replica for number, held in sorted(self._held.items()) if number != run.number for replica in held]
         others += [replica for replica in self._stopping if replica.run != run.number]
         return not any(self._may_run(replica) for replica in others)
 
@@ -240,7 +246,7 @@ class _Runs:
         )
 
     def _expired(self) -> bool:
-        """Whether the job's `ttlAfterFinished` has passed, so that it must be deleted."""
+        """Returns whether the job's `ttlAfterFinished` has passed, so that it must be deleted."""
         if not self._ends_with_its_time or not self._runs:
             return False
         if any(map(of_runs.is_unfinished, self._runs.values())):
@@ -250,6 +256,7 @@ class _Runs:
         return self._deadlines.passed(ended_ms + self._completion.ttl_after_finished_ms)
 
     def _advance(self, run: JobRun) -> None:
+        """Finishes a run that has succeeded or failed, or else plans its retries, stops and new replicas."""
         if self._spec.step is not None:
             return self._advance_step(run)
         number, completion = run.number, self._completion
@@ -287,14 +294,16 @@ class _Runs:
         return None
 
     def _advance_step(self, run: JobRun) -> None:
+        """Advances the run of a workflow's step: places its one replica, and fails the run if that is lost or
+        evicted."""
         held = self._held[run.number]
         placed = [replica for replica in held if replica.node_id]
-        if not held and any(each.number == run.number for each in self._record.runs):
+        if not held and any(stored.number == run.number for stored in self._record.runs):
             reasons = [replica.stop_reason for replica in self._stopping]
             self._finish(run, RunPhase.FAILED, next(filter(None, reasons), "NodeLost"))
         elif any(self._is_away(r) and not suspended.may_wake(self._builder, r, self._deadlines) for r in placed):
             self._finish(run, RunPhase.FAILED, "NodeLost")
-        elif any(each.status.phase not in of_runs.ENDED and self._must_stop(each) for each in placed):
+        elif any(replica.status.phase not in of_runs.ENDED and self._must_stop(replica) for replica in placed):
             self._finish(run, RunPhase.FAILED, "Evicted")
         elif stuck := image_platforms.misplaced(self._state, self._record, placed):
             if self._stop(stuck[0], PLATFORM_MISSING):  # it has not begun, so this is still the same attempt
@@ -308,7 +317,7 @@ class _Runs:
             self._place(run.number, [(0, None)], wanted=1, held=0)
 
     def _suspension_of(self, run: JobRun, replica: Replica) -> str:
-        """The reason of a step's unfinished run."""
+        """Returns the reason of a step's unfinished run: whether its suspended replica can be replaced; else ""."""
         if not (self._is_away(replica) or self._is_long_frozen(replica)) or not suspended.are_kept(self._state):
             return ""
         if run.reason == suspension.REPLACEABLE or self._fits_elsewhere(replica):
@@ -356,14 +365,14 @@ class _Runs:
             elif replica.status.phase not in of_runs.ENDED:
                 self._runs[number] = self._forget(self._runs[number], replica, "Surplus")
         for attempts in by_index.values():
-            active = [each for each in attempts if self._takes_a_place(each)]
+            active = [replica for replica in attempts if self._takes_a_place(replica)]
             if len(active) > 1:
                 self._remove_surplus(active, len(active) - 1)
-            for replica in [each for each in attempts if not each.node_id][0 if active else 1 :]:
+            for replica in [attempt for attempt in attempts if not attempt.node_id][0 if active else 1 :]:
                 self._stop(replica, "Surplus")
 
     def _starts(self, number: int, retried: list[_Start], todo: set[int] | None) -> Iterable[_Start]:
-        """The new replicas that the run could start, retries first."""
+        """Returns the attempt number and index of each new replica that the run could start, retries first."""
         if todo is None:
             return chain(retried, repeat((0, None)))
         busy = {r.ordinal for r in self._held[number] if not r.node_id or self._takes_a_place(r)}
@@ -373,7 +382,7 @@ class _Runs:
         return ((attempts.get(index, 0), index) for index in free)
 
     def _may_move(self, run: JobRun, crashing: Replica) -> bool:
-        """Whether a replica that keeps crashing is retried on another node. It stays with its volumes."""
+        """Returns whether a replica that keeps crashing may be retried on another node. One with volumes may not."""
         if self._spec.volumes or self._stops >= ENTRIES_MAX or not suspended.are_kept(self._state):
             return False
         if self._tally(run)[1] >= of_runs.retries_of(self._spec):
@@ -381,8 +390,8 @@ class _Runs:
         return self._planner_for(self._generation_of(run.number)).has_room_besides(crashing.node_id, *run.failed_on)
 
     def _must_stop(self, replica: Replica) -> bool:
-        """Whether the replica's node evicts it. A drain alone lets it run to completion, and a pause takes only one
-        that has nothing to lose."""
+        """Returns whether the replica's node evicts it. A drain alone lets it run to completion, and a pause takes only
+        one that has nothing to lose."""
         if (node := self._node_of(replica)) is None:
             return False
         frozen = is_frozen(self._record, node)
@@ -395,7 +404,7 @@ class _Runs:
         return node is None or node.state is NodeState.LOST or node.draining or self._must_stop(replica)
 
     def _takes_a_place(self, replica: Replica) -> bool:
-        """Whether a replica counts towards the parallelism: it is presumably running, or waits for a retry."""
+        """Returns whether a replica counts towards the parallelism: it is presumably running, or waits for a retry."""
         if not replica.node_id or replica.status.phase is ReplicaPhase.SUCCEEDED:
             return False
         if replica.status.phase is ReplicaPhase.FAILED:

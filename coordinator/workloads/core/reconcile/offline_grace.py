@@ -1,4 +1,4 @@
-"""How long the replicas of an unreachable node wait before they are replaced: `disruption.offlineGrace`.
+"""Computes how long the replicas of an unreachable node wait to be replaced: `disruption.offlineGrace`.
 
 `auto` weighs downtime against needless replacements. A stable node that falls silent is probably gone. A node that
 shut down gracefully, has just joined or has a record of short absences will probably return. When half of the nodes
@@ -29,7 +29,7 @@ MASS_WINDOW_MS: Final = 10_000  # absences that begin this close to each other h
 
 @dataclass(frozen=True, slots=True)
 class _Absences:
-    """The latest absence of each node that is not lost, ordered by its start."""
+    """Holds the latest absence of each node that is not lost, ordered by its start."""
 
     nodes: int
     ongoing_since_ms: list[int]
@@ -38,14 +38,15 @@ class _Absences:
 
 
 def grace_ms(disruption: Disruption, node: Node, nodes: Map[str, Node]) -> int | None:
-    """The wait, counted from `node.state_since_ms`, for a node that is not ready. None during a mass disconnect:
-    nothing is replaced until it ends or the node is lost."""
+    """Returns the wait, counted from `node.state_since_ms`, for a node that is not ready. It is None during a mass
+    disconnect: nothing is replaced until that ends or the node is lost."""
     wait_ms = _usual_grace_ms(disruption, node, nodes)
     is_upgrading = node.device.release is not None and bool(node.device.release.installing)
     return max(wait_ms, UPGRADE_MS) if is_upgrading and wait_ms is not None else wait_ms
 
 
 def _usual_grace_ms(disruption: Disruption, node: Node, nodes: Map[str, Node]) -> int | None:
+    """Returns the grace period without regard to upgrades: the stated one, or for `auto` one by recent absences."""
     if disruption.offline_grace_ms != AUTO:
         return disruption.offline_grace_ms
     absences, since_ms = _absences(nodes), node.state_since_ms
@@ -60,6 +61,7 @@ def _usual_grace_ms(disruption: Disruption, node: Node, nodes: Map[str, Node]) -
 
 
 def _own_grace_ms(node: Node) -> int:
+    """Returns the grace period by the node's own record: longer if it is new, flaps or has left gracefully."""
     record = node.reliability
     if record is None or not record.first_ready_at_ms:
         return RETURN_MS
@@ -73,6 +75,7 @@ def _own_grace_ms(node: Node) -> int:
 
 
 def _near(times_ms: list[int], at_ms: int) -> slice:
+    """Returns the slice of the sorted times that are within `MASS_WINDOW_MS` of `at_ms`."""
     return slice(bisect_left(times_ms, at_ms - MASS_WINDOW_MS), bisect_right(times_ms, at_ms + MASS_WINDOW_MS))
 
 

@@ -69,8 +69,8 @@ class _Ordinals:
             self._going.append(replica)
 
     def _position(self, deadlines: Deadlines) -> RolloutPosition:
-        """At the partition the rollout waits without a deadline. It is not complete, so replicas below the partition
-        are still replaced with their old version."""
+        """Advances the rollout and returns its position. At the partition it waits without a deadline. It is not
+        complete then, so replicas below the partition are still replaced with their old version."""
         builder, record = self._builder, self._record
         done = {n for n, r in self._live.items() if self._is_current(r) and r.id in self._available}
         outdated = sum(not self._is_current(r) for r in (*self._live.values(), *self._surplus))
@@ -133,7 +133,7 @@ class _Ordinals:
         return True
 
     def _revision(self, position: RolloutPosition, ordinal: int) -> WorkloadRevision | None:
-        """The earlier revision for a new replica with this ordinal; None: the current revision."""
+        """Returns the earlier revision for a new replica with this ordinal, or None for the current revision."""
         stable = position.stable
         if stable is None or stable.spec.ordinals is None:
             return None
@@ -141,6 +141,7 @@ class _Ordinals:
         return stable if ordinal not in self._updated or (position.holds and not begun) else None
 
     def _start(self, position: RolloutPosition) -> None:
+        """Places the missing, pending or failed replicas in order; one at a time unless `parallel` is set."""
         builder = self._builder
         going = {replica.ordinal: replica for replica in self._going}
         for ordinal in self._wanted:
@@ -157,7 +158,7 @@ class _Ordinals:
                 return
 
     def _planner(self, revision: WorkloadRevision | None, spec: WorkloadSpec, ordinal: int) -> Planner:
-        """Consecutive replicas with the same needs share a planner."""
+        """Returns a planner for the replica with this ordinal. Consecutive replicas with the same needs share one."""
         builder, metadata = self._builder, self._record.metadata
         demand = volume_demand(
             builder.state, namespace=metadata.namespace, workload=metadata.name, spec=spec, ordinal=ordinal

@@ -100,7 +100,7 @@ class PlanBuilder:
 
     @property
     def acts(self) -> bool:
-        """Whether the plan so far places a replica, stops one, or marks one as lost."""
+        """Returns whether the plan so far places a replica, stops one, or marks one as lost."""
         return bool(self._stops or self._lost or any(planned.placement.node_id for planned in self._placed))
 
     def note_runs(self, runs: Sequence[JobRun], *, scheduled_until_ms: int = 0, expired: bool = False) -> None:
@@ -110,8 +110,8 @@ class PlanBuilder:
     def planner_for(
         self, revision: WorkloadRevision | None, ignoring: Iterable[Replica], *, ordinal: int | None = None
     ) -> Planner:
-        """A working copy of the nodes for replicas of `revision` (None: the current generation). With an `ordinal` it
-        serves only that replica, which must be placed before the next planner is made."""
+        """Returns a planner, a working copy of the nodes, for replicas of `revision` (None: the current generation).
+        With an `ordinal` it serves only that replica, which must be placed before the next planner is made."""
         self._ordinal = ordinal
         record = self.record
         if revision is not None:
@@ -134,7 +134,7 @@ class PlanBuilder:
 
     @property
     def room(self) -> int:
-        """How many more replicas this plan may place."""
+        """Returns how many more replicas this plan may place."""
         return ENTRIES_MAX - len(self._placed)
 
     def place_pending(self, replica: Replica, decision: PlacementDecision) -> None:
@@ -172,7 +172,7 @@ class PlanBuilder:
             self._place(next(self._ids), self.record.generation, decision, 0, 0, replaces=replica.id)
 
     def has_quota_for_copy(self, replica: Replica) -> bool:
-        """Whether the namespace's quotas allow a second copy of the replica, and for a step's replica a second job."""
+        """Returns whether the namespace's quotas allow a second copy of the replica, and for a step's a second job."""
         left = limits.workloads_left(self.state, replica.namespace) if self.record.spec.step is not None else None
         if left is not None and left <= 0:
             return False
@@ -180,6 +180,7 @@ class PlanBuilder:
         return Headroom(self.state, self.record).admit(spec, anywhere) is anywhere
 
     def _within_quota(self, generation: int, decision: PlacementDecision) -> PlacementDecision:
+        """Returns the decision if the namespace's quotas admit the replica, or else one that leaves it pending."""
         return self._headroom.admit(spec_of_generation(self.record, generation) or self.record.spec, decision)
 
     def _place(
@@ -236,7 +237,9 @@ class PlanBuilder:
                 stopping={*self._stops, *(planned.replica_id for planned in self._preemptions)},
                 ordinal=ordinal,
             )
-            self._preemptions += [PlannedStop(each, PREEMPTED) for one in found for each in one.replica_ids]
+            self._preemptions += [
+                PlannedStop(victim, PREEMPTED) for preemption in found for victim in preemption.replica_ids
+            ]
             left -= len(found)
 
     def place_all(
@@ -261,11 +264,12 @@ class PlanBuilder:
             self.place_new(self._decide(planner), attempt, generation=generation)
 
     def _decide(self, planner: Planner) -> PlacementDecision:
+        """Asks the planner for the next placement, with its runners-up only for the first few of a plan."""
         return planner.place() if len(self._placed) < EXPLAINED_MAX else planner.place(shown=1)
 
     def command(self) -> ApplyPlan:
-        """The plan as a command. If it places replicas of an older generation it carries the rollout, because apply
-        skips them otherwise."""
+        """Returns the plan as a command. If it places replicas of an older generation it carries the rollout, because
+        apply skips them otherwise."""
         placed = self._placed[:ENTRIES_MAX]
         rollout = self._rollout
         if rollout is None and any(planned.generation != self.record.generation for planned in placed):

@@ -89,7 +89,7 @@ def note_success(builder: PlanBuilder) -> None:
 
 
 def _progress(record: WorkloadRecord) -> RolloutProgress | None:
-    """The current generation's rollout if it is complete; otherwise None, and nothing is moved or recorded."""
+    """Returns the current generation's rollout if it is complete, or else None, and nothing is moved or recorded."""
     progress = record.rollout
     if progress is None or progress.generation != record.generation or not rollouts.is_complete(progress):
         return None
@@ -114,7 +114,7 @@ def _may_move(builder: PlanBuilder, progress: RolloutProgress) -> bool:
 
 
 def _is_settled(builder: PlanBuilder, groups: ReplicaGroups) -> bool:
-    """Whether exactly the desired replicas exist, and all are available and staying on their nodes."""
+    """Returns whether exactly the desired replicas exist, and all are available and staying on their nodes."""
     others = (
         *(groups.lost, groups.stopping, groups.pending, groups.outdated_pending, groups.failed, groups.backing_off),
         *(groups.succeeded, groups.away, groups.leaving, groups.outdated, groups.outdated_leaving),

@@ -44,34 +44,35 @@ class Deadlines:
     earliest_ms: int | None = None
 
     def passed(self, at_ms: int) -> bool:
-        """Whether `at_ms` has passed. If not, schedules a reconcile for then."""
+        """Returns whether `at_ms` has passed. If not, schedules a reconcile for then."""
         if at_ms <= self.now_ms:
             return True
         self.earliest_ms = at_ms if self.earliest_ms is None else min(at_ms, self.earliest_ms)
         return False
 
     def since(self, stamp_ms: int, *, unknown_ms: int = 0) -> int:
-        """The start of a wait, from a log timestamp converted to the current clock. Returns `unknown_ms` for a future
-        time that cannot be corrected; the wait could otherwise take years. The default 0 (long ago) errs towards a
-        short wait."""
+        """Converts the log timestamp at which a wait began to the current clock. Returns `unknown_ms` for a future time
+        that cannot be corrected; the wait could otherwise take years. The default 0 (long ago) errs towards a short
+        wait."""
         began_ms = self.clock_stability.corrected(stamp_ms, now_ms=self.now_ms)
         return unknown_ms if began_ms > self.now_ms + AHEAD_MS else began_ms
 
     def long_past(self, stamp_ms: int, wait_ms: int) -> bool:
-        """Whether a wait that began at this timestamp is over, and stays over as the clock advances."""
+        """Returns whether a wait that began at this timestamp is over, and stays over as the clock advances."""
         return max(stamp_ms, self.clock_stability.corrected(stamp_ms, now_ms=self.now_ms)) + wait_ms <= self.now_ms
 
     def restamped(self, stamp_ms: int) -> int:
-        """The corrected value to store for a timestamp from a wrong clock. A later leader has not seen the jump, so its
-        deadline or pause would otherwise end early or never. The timestamp stays unchanged if its correction would
-        still look like a time before the jump. Otherwise each reconcile would advance it and restart the wait."""
+        """Returns the corrected value to store for a timestamp from a wrong clock. A later leader has not seen the
+        jump, so its deadline or pause would otherwise end early or never. The timestamp stays unchanged if its
+        correction would still look like a time before the jump. Otherwise each reconcile would advance it and restart
+        the wait."""
         began_ms = self.since(stamp_ms, unknown_ms=self.now_ms)
         return began_ms if self.since(began_ms) == began_ms else stamp_ms
 
 
 @dataclass(slots=True)
 class ReplicaGroups:
-    """Each replica of the workload is in exactly one of the lists; each list is ordered by id."""
+    """Holds a workload's replicas by condition. Each is in exactly one of the lists, which are ordered by id."""
 
     lost: list[Replica] = field(default_factory=list)  # on a lost node; to be marked as lost
     given_up: list[Replica] = field(default_factory=list)  # already marked lost
@@ -96,7 +97,7 @@ class ReplicaGroups:
     own: OwnReplicas | None = None  # all the replicas, in the form that the scheduler needs
 
     def completed(self, generation: int) -> int:
-        """How many replicas of the generation have finished with exit code 0. A rollout counts them as available."""
+        """Returns how many replicas of the generation finished with exit code 0. A rollout counts them as available."""
         done = (r for r in self.succeeded if r.finished and r.status.phase is ReplicaPhase.SUCCEEDED)
         return sum(replica.generation == generation for replica in done)
 
@@ -140,7 +141,7 @@ def group_replicas(state: State, record: WorkloadRecord, deadlines: Deadlines) -
 
 
 def _is_steady(replica: Replica, state: State, record: WorkloadRecord, deadlines: Deadlines) -> bool:
-    """Whether the replica is `current`, and available if ready, and stays so until it or its node changes."""
+    """Returns whether the replica is `current`, and available if ready, and stays so until it or its node changes."""
     node, phase = state.nodes.get(replica.node_id), replica.status.phase
     if node is None or replica.generation != record.generation:
         return False
@@ -159,7 +160,7 @@ def _is_steady(replica: Replica, state: State, record: WorkloadRecord, deadlines
 
 
 def _is_unproven(ready: Replica, deadlines: Deadlines) -> bool:
-    """Whether the replica's readiness may be just a pause between two crashes."""
+    """Returns whether the replica's readiness may be just a pause between two crashes."""
     if ready.status.reason == CRASH_LOOP:
         return True
     restarted = ready.status.restart_count > 0
@@ -167,8 +168,8 @@ def _is_unproven(ready: Replica, deadlines: Deadlines) -> bool:
 
 
 def _follow_moves(groups: ReplicaGroups, successors: list[Replica]) -> None:
-    """A replica counts as leaving while its successor is active. If the successor fails or is removed, the replica
-    simply counts as current again."""
+    """Regroups each replica with an active successor as leaving. If the successor fails or is removed, the replica
+    counts as current again."""
     if not successors:
         return
     staying = {replica.id for replica in groups.current}
@@ -180,7 +181,7 @@ def _follow_moves(groups: ReplicaGroups, successors: list[Replica]) -> None:
 
 
 def is_past_grace(node: Node, state: State, spec: WorkloadSpec, deadlines: Deadlines) -> bool:
-    """Whether the replicas of a node that is not ready have waited for `offlineGrace`."""
+    """Returns whether the replicas of a node that is not ready have waited for `offlineGrace`."""
     wait_ms = grace_ms(spec.disruption, node, state.nodes)
     if wait_ms is None:
         # The return of other nodes ends a mass disconnect, and does not mark this workload dirty.
@@ -191,6 +192,7 @@ def is_past_grace(node: Node, state: State, spec: WorkloadSpec, deadlines: Deadl
 def _placed(
     groups: ReplicaGroups, replica: Replica, node: Node, state: State, record: WorkloadRecord, deadlines: Deadlines
 ) -> None:
+    """Adds a replica that has a node to its group, and records whether it is ready, available or unsettled."""
     phase = replica.status.phase
     outdated = replica.generation != record.generation
     if phase is ReplicaPhase.FAILED:
@@ -224,22 +226,22 @@ def _placed(
 
 
 def owner_evicts(node: Node) -> bool:
-    """Whether the device's owner is evicting all work. The device itself stops any replicas that remain."""
+    """Returns whether the device's owner is evicting all work. The device itself stops any replicas that remain."""
     return node.device.owner is not None and node.device.owner.evicting
 
 
 def is_frozen(record: WorkloadRecord, node: Node) -> bool:
-    """Whether the node keeps the workload's replicas frozen, so that its owner's pause does not evict them."""
+    """Returns whether the node keeps the workload's replicas frozen, so that its owner's pause does not evict them."""
     return batch.freezes(node.device) and batch.is_batch(record.spec, record.metadata.labels)
 
 
 def must_leave(node: Node, spec: WorkloadSpec, *, frozen: bool = False) -> bool:
-    """Whether replicas of this spec must leave the node, because it drains or evicts them."""
+    """Returns whether replicas of this spec must leave the node, because it drains or evicts them."""
     return node.draining or evicts(node, spec, frozen=frozen)
 
 
 def evicts(node: Node, spec: WorkloadSpec, *, frozen: bool = False) -> bool:
-    """Whether the node evicts replicas of this spec: its owner reclaims it, or a NoExecute taint applies."""
+    """Returns whether the node evicts replicas of this spec: its owner reclaims it, or a NoExecute taint applies."""
     return (owner_evicts(node) and not frozen) or any(
         taint.effect is TaintEffect.NO_EXECUTE and not tolerates(spec.placement.tolerations, taint)
         for taint in node.taints
@@ -256,9 +258,8 @@ def _backoff(record: WorkloadRecord) -> Backoff:
 
 
 def retry_at_ms(failed: Replica, record: WorkloadRecord) -> int:
-    """When a failed replica may be replaced: at once the first time, then with exponential backoff, so that a replica
-    that fails everywhere does not keep the fabric busy.
-    """
+    """Returns when a failed replica may be replaced: at once the first time, then with exponential backoff, so that a
+    replica that fails everywhere does not keep the fabric busy."""
     attempts = next_attempt(failed, record) - 1
     if attempts <= 0:
         return failed.phase_since_ms
@@ -267,13 +268,13 @@ def retry_at_ms(failed: Replica, record: WorkloadRecord) -> int:
 
 
 def may_retry(failed: Replica, record: WorkloadRecord, deadlines: Deadlines) -> bool:
-    """Whether a failed replica's backoff has passed."""
+    """Returns whether a failed replica's backoff has passed."""
     delay_ms = retry_at_ms(failed, record) - failed.phase_since_ms
     return deadlines.passed(deadlines.since(failed.phase_since_ms) + delay_ms)
 
 
 def next_attempt(failed: Replica, record: WorkloadRecord) -> int:
-    """The attempt number of a failed replica's replacement: the number of consecutive failures."""
+    """Returns the attempt number of a failed replica's replacement: the number of consecutive failures."""
     lived_ms = failed.phase_since_ms - failed.assigned_at_ms
     before = 0 if lived_ms >= _backoff(record).reset_ms else failed.attempt
     return min(before + 1, _ATTEMPTS_MAX)

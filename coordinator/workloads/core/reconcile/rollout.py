@@ -42,8 +42,8 @@ _WAITING: Final = (RolloutPhase.PAUSED, RolloutPhase.AWAITING_PROMOTION)
 
 @dataclass(frozen=True, slots=True)
 class RolloutPosition:
-    """A rollout's current position. `stable` is the revision in which replicas of older generations are recreated
-    meanwhile, if any. `rolls_back`: this plan abandons the generation."""
+    """Holds a rollout's current position. `stable` is the revision in which replicas of older generations are recreated
+    meanwhile, if any. `rolls_back` means that this plan abandons the generation."""
 
     progress: RolloutProgress
     stable: WorkloadRevision | None = None
@@ -52,7 +52,8 @@ class RolloutPosition:
 
     @property
     def holds(self) -> bool:
-        """Whether the rollout is paused or waits for a dependency, and has a stable revision to keep running."""
+        """Returns whether the rollout is paused or waits for a dependency, and has a stable revision to keep
+        running."""
         return (self.progress.paused or self.waits) and self.stable is not None
 
 
@@ -102,19 +103,20 @@ def advance_rollout(
 
 
 def _waiting(builder: PlanBuilder, progress: RolloutProgress, reason: str, message: str) -> RolloutProgress:
+    """Returns the progress with the reason and message of a wait, or unchanged if the rollout is paused."""
     is_stored = versions.schema_of_all(builder.state) >= REVISIONS_SCHEMA
     return progress if progress.paused else replace(progress, reason=reason if is_stored else "", message=message)
 
 
 def _reason_of(progress: RolloutProgress) -> str:
-    """A record from before log schema 18 has only the message."""
+    """Returns why the rollout waits. For a record from before log schema 18, it infers that from the message."""
     return progress.reason or next((v for k, v in _BEFORE_REASONS.items() if progress.message.startswith(k)), "")
 
 
 def _preparing(
     builder: PlanBuilder, deadlines: Deadlines, before: RolloutProgress, preparation: Preparation
 ) -> RolloutPosition:
-    """With autoRollback, a generation that cannot start is given up at the deadline."""
+    """Keeps the rollout waiting for its preparation. With autoRollback, a failed one rolls back at the deadline."""
     record, deadline_ms = builder.record, builder.record.spec.rollout.progress_deadline_ms
     may_return = _rolls_back(record, before) and before.phase is RolloutPhase.PROGRESSING and before is record.rollout
     has_failed = bool(preparation.reason and deadline_ms and may_return)
@@ -125,7 +127,7 @@ def _preparing(
 
 
 def _unready_suffix(builder: PlanBuilder) -> str:
-    """A message suffix with the reason why one new replica is not ready, because that replica may soon be gone."""
+    """Returns a message suffix with why one new replica is not ready, because that replica may soon be gone."""
     record = builder.record
     for replica in builder.state.replicas_of(record.metadata.namespace, record.metadata.name):
         status = replica.status
@@ -145,6 +147,7 @@ def _advanced(
     available: int,
     outdated: int,
 ) -> tuple[RolloutProgress, bool]:
+    """Returns the rollout's next progress for these replica counts, and whether to roll back."""
     now_ms = deadlines.now_ms
     if rollouts.is_complete(progress):
         return progress, False
@@ -209,6 +212,7 @@ def _overdue(record: WorkloadRecord, progress: RolloutProgress, deadlines: Deadl
 
 
 def _rolls_back(record: WorkloadRecord, progress: RolloutProgress) -> bool:
+    """Returns whether a failure would roll back: autoRollback is set, and there is a stable revision."""
     return record.spec.rollout.auto_rollback and rollouts.stable_revision(record, progress) is not None
 
 
@@ -220,7 +224,7 @@ def _duration(ms: int) -> str:
 
 
 def stepwise(record: WorkloadRecord, progress: RolloutProgress) -> bool:
-    """Whether the rollout pauses midway: a canary between its steps, or blue-green before promotion."""
+    """Returns whether the rollout pauses midway: a canary between its steps, or blue-green before promotion."""
     if progress.promoted or rollouts.stable_revision(record, progress) is None:
         return False
     return (
@@ -229,19 +233,20 @@ def stepwise(record: WorkloadRecord, progress: RolloutProgress) -> bool:
 
 
 def step_of(rollout: Rollout, progress: RolloutProgress) -> CanaryStep | None:
-    """The canary's current step; None after the last step, and for other strategies."""
+    """Returns the canary's current step, or None after the last step and for other strategies."""
     steps = rollout.canary.steps if rollout.canary and rollout.strategy is RolloutStrategy.CANARY else ()
     return steps[progress.step] if 0 <= progress.step < len(steps) else None
 
 
 def canary_replicas(step: CanaryStep, desired: int) -> int:
-    """How many of `desired` replicas are new at this step: the step's percentage, rounded up."""
+    """Returns how many of `desired` replicas are new at this step: the step's percentage, rounded up."""
     return -(-step.weight * desired // 100)
 
 
 def _stepped(
     record: WorkloadRecord, progress: RolloutProgress, deadlines: Deadlines, *, desired: int, available: int
 ) -> RolloutProgress:
+    """Returns the progress after the canary steps that are done, or with a blue-green set awaiting promotion."""
     now_ms = deadlines.now_ms
     while (step := step_of(record.spec.rollout, progress)) is not None:
         reached = available >= canary_replicas(step, desired)

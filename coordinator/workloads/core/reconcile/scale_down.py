@@ -27,7 +27,7 @@ _CRASHES: Final = (
 
 
 class AvailableReplicas:
-    """The serving replicas while a plan is built, excluding those that it stops.
+    """Tracks the serving replicas while a plan is built, excluding those that it stops.
 
     A replica of the current generation counts once it is available, and an outgoing replica counts while it is ready. A
     newly ready replica thus justifies no stop. It does serve, however, so it is itself stopped only if enough others
@@ -46,9 +46,11 @@ class AvailableReplicas:
 
     @cached_property
     def _only_ready(self) -> set[str]:
+        """Returns the ids of the staying replicas that are ready but not yet available."""
         return self._groups.ready - self._groups.available - self._going()
 
     def _going(self) -> set[str]:
+        """Returns the ids of the outgoing replicas: those that are outdated or leave their node."""
         groups = self._groups
         return {r.id for r in (*groups.outdated, *groups.outdated_leaving, *groups.leaving)}
 
@@ -59,12 +61,13 @@ class AvailableReplicas:
         return len(self._ids)
 
     def may_lose(self, replica: Replica, *, floor: int) -> bool:
-        """Whether at least `floor` replicas serve without `replica`."""
+        """Returns whether at least `floor` replicas serve without `replica`."""
         if replica.id in self._only_ready:
             return len(self._ids) + len(self._only_ready) - 1 >= floor
         return replica.id not in self._ids or len(self._ids) - 1 >= floor
 
     def without(self, replica: Replica) -> None:
+        """Removes the replica from the serving ones, in place."""
         self._ids.discard(replica.id)
         self._only_ready.discard(replica.id)
 
@@ -163,7 +166,8 @@ def abandon_crashing_version(builder: PlanBuilder, position: RolloutPosition) ->
 
 
 def _crashes(replica: Replica) -> bool:
-    """Whether the replica is in a crash loop or, if it never restarts in place, has failed like its predecessors."""
+    """Returns whether the replica is in a crash loop or, if it never restarts in place, failed like its
+    predecessors."""
     ended = replica.status.phase is ReplicaPhase.FAILED
     return replica.attempt >= _FAILURES_BEFORE if ended else replica.status.reason == CRASH_LOOP
 
@@ -214,13 +218,13 @@ def _release_moved(builder: PlanBuilder, serving: AvailableReplicas, *, floor: i
 
 
 def _unschedulable(builder: PlanBuilder) -> list[Replica]:
-    """The replacements that the scheduler could not place."""
+    """Returns the replacements that the scheduler could not place."""
     waiting = (*builder.groups.pending, *builder.groups.outdated_pending)
     return [replica for replica in waiting if replica.placement.summary]
 
 
 def stop_reason(builder: PlanBuilder, replica: Replica) -> str:
-    """The CamelCase stop reason for an outgoing replica."""
+    """Returns the CamelCase stop reason for an outgoing replica."""
     node = builder.state.nodes.get(replica.node_id)
     if node is not None and node.draining:
         return "NodeDraining"

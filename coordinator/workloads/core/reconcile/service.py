@@ -34,15 +34,18 @@ from cloudless.core.spec import RolloutStrategy
 
 
 def plan_service(builder: PlanBuilder, deadlines: Deadlines, *, rebalancing: bool = True) -> None:
-    """With `rebalancing`, replicas of opted-in workloads may be moved to better nodes."""
+    """Plans a service's stops and placements. With `rebalancing`, it may move opted-in replicas to better nodes."""
     groups, record = builder.groups, builder.record
     position = _position(builder, deadlines)
     if position.rolls_back:
         return  # the next plan handles the generation that this plan creates
     prepares = record.preparation is not None
-    exited = _of_older(groups.succeeded, record.generation)
+    exited = _of_other_generations(groups.succeeded, record.generation)
     kept_finished = [r for r in exited if (r.finished or prepares) and position.holds]
-    for replica in (*_of_older(groups.succeeded, record.generation), *_of_older(groups.away, record.generation)):
+    for replica in (
+        *_of_other_generations(groups.succeeded, record.generation),
+        *_of_other_generations(groups.away, record.generation),
+    ):
         if replica not in kept_finished:  # otherwise a held rollout would replace it with the old version
             builder.stop(replica, "Replaced")
     for replica in groups.failed:
@@ -99,6 +102,7 @@ def plan_service(builder: PlanBuilder, deadlines: Deadlines, *, rebalancing: boo
 
 
 def _position(builder: PlanBuilder, deadlines: Deadlines) -> RolloutPosition:
+    """Advances the rollout by the service's replica counts, and returns its position."""
     groups = builder.groups
     outdated = _outdated(groups) + len(groups.outdated_pending)
     return advance_rollout(
@@ -107,16 +111,18 @@ def _position(builder: PlanBuilder, deadlines: Deadlines) -> RolloutPosition:
 
 
 def _outdated(groups: ReplicaGroups) -> int:
+    """Counts the placed replicas of older generations."""
     return len(groups.outdated) + len(groups.outdated_leaving) + len(groups.outdated_backing_off)
 
 
 def _available(groups: ReplicaGroups) -> int:
+    """Counts the available replicas of the current generation."""
     return len(groups.available) - sum(r.id in groups.available for r in (*groups.outdated, *groups.outdated_leaving))
 
 
 def _gone(builder: PlanBuilder, held: list[Replica]) -> int:
-    """How many replicas of the present generation failed or were lost, and have no replacement yet. An unreachable
-    replica stays on record, and any newer replica counts as its replacement."""
+    """Counts the replicas of the present generation that failed or were lost, and have no replacement yet. An
+    unreachable replica stays on record, and any newer replica counts as its replacement."""
     groups, record = builder.groups, builder.record
     present = record.generation
     gone = sum(r.generation == present and not r.stopping for r in (*groups.failed, *groups.lost))
@@ -128,7 +134,7 @@ def _gone(builder: PlanBuilder, held: list[Replica]) -> int:
 
 
 def _going(groups: ReplicaGroups) -> list[Replica]:
-    """The outgoing replicas, which the scheduler ignores when it places others."""
+    """Returns the outgoing replicas, which the scheduler ignores when it places others."""
     return [*groups.failed, *groups.away, *groups.leaving, *groups.outdated, *groups.outdated_leaving]
 
 
@@ -141,7 +147,7 @@ def _recreate(builder: PlanBuilder) -> bool:
     return any(replica.id not in builder.withheld for replica in going) or any(map(_still_runs, groups.stopping))
 
 
-def _of_older(replicas: Iterable[Replica], generation: int) -> list[Replica]:
+def _of_other_generations(replicas: Iterable[Replica], generation: int) -> list[Replica]:
     return [replica for replica in replicas if replica.generation != generation]
 
 
@@ -150,15 +156,15 @@ def _still_runs(stopping: Replica) -> bool:
 
 
 def _kept_pending(builder: PlanBuilder, room: int) -> list[Replica]:
-    """The oldest pending replicas, at most `room` of them."""
+    """Returns the oldest pending replicas, at most `room` of them."""
     pending = sorted(builder.groups.pending, key=lambda r: (r.created_at_ms, r.id))
     return pending[: max(0, room)]
 
 
 def _kept_old(builder: PlanBuilder, position: RolloutPosition, target: Targets) -> tuple[list[Replica], list[Replica]]:
-    """The replicas of older generations to keep, as (placed, pending). Placed replicas stay if they serve or still may,
-    and pending replicas stay up to the wanted number. Stops replicas that are neither serving nor of the stable
-    generation."""
+    """Returns the replicas of older generations to keep, as (placed, pending), and stops those that are neither serving
+    nor of the stable generation. Placed replicas stay if they serve or still may, and pending replicas stay up to the
+    wanted number."""
     groups = builder.groups
     stable = position.stable.generation if position.stable is not None else None
     old = []

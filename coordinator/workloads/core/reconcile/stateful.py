@@ -14,13 +14,15 @@ from cloudless.core.spec import RolloutStrategy
 
 
 def is_stateful(record: WorkloadRecord) -> bool:
-    """Also true during an update that removes volumes and ordinals: an ordinary rollout could restore old replicas."""
+    """Returns whether the workload has ordinals or volumes. That includes an update that removes them, in which an
+    ordinary rollout could restore old replicas."""
     stable = spec_of_generation(record, record.rollout.stable_generation) if record.rollout else None
     return any(spec and (spec.ordinals is not None or has_volumes(spec)) for spec in (record.spec, stable))
 
 
 def plan_stateful(builder: PlanBuilder, deadlines: Deadlines) -> None:
-    """Without ordinals, the service is recreated whatever its strategy, and waits for an unreachable node."""
+    """Plans a service by its ordinals. Without any, it is recreated whatever its strategy, and waits for an unreachable
+    node."""
     record, groups = builder.record, builder.groups
     if record.spec.ordinals is not None:
         plan_ordinals(builder, deadlines, record.spec.ordinals)

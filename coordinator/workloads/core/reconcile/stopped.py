@@ -22,7 +22,7 @@ _POLL_MS: Final = 200  # changes of a dependent do not mark its dependencies dir
 def plan_stopped(builder: PlanBuilder, deadlines: Deadlines, *, ordered: bool) -> None:
     state, record = builder.state, builder.record
     replicas = state.replicas_of(record.metadata.namespace, record.metadata.name)
-    live = [each for each in replicas if not each.stopping and not is_result(each)]
+    live = [replica for replica in replicas if not replica.stopping and not is_result(replica)]
     waits = ordered and any(map(may_run, live)) and _has_running_dependent(state, record)
     if waits:
         deadlines.passed(deadlines.now_ms + _POLL_MS)
@@ -35,10 +35,13 @@ def plan_stopped(builder: PlanBuilder, deadlines: Deadlines, *, ordered: bool) -
 
 
 def _has_running_dependent(state: State, record: WorkloadRecord) -> bool:
-    """Ignores replicas on unreachable nodes and dependents in a cycle, which would delay the stop indefinitely."""
+    """Returns whether a stopped workload that depends on this one still runs. It ignores replicas on unreachable nodes
+    and dependents in a cycle, which would delay the stop indefinitely."""
     namespace, name = record.metadata.namespace, record.metadata.name
     records = (state.workloads[key] for key in state.near_workloads if key[0] == namespace)
-    needs = {r.metadata.name: {each.workload for each in r.spec.depends_on} for r in records if r.stopped_by}
+    needs = {
+        r.metadata.name: {dependency.workload for dependency in r.spec.depends_on} for r in records if r.stopped_by
+    }
     dependents = _reachable(name, lambda one: (other for other in needs if one in needs[other]))
     return any(
         may_run(replica) and replica.status.phase is not ReplicaPhase.LOST and state.is_ready(replica.node_id)

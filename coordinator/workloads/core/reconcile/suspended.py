@@ -19,12 +19,13 @@ _PAUSE_GRACE_MS: Final = 10_000  # with `offlineGrace: auto`; a loose charger do
 
 
 def are_kept(state: State) -> bool:
+    """Returns whether all coordinators support keeping suspended replicas."""
     return versions.schema_of_all(state) >= suspension.SCHEMA
 
 
 def may_wake(builder: PlanBuilder, replica: Replica, deadlines: Deadlines) -> bool:
-    """Whether a replica on a node that is not ready is kept for its return. On a lost node, it must not be in the way:
-    of a drain, of a volume's failover, or of its own replacement under a quota."""
+    """Returns whether a replica on a node that is not ready is kept for its return. On a lost node, it must not block a
+    drain, a volume's failover, or its own replacement under a quota."""
     record, node = builder.record, builder.state.nodes.get(replica.node_id)
     if node is None or not replica.run or replica.stopping or record.deleting or record.stopped_by:
         return False
@@ -38,7 +39,7 @@ def may_wake(builder: PlanBuilder, replica: Replica, deadlines: Deadlines) -> bo
 
 
 def is_long_frozen(state: State, record: WorkloadRecord, replica: Replica, deadlines: Deadlines) -> bool:
-    """Whether the replica has been frozen for its `offlineGrace`. Its node is the first to report a thaw."""
+    """Returns whether the replica has been frozen for its `offlineGrace`. Its node is the first to report a thaw."""
     node, grace_ms = state.nodes.get(replica.node_id), record.spec.disruption.offline_grace_ms
     if node is None or replica.status.reason != batch.FROZEN or not batch.freezes(node.device):
         return False
@@ -47,7 +48,7 @@ def is_long_frozen(state: State, record: WorkloadRecord, replica: Replica, deadl
 
 
 def awake_original(state: State, record: WorkloadRecord) -> Replica | None:
-    """The replica of an earlier attempt that makes this step's job needless, because it runs again."""
+    """Returns the replica of an earlier attempt that runs again and so makes this step's job needless, or None."""
     for name in retries.listed(record, retries.STANDS_IN_FOR):
         for replica in state.replicas_of(record.metadata.namespace, name):
             alive = replica.node_id and not replica.stopping and replica.status.phase is not ReplicaPhase.FAILED
@@ -57,9 +58,9 @@ def awake_original(state: State, record: WorkloadRecord) -> Replica | None:
 
 
 def timed(state: State, run: JobRun, replicas: Iterable[Replica], deadlines: Deadlines) -> JobRun:
-    """The run with the start or the end of a suspension of all its active replicas."""
-    active = [each for each in replicas if each.node_id and each.status.phase not in runs.ENDED]
-    suspended = bool(active) and all(suspension.stops_clock(state, each) for each in active)
+    """Returns the run, updated with the start or the end of a suspension of all its active replicas."""
+    active = [replica for replica in replicas if replica.node_id and replica.status.phase not in runs.ENDED]
+    suspended = bool(active) and all(suspension.stops_clock(state, replica) for replica in active)
     if suspended == bool(run.suspended_at_ms) or not are_kept(state):
         return run
     if suspended:

@@ -66,7 +66,7 @@ def plan_system(builder: PlanBuilder, deadlines: Deadlines) -> None:
 
 
 def _position(builder: PlanBuilder, deadlines: Deadlines, eligible: Sequence[str]) -> RolloutPosition:
-    """The rollout's position. Its goal is an available replica of the new generation on each eligible node."""
+    """Advances the rollout and returns its position. The goal is an available new replica on each eligible node."""
     groups = builder.groups
     wanted = set(eligible)
     here = {r.node_id for r in groups.current if r.id in groups.available}
@@ -77,7 +77,8 @@ def _position(builder: PlanBuilder, deadlines: Deadlines, eligible: Sequence[str
 
 
 def _replace_outdated(builder: PlanBuilder, staying: list[Replica], eligible: list[str]) -> set[str]:
-    """Stops outdated replicas within the rollout's bounds. Their nodes stay taken until they are gone."""
+    """Stops outdated replicas within the rollout's bounds, and returns their nodes, which stay taken until they are
+    gone."""
     groups, rollout = builder.groups, builder.record.spec.rollout
     serving = sum(r.id in (groups.available if _is_current(builder, r) else groups.ready) for r in staying)
     floor = max(len(eligible) - max(1, rollout.max_unavailable), min(rollout.min_available, len(eligible) - 1))

@@ -11,9 +11,10 @@ from cloudless.core.spec import Rollout, RolloutStrategy
 
 @dataclass(frozen=True, slots=True)
 class Targets:
-    """Replica counts. `new`: the maximum for the current generation. `old`: older generations are restored up to this
-    count. `keep`: this many older replicas stay even if availability does not need them. `total`: the overall maximum,
-    excluding replicas that leave their node. `floor`: the minimum that stays available."""
+    """Holds a service's target replica counts. `new`: the maximum for the current generation. `old`: older generations
+    are restored up to this count. `keep`: this many older replicas stay even if availability does not need them.
+    `total`: the overall maximum, excluding replicas that leave their node. `floor`: the minimum that stays
+    available."""
 
     new: int
     old: int
@@ -23,7 +24,7 @@ class Targets:
 
 
 def bounds(rollout: Rollout, desired: int) -> tuple[int, int]:
-    """How many replicas a rollout may add, and how many must stay available.
+    """Returns how many replicas a rollout may add, and how many must stay available.
 
     A rollout that may neither add nor remove a replica would stall, so it may add one.
     """
@@ -37,9 +38,9 @@ def bounds(rollout: Rollout, desired: int) -> tuple[int, int]:
 def targets(
     record: WorkloadRecord, position: RolloutPosition, *, held: int, gone: int, old: int, available: int
 ) -> Targets:
-    """The arguments are replica counts. For the current generation, `held` are placed, pending or awaiting a retry,
-    `gone` are lost and not replaced yet, and `available` have served for long enough. `old` are of older
-    generations."""
+    """Returns the target replica counts for the rollout's position. The arguments are replica counts. For the current
+    generation, `held` are placed, pending or awaiting a retry, `gone` are lost and not replaced yet, and `available`
+    have served for long enough. `old` are of older generations."""
     rollout, desired = record.spec.rollout, record.spec.replicas
     surge, floor = bounds(rollout, desired)
     stable = position.stable

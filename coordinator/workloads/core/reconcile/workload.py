@@ -41,7 +41,7 @@ _BUDGET_POLL_MS: Final = 1_000  # a budget also counts other workloads, whose ch
 
 @dataclass(frozen=True, slots=True)
 class Plan:
-    """The commands to propose now, and when to reconcile again even without a change (None: no need).
+    """Holds the commands to propose now, and when to reconcile again even without a change (None: no need).
 
     The proposer sets `planned_at_index` of each ApplyPlan to the index of the snapshot that it planned on.
     """
@@ -82,7 +82,7 @@ def reconcile(
     placed = (*groups.current, *groups.leaving)
     if not dry_run and (corrected := image_platforms.correction(state, record, placed)) is not None:
         return Plan((corrected,))
-    if missing_platforms(record) and any(image_platforms.lacking_image(record.spec, each) for each in placed):
+    if missing_platforms(record) and any(image_platforms.lacking_image(record.spec, replica) for replica in placed):
         deadlines.passed(now_ms + _PLATFORM_POLL_MS)
     if dry_run and record.preparation is not None:
         record = replace(record, preparation=None)
@@ -119,21 +119,27 @@ def reconcile(
 def _awaits_platforms(
     state: State, record: WorkloadRecord, groups: replica_groups.ReplicaGroups, deadlines: replica_groups.Deadlines
 ) -> bool:
-    """Also for those of the workloads that must follow it to its volumes' node."""
+    """Returns whether the first placement still waits for nodes to check the platforms of the workload's images, or of
+    those of the workloads that must follow it to its volumes' node."""
     if groups.current or not image_platforms.is_mixed(state):
         return False
-    others = (each for each in sharers(state, record) if (each.metadata.namespace, each.metadata.name) in state.pending)
-    if not any(image_platforms.is_unchecked(state, each) for each in (record, *others)):
+    others = (
+        sharer
+        for sharer in sharers(state, record)
+        if (sharer.metadata.namespace, sharer.metadata.name) in state.pending
+    )
+    if not any(image_platforms.is_unchecked(state, workload) for workload in (record, *others)):
         return False
-    if any(each.completed_at_ms for each in record.history):
+    if any(revision.completed_at_ms for revision in record.history):
         return False
-    since_ms = min((deadlines.since(each.created_at_ms) for each in groups.pending), default=deadlines.now_ms)
+    since_ms = min((deadlines.since(replica.created_at_ms) for replica in groups.pending), default=deadlines.now_ms)
     deadlines.passed(deadlines.now_ms + _BUDGET_POLL_MS)  # the others' answers do not mark it dirty
     return not deadlines.passed(since_ms + image_platforms.WAIT_MS)
 
 
 def _awaits_other_shape(record: WorkloadRecord) -> bool:
-    """Whether the running replicas must stay, although the planner of the new type could only stop them."""
+    """Returns whether a prepared update changes the type or the use of ordinals. The running replicas must then stay,
+    although the planner of the new type could only stop them."""
     serving = serving_revision(record)
     if serving is None:
         return False

@@ -1,4 +1,4 @@
-"""Pure functions on workload records: rollouts, runs, priorities, resource amounts and shared host ports.
+"""Provides pure functions on workload records: rollouts, runs, priorities, resources and shared host ports.
 
 May import: only `cloudless.core`, because `state` builds its indexes with these.
 """

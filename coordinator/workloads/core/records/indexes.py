@@ -1,4 +1,4 @@
-"""The indexes of an indexed run. A replica's index is its ordinal; unlike in a service, two replicas may share one.
+"""Tracks an indexed run's indexes. A replica's index is its ordinal; unlike in a service, two may share one.
 
 A run stores sets of indexes as Kubernetes shows them, such as `0,2-4`.
 """
@@ -29,11 +29,11 @@ def to_text(indexes: Iterable[int]) -> str:
 
 
 def with_results(run: JobRun, succeeded: set[int], failures: Counter[int], retries_per_index: int | None) -> JobRun:
-    """The run after these successes and failures. A success counts even if another attempt has failed its index."""
+    """Returns the run after these successes and failures. A success counts even if another attempt failed its index."""
     if not succeeded and (retries_per_index is None or not failures):
         return run
     completed, failed = parse(run.completed_indexes) | succeeded, parse(run.failed_indexes)
-    counts = Counter({each.index: each.failures for each in run.index_failures})
+    counts = Counter({entry.index: entry.failures for entry in run.index_failures})
     if retries_per_index is not None:
         counts += failures
         failed |= {index for index in failures if counts[index] > retries_per_index}
@@ -42,7 +42,7 @@ def with_results(run: JobRun, succeeded: set[int], failures: Counter[int], retri
         run,
         completed_indexes=to_text(completed),
         failed_indexes=to_text(failed - completed),
-        index_failures=tuple(IndexFailures(*each) for each in sorted(counts.items()) if each[0] not in ended),
+        index_failures=tuple(IndexFailures(*pair) for pair in sorted(counts.items()) if pair[0] not in ended),
     )
 
 
@@ -51,7 +51,7 @@ def unfinished(run: JobRun, completions: int) -> set[int]:
 
 
 def failure_reason(run: JobRun, completions: int, max_failed: int | None) -> str:
-    """Why the run has failed by its indexes; empty if it has not."""
+    """Returns why the run has failed by its indexes, or "" if it has not."""
     failed = sum(index < completions for index in parse(run.failed_indexes))
     if max_failed is not None and failed > max_failed:
         return "MaxFailedIndexesExceeded"
@@ -59,7 +59,7 @@ def failure_reason(run: JobRun, completions: int, max_failed: int | None) -> str
 
 
 def follows(before: JobRun, after: JobRun) -> bool:
-    """Whether `after` has forgotten none of the indexes that have ended."""
+    """Returns whether `after` has forgotten none of the indexes that have ended."""
     completed = parse(after.completed_indexes)
     ended = completed | parse(after.failed_indexes)
     return parse(before.completed_indexes) <= completed and parse(before.failed_indexes) <= ended

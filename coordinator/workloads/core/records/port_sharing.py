@@ -22,7 +22,7 @@ def can_share(node: Node) -> bool:
 
 
 def may_share(spec: WorkloadSpec) -> bool:
-    """Whether replicas of this spec take host ports that they may share."""
+    """Returns whether replicas of this spec take host ports that they may share."""
     if spec.security_context is not None and spec.security_context.host_network:
         return False
     return bool(resources.host_ports_of(spec)) and all(container.image for container in spec.containers)

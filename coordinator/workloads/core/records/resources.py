@@ -1,4 +1,4 @@
-"""Arithmetic on resource amounts, and the reservation of one replica of a spec."""
+"""Adds and compares resource amounts, and computes the reservation of one replica of a spec."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ def plus(left: ResourceAmounts, right: ResourceAmounts) -> ResourceAmounts:
 
 
 def minus(left: ResourceAmounts, right: ResourceAmounts) -> ResourceAmounts | None:
-    """The difference, or None if `left` is a saturated sum."""
+    """Returns the difference, or None if `left` is a saturated sum."""
     if _MAX in (left.cpu_millis, left.memory_bytes, left.storage_bytes, left.egress_bps, left.pids):
         return None
     return ResourceAmounts(
@@ -68,7 +68,7 @@ def has_negative(amounts: ResourceAmounts) -> bool:
 
 
 def exceeded(wanted: ResourceAmounts, capacity: ResourceAmounts) -> tuple[str, ...]:
-    """The resources for which `wanted` exceeds `capacity`, in order.
+    """Returns the resources for which `wanted` exceeds `capacity`, in order.
 
     A capacity of zero means none for CPU and memory, and unlimited for all other resources.
     """
@@ -82,7 +82,7 @@ def exceeded(wanted: ResourceAmounts, capacity: ResourceAmounts) -> tuple[str, .
 
 
 def fragment_of(spec: WorkloadSpec) -> ResourceAmounts:
-    """The reservation of one replica. As in Kubernetes, it is the larger of two sums of requests: that of the
+    """Returns the reservation of one replica. As in Kubernetes, it is the larger of two sums of requests: that of the
     containers and sidecars, and that of one init container and the sidecars that start before it.
 
     A container that states only a limit requests that limit, except for pids, where a limit guards against a
@@ -112,7 +112,7 @@ def requested(container: Container) -> ResourceAmounts:
 
 
 def template_of(spec: WorkloadSpec) -> WorkloadSpec:
-    """The part of a spec that replicas run. Two specs with equal templates need no replacement of replicas.
+    """Returns the part of a spec that replicas run. Two specs with equal templates need no replacement of replicas.
 
     It omits the fields that only the coordinator acts on: the replica count, rollout, priority, disruption, schedule
     and completion, except for whether replicas have an index.
@@ -130,12 +130,12 @@ def template_of(spec: WorkloadSpec) -> WorkloadSpec:
 
 
 def node_ports_of(spec: ServiceSpec) -> frozenset[tuple[int, str]]:
-    """The node ports that a service takes, as (port, protocol)."""
+    """Returns the node ports that a service takes, as (port, protocol)."""
     return frozenset((port.node_port, port.protocol or "TCP") for port in spec.ports if port.node_port)
 
 
 def host_ports_of(spec: WorkloadSpec) -> frozenset[tuple[int, str]]:
-    """The host ports that one replica takes, as (port, protocol)."""
+    """Returns the host ports that one replica takes, as (port, protocol)."""
     return frozenset(
         (port.host_port, port.protocol or "TCP")
         for container in running_containers(spec)

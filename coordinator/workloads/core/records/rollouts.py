@@ -22,7 +22,7 @@ ROLLED: Final = frozenset({WorkloadType.SERVICE, WorkloadType.SYSTEM, None})
 
 
 def progress_of(record: WorkloadRecord, replicas: Iterable[Replica], *, now_ms: int) -> RolloutProgress:
-    """The newest generation's recorded progress, or else the initial progress of a new rollout.
+    """Returns the newest generation's recorded progress, or else the initial progress of a new rollout.
 
     A new rollout inherits the previous one's stable generation and pause. If none was ever recorded, the generation
     that is serving counts as stable. `replicas` are the workload's.
@@ -47,7 +47,7 @@ def progress_of(record: WorkloadRecord, replicas: Iterable[Replica], *, now_ms: 
 
 
 def is_complete(progress: RolloutProgress) -> bool:
-    """Whether the generation has reached every replica, which makes it the target of later rollbacks."""
+    """Returns whether the generation has reached every replica, which makes it the target of later rollbacks."""
     return progress.stable_generation == progress.generation
 
 
@@ -56,14 +56,14 @@ def revision_of(record: WorkloadRecord, generation: int) -> WorkloadRevision | N
 
 
 def serving_revision(record: WorkloadRecord) -> WorkloadRevision | None:
-    """The revision that runs in place of the newest one, while that is prepared."""
+    """Returns the revision that runs in place of the newest one while that is prepared, or None."""
     pending = record.preparation
     return revision_of(record, pending.previous) if pending is not None and pending.serves else None
 
 
 def stable_revision(record: WorkloadRecord, progress: RolloutProgress) -> WorkloadRevision | None:
-    """The revision that served before this rollout and can serve again; None if there is none, or if the workload's
-    type has changed since."""
+    """Returns the revision that served before this rollout and can serve again; None if there is none, or if the
+    workload's type has changed since."""
     if progress.stable_generation in (0, record.generation):
         return None
     found = revision_of(record, progress.stable_generation)
@@ -71,12 +71,12 @@ def stable_revision(record: WorkloadRecord, progress: RolloutProgress) -> Worklo
 
 
 def images_differ(one: Mapping[str, str], other: Mapping[str, str]) -> bool:
-    """Whether a tag is known to have different digests in two revisions."""
+    """Returns whether a tag is known to have different digests in two revisions."""
     return any(other.get(tag, digest) != digest for tag, digest in one.items())
 
 
 def undo_target(record: WorkloadRecord, progress: RolloutProgress) -> WorkloadRevision | None:
-    """The default target of an undo: the last completed revision with a different template or different images
+    """Returns the default target of an undo: the last completed revision with a different template or different images
     that has not failed.
 
     If the history predates the recording of completions, every revision counts as completed.
@@ -94,7 +94,7 @@ def undo_target(record: WorkloadRecord, progress: RolloutProgress) -> WorkloadRe
 
 
 def spec_as_of(record: WorkloadRecord, revision: WorkloadRevision) -> WorkloadSpec:
-    """The revision's template, with the workload's current replica count, priority, rollout and disruption settings."""
+    """Returns the revision's template with the workload's current replicas, priority, rollout and disruption."""
     now = record.spec
     ordinals = revision.spec.ordinals and (now.ordinals or revision.spec.ordinals)
     return replace(

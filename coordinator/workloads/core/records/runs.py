@@ -33,13 +33,13 @@ _REBOOTED: Final = "DeviceRebooted"
 
 
 def completion_of(spec: WorkloadSpec) -> Completion:
-    """The spec's completion settings, with defaults for the unset fields."""
+    """Returns the spec's completion settings, with defaults for the unset fields."""
     stated = spec.completion or Completion()
     return replace(stated, parallelism=max(1, stated.parallelism), completions=max(1, stated.completions))
 
 
 def retries_of(spec: WorkloadSpec) -> int:
-    """How many failures a run survives."""
+    """Returns how many failures a run survives."""
     return max(0, spec.restart_policy.max_retries or RUN_RETRIES)
 
 
@@ -48,13 +48,13 @@ def is_unfinished(run: JobRun) -> bool:
 
 
 def is_result(replica: Replica) -> bool:
-    """Whether a replica has terminated as part of a run, or under `restartPolicy.keepFinished`. It holds no resources,
-    and is kept for its logs."""
+    """Returns whether a replica has terminated as part of a run, or under `restartPolicy.keepFinished`. It then holds
+    no resources, and is kept for its logs."""
     return (replica.run > 0 or replica.finished) and replica.status.phase in ENDED and not replica.stopping
 
 
 def finishes(spec: WorkloadSpec | None, status: ReplicaStatus) -> bool:
-    """Whether this status finishes the replica, which is then not replaced. A stop by the device does not."""
+    """Returns whether this status finishes the replica, which is then not replaced. A stop by the device does not."""
     if spec is None or not spec.restart_policy.keep_finished or status.phase not in ENDED:
         return False
     return not ended_by_device(status)
@@ -65,20 +65,20 @@ def ended_by_device(status: ReplicaStatus) -> bool:
 
 
 def failures_of(replica: Replica) -> int:
-    """How often a replica failed: its containers' restarts, plus its final failure unless its device caused that."""
+    """Counts a replica's failures: its containers' restarts, plus its final failure unless its device caused that."""
     failed = replica.status.phase is ReplicaPhase.FAILED and replica.status.reason not in _OF_THE_DEVICE
     return replica.status.restart_count + failed
 
 
 def pauses_of(replica: Replica) -> int:
-    """The restarts in `failures_of` that a pause caused, as far as the status shows. An older agent stops a job that it
-    should freeze. They are kept apart, because the state machine uses `failures_of`."""
-    restarted = (each for each in replica.status.containers if each.restart_count and each.state == "running")
-    return sum(each.last_reason in _OF_THE_DEVICE for each in restarted)
+    """Counts the restarts in `failures_of` that a pause caused, as far as the status shows. An older agent stops a job
+    that it should freeze. They are kept apart, because the state machine uses `failures_of`."""
+    restarted = (status for status in replica.status.containers if status.restart_count and status.state == "running")
+    return sum(status.last_reason in _OF_THE_DEVICE for status in restarted)
 
 
 def tally(run: JobRun, replicas: Iterable[Replica]) -> tuple[int, int]:
-    """The run's successes and failures so far. `replicas` are all replicas of the workload."""
+    """Returns the run's numbers of successes and failures so far. `replicas` are all replicas of the workload."""
     if not is_unfinished(run):
         return run.succeeded, run.failed
     mine = [r for r in replicas if r.run == run.number and not r.stopping]
@@ -90,7 +90,7 @@ def tally(run: JobRun, replicas: Iterable[Replica]) -> tuple[int, int]:
 
 
 def counted(run: JobRun, replicas: Iterable[Replica], spec: WorkloadSpec) -> JobRun:
-    """The run with the results of these replicas added: its `tally`, and its indexes."""
+    """Returns the run with the results of these replicas added: its `tally`, and its indexes."""
     if not is_unfinished(run):
         return run
     mine = [r for r in replicas if r.run == run.number and not r.stopping]
@@ -106,7 +106,7 @@ def counted(run: JobRun, replicas: Iterable[Replica], spec: WorkloadSpec) -> Job
 
 
 def kept(record: WorkloadRecord, runs: Iterable[JobRun]) -> tuple[JobRun, ...]:
-    """The runs that the record keeps, sorted by number: all unfinished ones, and the newest of the others."""
+    """Returns the runs that the record keeps, sorted by number: all unfinished ones, and the newest of the others."""
     ordered = sorted(runs, key=lambda run: run.number)
     skipped = [run.number for run in ordered if run.phase is RunPhase.SKIPPED]
     finished = [run.number for run in ordered if run.phase in (RunPhase.SUCCEEDED, RunPhase.FAILED)]
@@ -124,7 +124,7 @@ def scheduled_from(before: WorkloadRecord | None, after: WorkloadRecord, now_ms:
         return after
     if before is None:
         return replace(after, scheduled_until_ms=now_ms)
-    if before.spec.type is WorkloadType.CRON and _due_alike(before.spec, after.spec):
+    if before.spec.type is WorkloadType.CRON and _same_due_times(before.spec, after.spec):
         return after
     decided_ms = before.scheduled_until_ms
     if decided_ms > now_ms + CLOCK_TOLERANCE_MS:
@@ -132,7 +132,7 @@ def scheduled_from(before: WorkloadRecord | None, after: WorkloadRecord, now_ms:
     return replace(after, scheduled_until_ms=max(now_ms, decided_ms))
 
 
-def _due_alike(left: WorkloadSpec, right: WorkloadSpec) -> bool:
+def _same_due_times(left: WorkloadSpec, right: WorkloadSpec) -> bool:
     if left.schedule is None or right.schedule is None:
         return left.schedule is right.schedule
     ours, theirs = left.schedule, right.schedule

@@ -14,7 +14,7 @@ STOPPED: Final = "Stopped"  # the stop reason of replicas whose workload was sto
 
 
 def waves(workloads: Sequence[tuple[Metadata, WorkloadSpec]]) -> list[list[int]]:
-    """The positions of the workloads, in groups that depend on earlier groups only. Cycles form the last group."""
+    """Returns the workloads' positions in groups that depend on earlier groups only. Cycles form the last group."""
     positions = {(metadata.namespace, metadata.name): at for at, (metadata, _) in enumerate(workloads)}
     sorter: TopologicalSorter[int] = TopologicalSorter()
     for at, (metadata, spec) in enumerate(workloads):

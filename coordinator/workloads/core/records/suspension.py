@@ -24,9 +24,9 @@ _STARTED: Final = (ReplicaPhase.RUNNING, ReplicaPhase.READY, *ENDED)
 
 
 def has_progress(replica: Replica) -> bool:
-    """Whether stopping the replica would discard work or a result."""
+    """Returns whether stopping the replica would discard work or a result."""
     status = replica.status
-    return status.phase in _STARTED or any(each.state == "running" for each in status.containers)
+    return status.phase in _STARTED or any(container.state == "running" for container in status.containers)
 
 
 def is_suspended(state: State, replica: Replica) -> bool:
@@ -35,7 +35,7 @@ def is_suspended(state: State, replica: Replica) -> bool:
 
 
 def stops_clock(state: State, replica: Replica) -> bool:
-    """Whether time does not count against the replica's timeout now. A lost server is not asleep."""
+    """Returns whether time does not count against the replica's timeout now. A lost server is not asleep."""
     if not is_suspended(state, replica) or not has_progress(replica):
         return False
     node = state.nodes[replica.node_id]
@@ -43,7 +43,9 @@ def stops_clock(state: State, replica: Replica) -> bool:
 
 
 def describe_frozen(state: State, replicas: Iterable[Replica]) -> str:
-    """For a workload's status; empty if none of the replicas is frozen."""
-    frozen = [each for each in replicas if each.status.reason == batch.FROZEN and state.is_ready(each.node_id)]
-    nodes = ", ".join(sorted({each.node_id for each in frozen})[:5])
+    """Describes the frozen replicas for a workload's status, or returns "" if there are none."""
+    frozen = [
+        replica for replica in replicas if replica.status.reason == batch.FROZEN and state.is_ready(replica.node_id)
+    ]
+    nodes = ", ".join(sorted({replica.node_id for replica in frozen})[:5])
     return f"{len(frozen)} on {nodes} {frozen[0].status.message}" if frozen else ""

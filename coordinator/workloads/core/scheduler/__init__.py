@@ -1,4 +1,4 @@
-"""The scheduler: selects a node for each replica and explains the decision.
+"""Selects a node for each replica and explains the decision.
 
 `plan.Planner` places replicas one by one on a working copy of the nodes. `filters` and `affinity` exclude nodes,
 `score` ranks the rest, and `rejections` and `explain` produce the decision that is stored with the replica.

@@ -32,8 +32,9 @@ class WorkloadLookup(Protocol):
 
 @dataclass(slots=True)
 class Term:
-    """`filter` is affinity, anti_affinity or spread. `counts` is per node, by id. `own`: the workload's own replicas
-    match, so each placement changes the counts. `weight`, at most 1, scales a preferred term."""
+    """Describes one placement constraint. `filter` is affinity, anti_affinity or spread. `counts` is per node, by id.
+    `own` means that the workload's own replicas match, so each placement changes the counts. `weight`, at most 1,
+    scales a preferred term."""
 
     filter: str
     topology_key: str
@@ -47,9 +48,9 @@ class Term:
 
 @dataclass(slots=True)
 class AffinityTerms:
-    """`own` counts the workload's staying replicas per node. `failed_on` are the nodes that still hold one of its
-    failed replicas. Preferences come in the order of `terms`. `claimed` are the nodes whose preempted capacity is
-    reserved for other workloads."""
+    """Holds a workload's placement constraints. `own` counts the workload's staying replicas per node. `failed_on` are
+    the nodes that still hold one of its failed replicas. Preferences come in the order of `terms`. `claimed` are the
+    nodes whose preempted capacity is reserved for other workloads."""
 
     own: Counter[str]
     failed_on: frozenset[str]
@@ -59,8 +60,8 @@ class AffinityTerms:
 
 @dataclass(frozen=True, slots=True)
 class OwnReplicas:
-    """A workload's replicas, mostly as counts. `steady` counts, per node, the replicas of `generation` that are neither
-    terminated nor stopping. `others` are the remaining replicas."""
+    """Holds a workload's replicas, mostly as counts. `steady` counts, per node, the replicas of `generation` that are
+    neither terminated nor stopping. `others` are the remaining replicas."""
 
     generation: int
     steady: Mapping[str, int]
@@ -75,16 +76,17 @@ def affinity_terms(
     ignoring: Collection[str],
     counted: OwnReplicas | None = None,
 ) -> AffinityTerms:
-    """`ignoring` are ids of replicas of the workload that are about to be replaced, and do not count. `counted` saves
-    a scan of the workload's replicas."""
+    """Builds the workload's spread, anti-affinity and affinity terms, with the matching replicas per node. `ignoring`
+    are ids of replicas of the workload that are about to be replaced, and do not count. `counted` saves a scan of the
+    workload's replicas."""
     name, placement = record.metadata.name, record.spec.placement
     own, failed = _own(state, record, ignoring, counted)
     claimed = claims(state, record)
     terms = []
-    for each in placement.spread:
-        over, skew = each.topology_key, max(1, each.max_skew)
+    for spread in placement.spread:
+        over, skew = spread.topology_key, max(1, spread.max_skew)
         reason = f"spread: one more here would exceed a skew of {skew} over {over}"
-        terms.append(Term("spread", over, each.required, 1.0, True, Counter(own), reason, skew))
+        terms.append(Term("spread", over, spread.required, 1.0, True, Counter(own), reason, skew))
     for term in placement.anti_affinity:
         counts, itself = _counted(state, record, related, term, own, ignoring, claimed)
         reason = f"anti-affinity: {_describe_target(term, name)} is in the same {term.topology_key}"
@@ -94,7 +96,7 @@ def affinity_terms(
         reason = f"affinity: {_describe_target(wish, name)} is not in the same {wish.topology_key}"
         terms.append(Term("affinity", wish.topology_key, wish.required, _weight(wish), itself, counts, reason))
     for key, generation, term in related.repulsions(record):
-        there = [r for r in _replicas(state, key) if r.generation == generation and _is_there(r)]
+        there = [r for r in _replicas(state, key) if r.generation == generation and _is_not_lost(r)]
         if there:
             counts = Counter(r.node_id for r in there)
             reason = f"anti-affinity: {key[1]} excludes other workloads from the same {term.topology_key}"
@@ -105,7 +107,7 @@ def affinity_terms(
 def _own(
     state: State, record: WorkloadRecord, ignoring: Collection[str], counted: OwnReplicas | None
 ) -> tuple[Counter[str], frozenset[str]]:
-    """How many replicas of the record's generation stay on each node, and the nodes where one has failed."""
+    """Returns how many replicas of the record's generation stay on each node, and the nodes where one has failed."""
     key = (record.metadata.namespace, record.metadata.name)
     own: Counter[str] = Counter()
     if counted is None:
@@ -142,12 +144,12 @@ def _counted(
         keys = [(namespace, term.workload or name)]
     itself = selects(term, owner=name, name=name, labels=replica_labels(record.metadata, record.spec))
     counts = Counter(own) if itself else Counter()
-    here = _stays if isinstance(term, Affinity) else _is_there
+    here = _stays if isinstance(term, Affinity) else _is_not_lost
     for key in keys:
         other = state.workloads.get(key)
         if other is None or key[1] == name:
             continue
-        specs = {each.generation: each.spec for each in other.history} | {other.generation: other.spec}
+        specs = {revision.generation: revision.spec for revision in other.history} | {other.generation: other.spec}
         meant = {
             generation
             for generation, spec in specs.items()
@@ -161,6 +163,7 @@ def _counted(
 
 
 def _replicas(state: State, key: WorkloadKey) -> Iterable[Replica]:
+    """Yields the workload's replicas that are on a known node."""
     replicas, nodes = state.replicas, state.nodes
     for replica_id in state.replicas_by_workload.get(key, ()):
         replica = replicas[replica_id]
@@ -168,7 +171,7 @@ def _replicas(state: State, key: WorkloadKey) -> Iterable[Replica]:
             yield replica
 
 
-def _is_there(replica: Replica) -> bool:
+def _is_not_lost(replica: Replica) -> bool:
     return replica.status.phase is not ReplicaPhase.LOST
 
 

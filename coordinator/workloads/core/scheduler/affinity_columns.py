@@ -18,10 +18,11 @@ ORDER: Final = ("affinity", "anti_affinity", "spread")  # the affinity filters, 
 
 
 class DomainCounts:
-    """One term during planning: the number of matching replicas in each topology domain."""
+    """Counts, during planning, the replicas that match one term in each topology domain."""
 
     def __init__(self, table: NodeTable, term: Term, *, eligible: Ints) -> None:
-        """`eligible` are the rows of nodes that a spread's skew is measured over."""
+        """Sums the term's counts by domain. `eligible` are the rows of the nodes that a spread's skew is measured
+        over."""
         facet = table.facet(DOMAIN + term.topology_key)
         self.term = term
         self._places = facet.codes
@@ -49,11 +50,11 @@ class DomainCounts:
         return np.flatnonzero(self._places == place)
 
     def excess(self) -> Ints:
-        """By how much each domain violates the term; 0 or less means not at all."""
+        """Returns by how much each domain violates the term; 0 or less means not at all."""
         return self._excess(self._counts)
 
     def _excess(self, counts: Ints) -> Ints:
-        """Like `excess`, for domains with these counts."""
+        """Returns by how much domains with these counts violate the term."""
         match self.term.filter:
             case "affinity":
                 first = self._total == 0 and (self.term.own or not self.term.required)
@@ -63,34 +64,34 @@ class DomainCounts:
         return counts
 
     def against(self, number: int) -> Codes:
-        """`number` for each node that violates the term, else 0."""
+        """Returns `number` for each node that violates the term, else 0."""
         found: Codes = np.where(self.excess() > 0, number, 0).astype(np.int32)[self._places]
         return found
 
     def points(self) -> Floats:
-        """Each node's penalty for violating the term."""
+        """Returns each node's penalty for violating the term."""
         found: Floats = (columns.points(self.excess()) * self.term.weight)[self._places]
         return found
 
     def points_at(self, rows: Ints) -> Floats:
-        """As `points`, for the nodes in `rows`."""
+        """Returns the penalty for violating the term, for the nodes in `rows`."""
         found: Floats = columns.points(self._excess(self._counts[self._places[rows]])) * self.term.weight
         return found
 
 
 def judge(terms: Sequence[DomainCounts], *, nodes: int) -> Codes:
-    """For each node, the first of `terms` that it violates, counted from 1; 0 for none."""
+    """Returns, for each node, the first of `terms` that it violates, counted from 1; 0 for none."""
     codes = np.zeros(nodes, np.int32)
-    for number, each in enumerate(terms, start=1):
-        codes = np.where(codes == 0, each.against(number), codes)
+    for number, term in enumerate(terms, start=1):
+        codes = np.where(codes == 0, term.against(number), codes)
     return codes
 
 
 def verdicts(terms: Sequence[DomainCounts], *, nodes: int) -> list[tuple[Verdict, list[DomainCounts]]]:
-    """The verdicts of the required terms, each with its terms."""
+    """Returns a verdict for each filter that has required terms, each with those terms."""
     found = []
     for name in ORDER:
-        of_it = [each for each in terms if each.term.required and each.term.filter == name]
+        of_it = [counts for counts in terms if counts.term.required and counts.term.filter == name]
         if of_it:
             found.append((Verdict(name, judge(of_it, nodes=nodes), [t.term.reason for t in of_it]), of_it))
     return found

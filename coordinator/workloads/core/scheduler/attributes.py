@@ -1,4 +1,4 @@
-"""The node attributes (facets) that filters read. Each has few distinct values, even among many nodes.
+"""Reads the node attributes (facets) that filters test. Each has few distinct values, even among many nodes.
 
 A filter evaluates a value, not a node. With many nodes, each distinct value is evaluated once and the result is reused
 for every node that has it. The reasons are the same as with per-node evaluation.
@@ -20,18 +20,22 @@ PRESSURE: Final = "pressure"  # the only facet that depends on live usage
 
 
 def _owner(node: Node) -> Hashable:
+    """Returns whether the owner accepts work, why not, and for which namespaces; None without an owner."""
     terms = node.device.owner
     return None if terms is None else (terms.accepting, terms.not_accepting_reason, terms.namespaces)
 
 
 def _host_access(node: Node) -> Hashable:
+    """Returns the host paths and the devices that the node's owner has listed."""
     terms = node.device.owner
     return ((), ()) if terms is None else (terms.host_paths, terms.devices)
 
 
 def _platform(node: Node) -> Hashable:
-    """With whether the node prefers a container's image to its module or process."""
-    return platform_of(node.device), any(each.available and each.name == "containerd" for each in node.device.runtimes)
+    """Returns the node's platform, and whether it prefers a container's image to its module or process."""
+    return platform_of(node.device), any(
+        runtime.available and runtime.name == "containerd" for runtime in node.device.runtimes
+    )
 
 
 _READERS: Final[dict[str, Callable[[Node], Hashable]]] = {
@@ -51,7 +55,7 @@ _READERS: Final[dict[str, Callable[[Node], Hashable]]] = {
 
 
 def reader(facet: str) -> Callable[[Node], Hashable]:
-    """The function that reads a facet other than `PRESSURE` from a node. Raises KeyError for an unknown facet."""
+    """Returns the function that reads a facet other than `PRESSURE` from a node. Raises KeyError for an unknown one."""
     if facet.startswith(VALUE):
         key = facet.removeprefix(VALUE)
         return lambda node: topology.value_of(node, key)

@@ -35,8 +35,8 @@ _records: Final[list[_Record]] = []
 
 
 class _Record(NamedTuple):
-    """The factors from the nodes' reliability records. Valid from `since_ms` until one record's age reaches its next
-    hour."""
+    """Holds the factors from the nodes' reliability records, valid from `since_ms` until one record's age reaches its
+    next hour."""
 
     facts: Ints
     since_ms: int
@@ -47,7 +47,7 @@ class _Record(NamedTuple):
 
 
 def locality(table: NodeTable, placement: Placement) -> Floats:
-    """The locality column. It is cached, so callers must not modify it."""
+    """Returns each node's locality score. The array is cached, so callers must not modify it."""
     place, preferred = table.facet("place"), (placement.regions, placement.zones)
     for judged, facet, asked, found in _localities[:]:
         if judged is table.judged and facet is place and asked == preferred:
@@ -77,7 +77,9 @@ def reliability(table: NodeTable, *, now_ms: int) -> Floats:
     minutes = np.maximum(0, now_ms - facts[SINCE]) // 60_000
     value: Floats = 0.5 + 0.5 * minutes / (minutes + score.SETTLED_MINUTES)
     if facts[KNOWN].any():
-        kept = (each for each in _records[:] if each.facts is facts and each.since_ms <= now_ms < each.until_ms)
+        kept = (
+            cached for cached in _records[:] if cached.facts is facts and cached.since_ms <= now_ms < cached.until_ms
+        )
         record = next(kept, None) or _record(facts, now_ms)
         _records[:] = [record]
         value = value * record.available / record.lost / record.failed
@@ -87,7 +89,7 @@ def reliability(table: NodeTable, *, now_ms: int) -> Floats:
 
 
 def _record(facts: Ints, now_ms: int) -> _Record:
-    """All factors are 1 for a node without a record."""
+    """Computes the factors from the nodes' reliability records. All are 1 for a node without a record."""
     since = np.maximum(0, now_ms - facts[FIRST_READY]) // score.HOUR_MS
     hours = np.where(facts[FIRST_READY] != 0, since, 0)
     known = hours / (hours + score.KNOWN_HOURS)
@@ -123,7 +125,7 @@ def utilization(table: NodeTable, ask: ResourceAmounts, *, own: Ints, wanted: in
 
 
 def points(excess: Ints) -> Floats:
-    """`score.points` for each element of `excess`."""
+    """Returns `score.points` for each element of `excess`."""
     over = np.maximum(excess, 0)
     found: Floats = np.where(over > 0, 1 + over / (1 + over), 0.0)
     return found

@@ -17,19 +17,19 @@ from cloudless.core.spec import Metadata, WorkloadSpec
 
 
 def matching_nodes(state: State, metadata: Metadata, spec: WorkloadSpec) -> list[str]:
-    """The sorted ids of the nodes whose attributes match the spec, whatever their current condition."""
+    """Returns the sorted ids of the nodes whose attributes match the spec, whatever their current condition."""
     return _passing(state, _kind_filters(state, metadata, spec))
 
 
 def eligible_nodes(state: State, metadata: Metadata, spec: WorkloadSpec, *, any_platform: bool = False) -> list[str]:
-    """The sorted ids of the matching nodes that are ready and accept new work of this namespace, regardless of
-    capacity. `any_platform`: also those whose platform its images are known to lack."""
+    """Returns the sorted ids of the matching nodes that are ready and accept new work of this namespace, regardless of
+    capacity. `any_platform` includes those whose platform its images are known to lack."""
     matching = (*_kind_filters(state, metadata, spec), *(() if any_platform else _platforms(state, metadata, spec)))
     return _passing(state, (*filters.condition_filters(metadata.namespace), *matching))
 
 
 def refusals(state: State, metadata: Metadata, spec: WorkloadSpec) -> dict[str, str]:
-    """The first reason of each node that is not eligible, by its id."""
+    """Returns the first reason of each node that is not eligible, by its id."""
     matching, table = (*_kind_filters(state, metadata, spec), *_platforms(state, metadata, spec)), nodes_of(state)
     found: dict[str, str] = {}
     for verdict in judge(table, (*matching, *filters.condition_filters(metadata.namespace))):
@@ -44,7 +44,8 @@ def _kind_filters(state: State, metadata: Metadata, spec: WorkloadSpec) -> tuple
 
 
 def _platforms(state: State, metadata: Metadata, spec: WorkloadSpec) -> tuple[filters.Filter, ...]:
-    """They are no part of `matching_nodes`, which decides where a system workload's replicas may stay."""
+    """Returns the filters for the platforms that the stored workload's images lack, if it has this spec. They are no
+    part of `matching_nodes`, which decides where a system workload's replicas may stay."""
     record = state.workloads.get((metadata.namespace, metadata.name))
     found = () if record is None else platform_filters(record)
     return found if found and record is not None and record.spec == spec else ()

@@ -1,4 +1,4 @@
-"""Scheduler filters: each returns the reason why a node cannot take a replica, or nothing.
+"""Defines the scheduler's filters: each returns the reason why a node cannot take a replica, or nothing.
 
 A filter is a pure function of node attributes (`attributes`). Filters that do not apply to a spec are skipped. Every
 filter checks every node, so that explanations are complete: the first failure is the node's main obstacle, and the
@@ -60,8 +60,8 @@ Check = Callable[[Any], str | None]
 
 @dataclass(frozen=True, slots=True)
 class FacetCheck:
-    """`check` returns the reason to reject a value of the facet, or None. If `equals` is set, all other values are
-    rejected with one reason."""
+    """Tests one attribute of a node. `check` returns the reason to reject a value of the facet, or None. If `equals` is
+    set, all other values are rejected with one reason."""
 
     facet: str
     check: Check
@@ -84,21 +84,21 @@ def static_filters(
     granted: Sequence[Filter] = (),
     by_policy: bool = False,
 ) -> tuple[Filter, ...]:
-    """The filters whose result does not change during placement. `features` are required on top of the spec's."""
+    """Returns the filters whose result does not change during placement. `features` are required beside the spec's."""
     pressure = Filter("pressure", (FacetCheck(PRESSURE, _pressure),))
     return (*condition_filters(namespace), pressure, *_kind_filters(spec, granted, features, by_policy=by_policy))
 
 
 def imposed_features(state: State, record: WorkloadRecord) -> tuple[str, ...]:
-    """The features that other resources require of the workload's nodes."""
+    """Returns the features that other resources require of the workload's nodes."""
     restricted = (NETWORK_POLICY_FEATURE,) if policies.is_restricted(state, record.metadata, record.spec) else ()
     of_compose = policies.needs_app_networks(record.metadata, record.spec)
     return (*restricted, APP_NETWORKS_FEATURE) if of_compose else restricted
 
 
 def condition_filters(namespace: str | None) -> tuple[Filter, ...]:
-    """The filters for whether a node accepts new work, according to the log. Without a namespace, owners' namespace
-    restrictions are ignored."""
+    """Returns the filters for whether a node accepts new work, according to the log. Without a namespace, owners'
+    namespace restrictions are ignored."""
     return (
         Filter("ready", (FacetCheck("state", _ready),)),
         Filter("cordoned", (FacetCheck("cordon", _cordoned),)),
@@ -107,8 +107,9 @@ def condition_filters(namespace: str | None) -> tuple[Filter, ...]:
 
 
 def kind_filters(spec: WorkloadSpec, granted: Sequence[Filter] = (), *, by_policy: bool = False) -> tuple[Filter, ...]:
-    """The filters for whether a node's attributes match the spec. `granted` are those of the workload's host grant
-    (`host_grants`), which replace the checks of the owner's consent. `by_policy`: a policy allows proot."""
+    """Returns the filters for whether a node's attributes match the spec. `granted` are those of the workload's host
+    grant (`host_grants`), which replace the checks of the owner's consent. `by_policy` means that a policy allows
+    proot."""
     return tuple(_kind_filters(spec, granted, by_policy=by_policy))
 
 
@@ -144,6 +145,7 @@ def _kind_filters(
 
 
 def _ready(state: NodeState | None) -> str | None:
+    """Returns why a node in this state is not ready, or None if it is."""
     if state is NodeState.READY:
         return None
     return "never connected" if state in (None, NodeState.ENROLLING) else f"node is {state}"
@@ -157,6 +159,8 @@ def _cordoned(cordon: tuple[bool, bool]) -> str | None:
 
 
 def _owner(namespace: str | None) -> Check:
+    """Returns the check that a node's owner accepts work now, and from this namespace."""
+
     def check(terms: tuple[bool, str, tuple[str, ...]] | None) -> str | None:
         if terms is None:
             return None
@@ -175,17 +179,17 @@ def _pressure(pressure: tuple[str, ...]) -> str | None:
 
 
 def tolerates(tolerations: Sequence[Toleration], taint: Taint) -> bool:
-    """Whether any of the tolerations covers the taint, as in Kubernetes."""
-    for t in tolerations:
-        if t.effect not in (None, taint.effect) or (t.key and t.key != taint.key):
+    """Returns whether any of the tolerations covers the taint, as in Kubernetes."""
+    for rule in tolerations:
+        if rule.effect not in (None, taint.effect) or (rule.key and rule.key != taint.key):
             continue
-        if t.operator == "Exists" or (t.key and t.value == taint.value):
+        if rule.operator == "Exists" or (rule.key and rule.value == taint.value):
             return True
     return False
 
 
 def untolerated(tolerations: Sequence[Toleration], taints: Sequence[Taint]) -> list[Taint]:
-    """The taints that keep a replica with these tolerations away."""
+    """Returns the taints that keep a replica with these tolerations away."""
     return [
         taint
         for taint in taints
@@ -223,7 +227,7 @@ def _locality(regions: tuple[str, ...], zones: tuple[str, ...]) -> Check:
 
 
 def _agent(needed: int) -> Callable[[int], str | None]:
-    """An older agent would drop unknown fields, and so run a different spec."""
+    """Returns the check that an agent knows this spec schema. An older one would drop fields, and run another spec."""
     too_old = "its agent is too old for fields of this workload; upgrade the agent"
     return lambda spec_schema: None if spec_schema >= needed else too_old
 
@@ -236,15 +240,16 @@ def _host_access(spec: WorkloadSpec) -> Check:
 
 
 def _lent_gpus(spec: WorkloadSpec) -> Check:
+    """Returns the check that a node lends the GPUs that the spec asks for, whether or not they are in use."""
     requests = gpus.requests_of(spec)
 
     def check(devices: tuple[CdiDevice, ...]) -> str | None:
         if not isinstance(gpus.allocate(spec, devices, ()), str):
             return None
-        kinds = {gpus.kind_of(each.name) for each in devices}
-        if kind := next((each.cdi for each in requests if each.cdi not in kinds), ""):
+        kinds = {gpus.kind_of(device.name) for device in devices}
+        if kind := next((request.cdi for request in requests if request.cdi not in kinds), ""):
             return f"lends no {kind}: that needs a CDI file, and `cloudless-agent owner set --devices '{kind}=*'`"
-        sizes = [each.memory_bytes for each in devices if any(gpus.kind_of(each.name) == r.cdi for r in requests)]
+        sizes = [device.memory_bytes for device in devices if any(gpus.kind_of(device.name) == r.cdi for r in requests)]
         lent = ", ".join(quantity.format_bytes(size) if size else "unknown memory" for size in sorted(set(sizes)))
         return f"asks {' and '.join(map(gpus.describe_request, requests))}, lends {len(sizes)} ({lent})"
 
@@ -252,6 +257,7 @@ def _lent_gpus(spec: WorkloadSpec) -> Check:
 
 
 def _runtime(spec: WorkloadSpec, *, by_policy: bool) -> Check:
+    """Returns the check that a node has a runtime for the spec's sources and runtime classes, or can use proot."""
     needs: dict[str, tuple[str, ...]] = {}
     sources = sources_for(spec)
     if sources:
@@ -289,7 +295,7 @@ def _why_not_under_proot(spec: WorkloadSpec, proot: RuntimeInfo, *, by_policy: b
 
 
 def _features_by_runtime(spec: WorkloadSpec) -> dict[str, set[str]]:
-    """The required features; the key "" stands for the runtimes that are not listed."""
+    """Returns the required features by runtime; the key "" stands for the runtimes that are not listed."""
     needed, sources = _needed_features(spec), sources_for(spec)
     found = {"": needed}
     if Source.PROCESS in sources and "containerd.volumes" in needed:
@@ -301,7 +307,7 @@ def _features_by_runtime(spec: WorkloadSpec) -> dict[str, set[str]]:
 
 
 def _features_of_runtime(spec: WorkloadSpec, needed: dict[str, set[str]]) -> Check:
-    """Checks the features of the runtime that the node would choose."""
+    """Returns the check that a node has the features needed under the runtime that it would choose."""
     checks = {
         runtime: _features({name: f"{name} is not available" for name in sorted(names)})
         for runtime, names in needed.items()
@@ -310,7 +316,7 @@ def _features_of_runtime(spec: WorkloadSpec, needed: dict[str, set[str]]) -> Che
 
     def check(abilities: Any) -> str | None:
         runtimes, features = abilities
-        available = {each.name for each in runtimes if each.available}
+        available = {runtime.name for runtime in runtimes if runtime.available}
         chosen = next((name for name in preferred if name in available), "")
         return checks.get(chosen, checks[""])(features)
 
@@ -318,12 +324,12 @@ def _features_of_runtime(spec: WorkloadSpec, needed: dict[str, set[str]]) -> Che
 
 
 def _container_classes(spec: WorkloadSpec) -> list[str]:
-    """The requested runtime classes that containerd only optionally provides."""
+    """Returns the requested runtime classes that containerd only optionally provides."""
     return sorted(set(_runtime_classes(spec)).intersection(CONTAINER_CLASSES).difference(_RUNTIME_OF_CLASS))
 
 
 def _runtime_classes(spec: WorkloadSpec) -> Iterator[str]:
-    """The runtime class of each container that has one: its own, or else the workload's."""
+    """Yields the runtime class of each container that has one: its own, or else the workload's."""
     for container in all_containers(spec):
         for context in (container.security_context, spec.security_context):
             if context is not None and context.runtime_class_name:
@@ -332,7 +338,7 @@ def _runtime_classes(spec: WorkloadSpec) -> Iterator[str]:
 
 
 def _needed_features(spec: WorkloadSpec) -> set[str]:
-    """The features that the spec requires. Protections that it names are required; others are used if available."""
+    """Returns the features that the spec requires. Protections that it names are required; others are optional."""
     needed = set()
     for context in (spec.security_context, *(c.security_context for c in all_containers(spec))):
         if context is None:
@@ -401,7 +407,7 @@ def _needed_features(spec: WorkloadSpec) -> set[str]:
 
 
 def _features(reasons: dict[str, str]) -> Check:
-    """`reasons`: for each required feature, the reason to reject a node that lacks it."""
+    """Returns the check that a node has each feature in `reasons`, which holds the reason to reject one without it."""
 
     def check(value: Sequence[Feature]) -> str | None:
         features = {f.name: f for f in value}
@@ -426,7 +432,7 @@ FORMAT: Final[dict[str, Callable[[int], str]]] = {
 
 @dataclass(frozen=True, slots=True)
 class CapacityFilter:
-    """The capacity filter for one resource that a replica requests."""
+    """Filters nodes by their capacity for one resource that a replica requests."""
 
     resource: str
     row: int  # the resource's index in `resources.ACCOUNTED`
@@ -438,14 +444,14 @@ class CapacityFilter:
 
     @property
     def always(self) -> bool:
-        """Whether an unstated capacity means zero instead of unlimited."""
+        """Returns whether an unstated capacity means zero instead of unlimited."""
         return self.resource in resources.ALWAYS_LIMITED
 
     def lacks(self, *, used: int, capacity: int) -> bool:
         return self.ask > capacity - used and (capacity > 0 or self.always)
 
     def reason(self, *, free: int, nodes: int) -> str:
-        """The rejection reason for `nodes` nodes that have at most `free` available."""
+        """Returns the rejection reason for `nodes` nodes that have at most `free` available."""
         write = FORMAT[self.resource]
         least = "" if nodes == 1 else "at most "
         return f"insufficient {self.name}: asks {write(self.ask)}, free {least}{write(max(0, free))}"
@@ -457,6 +463,6 @@ def capacity_filters(fragment: ResourceAmounts) -> tuple[CapacityFilter, ...]:
 
 
 def host_port_reason(taken: Sequence[tuple[int, str]]) -> str:
-    """The rejection reason for a node on which the requested ports `taken` (at least one) are in use."""
+    """Returns the rejection reason for a node on which the requested ports `taken` (at least one) are in use."""
     port, protocol = min(taken)
     return f"host port {port}/{protocol} is taken"

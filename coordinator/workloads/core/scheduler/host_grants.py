@@ -1,4 +1,4 @@
-"""The filters of a workload that uses a host grant: the grant's nodes, and the consent of their owners."""
+"""Builds the filters of a workload that uses a host grant: the grant's nodes, and their owners' consent."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ CONSENT: Final = "host_consent"  # a filter's name
 
 
 def grant_filters(state: State, metadata: Metadata, spec: WorkloadSpec) -> tuple[Filter, ...]:
-    """Empty if the workload uses no grant."""
+    """Returns the filters for the grant's nodes and their owners' consent, or () if the workload uses no grant."""
     nodes = [grant.node for grant in grants_used(state, metadata, spec)]
     if not nodes:
         return ()
@@ -32,7 +32,7 @@ def grant_filters(state: State, metadata: Metadata, spec: WorkloadSpec) -> tuple
 
 
 def _consent(node: Node, spec: WorkloadSpec) -> str | None:
-    """The command with which the owner agrees; None if none is needed."""
+    """Returns a rejection reason with the command by which the owner agrees, or None if no consent is missing."""
     if node.device.has_feature(DEDICATED_FEATURE):
         return None
     terms, flags = node.device.owner or OwnerTerms(), []

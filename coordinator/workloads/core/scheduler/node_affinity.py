@@ -13,12 +13,12 @@ _REASON_MAX: Final = 200  # characters; the reason is stored with each decision
 
 
 def facet_of(terms: Sequence[NodeAffinity]) -> str:
-    """The facet that holds a node's values of all keys that the terms read."""
+    """Returns the facet that holds a node's values of all keys that the terms read."""
     return LABELS + " ".join(_keys(terms))
 
 
 def any_of(terms: Sequence[NodeAffinity]) -> Callable[[tuple[str | None, ...]], str | None]:
-    """A check of the values of `facet_of(terms)`, which passes if one of the terms matches."""
+    """Returns a check of the values of `facet_of(terms)`, which passes if one of the terms matches."""
     keys = _keys(terms)
     wanted = " or ".join(describe_requirements(term.match_expressions) for term in terms)
     reason = f"node affinity asks for {wanted[:_REASON_MAX]}"

@@ -17,7 +17,7 @@ REASON: Final = "its capacity is being freed for a workload of higher priority"
 
 
 def claims(state: State, record: WorkloadRecord) -> dict[str, frozenset[WorkloadKey]]:
-    """By node, the higher-priority workloads that may be waiting for capacity there, until the victims have stopped.
+    """Returns, by node, the higher-priority workloads that may be waiting there until their victims have stopped.
 
     The log does not record the preempting workload, so every pending candidate counts.
     """

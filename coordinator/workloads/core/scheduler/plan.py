@@ -59,7 +59,7 @@ def place(
     ignoring: Collection[str] = (),
     ordinal: int | None = None,
 ) -> list[PlacementDecision]:
-    """Where `count` more replicas of the workload's present spec would go.
+    """Returns the decisions on where `count` more replicas of the workload's present spec would go.
 
     `usage` is the nodes' live usage by node id, where known. `ignoring` are ids of replicas that are about to be
     replaced. They do not count for spread and affinity, but still hold their fragments. A decision without a node gives
@@ -72,7 +72,7 @@ def place(
 
 
 class Planner:
-    """A working copy of the nodes, with each filter's result and each node's score for this workload.
+    """Places replicas on a working copy of the nodes, which has each filter's result and each node's score.
 
     With `ids_max`, each rejection counts all its nodes but names at most that many. `ordinal` selects the per-replica
     volumes. A planner does not account for volumes that its own placements would bind. `counted`: see
@@ -125,8 +125,8 @@ class Planner:
         self.feasible = len(table) - int(np.count_nonzero(self._blocked))
         # The terms for which a placement also affects other nodes.
         self._moving_verdicts = [(v, terms) for v, terms in required_terms if any(t.term.own for t in terms)]
-        self._soft = [each for each in self._terms if not each.term.required]
-        self._moving_points = any(each.term.own for each in self._soft)
+        self._soft = [counts for counts in self._terms if not counts.term.required]
+        self._moving_points = any(counts.term.own for counts in self._soft)
         self._preferences = [*node_preferences(record.spec), *wake_preferences(record), *self._volumes.preferences]
         self._preferences += history.preferences()
         self._preference_weight = score.preference_weight(len(self._soft) + len(self._preferences))
@@ -157,7 +157,9 @@ class Planner:
         considered = len(self.table)
         if not self.feasible:
             summary = self._volumes.no_fit(obstacles)
-            summary += next((f"; {each.reason}" for each in rejections if each.filter in (CONSENT, PLATFORM)), "")
+            summary += next(
+                (f"; {rejection.reason}" for rejection in rejections if rejection.filter in (CONSENT, PLATFORM)), ""
+            )
             self._nowhere = PlacementDecision("", (), rejections, considered, self._now_ms, summary)
             return self._nowhere
         if self._stale or (len(self._front) < CANDIDATES_SHOWN and self._cutoff is not None):
@@ -171,16 +173,16 @@ class Planner:
         return PlacementDecision(node_id, scores, rejections, considered, self._now_ms, summary, gpus)
 
     def has_room_besides(self, *node_ids: str) -> bool:
-        """Whether `place` could choose a node other than these."""
+        """Returns whether `place` could choose a node other than these."""
         return not self.denied and self.feasible > sum(map(self.admits, set(node_ids)))
 
     def shares_ports(self, node_id: str) -> bool:
-        """Whether a replica may share its host ports on that node with others of its workload."""
+        """Returns whether a replica may share its host ports on that node with others of its workload."""
         row = self.table.index.get(node_id) if self._sharing else None
         return row is not None and port_sharing.can_share(self.table.nodes[row])
 
     def admits(self, node_id: str) -> bool:
-        """Whether `place_on` would accept the node now."""
+        """Returns whether `place_on` would accept the node now."""
         if self.denied:
             return False
         self._catch_up()
@@ -228,7 +230,7 @@ class Planner:
         codes, reasons = np.zeros(len(self.table), np.int32), []
         mine: set[str] = set()  # the nodes that hold this workload's replicas
         if self._sharing:
-            mine = {state.replicas[each].node_id for each in state.replicas_by_workload.get(self.me, ())}
+            mine = {state.replicas[replica_id].node_id for replica_id in state.replicas_by_workload.get(self.me, ())}
         for row, taken in self.table.holders(state, self._ports).items():
             node_id = self.table.ids[row]
             if node_id in mine and self.shares_ports(node_id):
@@ -269,13 +271,13 @@ class Planner:
         taints = table.facet("taints")
         points = [score.points(self._avoided(value)) for value in taints.values]
         self._disliked: Floats = np.array(points, np.float64)[taints.codes] if any(points) else np.zeros(len(table))
-        for each in self._preferences:
-            facet = table.facet(each.facet)
-            self._disliked += np.array([each.points(value) for value in facet.values], np.float64)[facet.codes]
+        for preference in self._preferences:
+            facet = table.facet(preference.facet)
+            self._disliked += np.array([preference.points(value) for value in facet.values], np.float64)[facet.codes]
         self._weigh()
 
     def _avoided(self, taints: tuple[Taint, ...]) -> int:
-        """The number of PreferNoSchedule taints that the spec does not tolerate."""
+        """Returns the number of PreferNoSchedule taints that the spec does not tolerate."""
         tolerations = self._spec.placement.tolerations
         return sum(
             taint.effect is TaintEffect.PREFER_NO_SCHEDULE and not filters.tolerates(tolerations, taint)
@@ -285,26 +287,28 @@ class Planner:
     def _weigh(self) -> None:
         """Computes the preference term and the total score of all nodes."""
         points: Floats = np.zeros(len(self.table))
-        for each in self._soft:
-            points = points + each.points()
+        for counts in self._soft:
+            points = points + counts.points()
         self._preference: Floats = (points + self._failed + self._disliked) / self._preference_weight
         self._totals: Floats = self._base - self._preference_weight * self._preference
 
     def _weigh_at(self, rows: Ints) -> None:
-        """Like `_weigh`, for these rows only."""
+        """Computes the preference term and the total score of the nodes in `rows`."""
         points: Floats = np.zeros(len(rows))
-        for each in self._soft:
-            points = points + each.points_at(rows)
+        for counts in self._soft:
+            points = points + counts.points_at(rows)
         self._preference[rows] = (points + self._failed[rows] + self._disliked[rows]) / self._preference_weight
         self._totals[rows] = self._base[rows] - self._preference_weight * self._preference[rows]
 
     def _refill(self) -> None:
+        """Rebuilds the sorted list of the best feasible nodes."""
         totals = np.where(self._blocked, -np.inf, self._totals)
         self._front = _best(totals, min(_FRONT, self.feasible))
         self._cutoff = self._front[-1] if self.feasible > len(self._front) else None
         self._stale = False
 
     def _take(self, row: int) -> tuple[GpuAllocation, ...]:
+        """Adds a replica to a node of the working copy, updates filters and scores, and returns its GPUs."""
         gpus = self.gpus.take(row) if self.gpus else ()
         self._nowhere = None
         used = self._used.get(row)
@@ -319,7 +323,7 @@ class Planner:
         if self.gpus is not None and self.gpus.verdict.codes[row]:
             fits = False
         self._rescore(row, used)
-        concerned = [each.take(row) for each in self._terms]
+        concerned = [counts.take(row) for counts in self._terms]
         if not fits:
             self._blocked[row] = True
             self.feasible -= 1
@@ -336,11 +340,11 @@ class Planner:
         """Rescores the nodes that share a domain with the last placement. If there are more than a few, marks all as
         changed."""
         rows: set[int] = set()
-        for each in concerned:
-            if each is None or len(rows) + len(each) > _REORDERED:
+        for changed in concerned:
+            if changed is None or len(rows) + len(changed) > _REORDERED:
                 self._moved = True
                 return
-            rows.update(each.tolist())
+            rows.update(changed.tolist())
         self._weigh_at(np.array(sorted(rows), np.int64))
         for row in sorted(rows):
             self._reorder(row, fits=not self._blocked[row])
@@ -388,6 +392,7 @@ class Planner:
         self._stale = True
 
     def _score(self, row: int) -> CandidateScore:
+        """Returns a node's score with its terms, as shown in a decision."""
         utilization, preference = float(self._utilization[row]), float(self._preference[row])
         known = self._scores.get(row)
         if known is not None and known[:2] == (utilization, preference):
@@ -408,7 +413,7 @@ class Planner:
 
 
 def _best(values: Floats, count: int) -> list[tuple[float, int]]:
-    """The rows of the `count` highest values as (-value, row), best first. Lower rows win ties."""
+    """Returns the rows of the `count` highest values as (-value, row), best first. Lower rows win ties."""
     if not count:
         return []
     if count < len(values):

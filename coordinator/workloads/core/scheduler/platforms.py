@@ -1,4 +1,4 @@
-"""The filter that keeps replicas away from the platforms that one of their images lacks."""
+"""Builds the filter that keeps replicas away from the platforms that one of their images lacks."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ PLATFORM: Final = "platform"  # the name of the filter and of its facet
 
 
 def missing_platforms(record: WorkloadRecord) -> Mapping[str, str]:
-    """See `WorkloadRevision.missing_platforms`."""
+    """Returns, by platform, an image of the current generation that is not built for it."""
     revision = rollouts.revision_of(record, record.generation)
     return {} if revision is None else revision.missing_platforms
 

@@ -55,9 +55,9 @@ def preemptions(
     stopping: Collection[str] = (),
     ordinal: int | None = None,
 ) -> list[Preemption]:
-    """Like `victims`, for `count` replicas. With `only_on`, each of those nodes needs its own replica, and `count`
-    limits the nodes on which to preempt, starting with the nodes that lack the least. Nodes where preemption would not
-    help, or where capacity is already being freed, do not count."""
+    """Selects the replicas to preempt for `count` unschedulable replicas, like `victims`. With `only_on`, each of those
+    nodes needs its own replica, and `count` limits the nodes on which to preempt, starting with the nodes that lack the
+    least. Nodes where preemption would not help, or where capacity is already being freed, do not count."""
     if count <= 0:
         return []
     search = PreemptionSearch(state, record, weights, usage, now_ms, ignoring, stopping, ordinal)

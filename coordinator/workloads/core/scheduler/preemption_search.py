@@ -1,4 +1,4 @@
-"""The search behind `preemption`: finds each node's victims for one workload in one state."""
+"""Searches each node's victims for one workload in one state, for `preemption`."""
 
 from __future__ import annotations
 
@@ -33,8 +33,8 @@ _GONE: Final = (ReplicaPhase.LOST, ReplicaPhase.PENDING)
 
 @dataclass(frozen=True, slots=True)
 class Preemption:
-    """Stopping `replica_ids`, in order, makes one replica fit on the node. `summary` is human-readable.
-    `breaks_min_available`: the workloads that this takes below their `minAvailable`."""
+    """Lists the replicas whose stop, in order, makes one replica fit on the node. `summary` is human-readable.
+    `breaks_min_available` has the workloads that this takes below their `minAvailable`."""
 
     node_id: str
     replica_ids: tuple[str, ...]
@@ -76,8 +76,7 @@ class PreemptionSearch:
         self._promised: Counter[int] = Counter()  # by row: how many replicas will use the capacity that is being freed
 
     def capacity_being_freed(self, count: int) -> list[str]:
-        """The nodes on which stopping replicas will free enough capacity for `count` replicas; empty if they
-        will not."""
+        """Returns the nodes on which stopping replicas will free enough capacity for `count` replicas, or []."""
         found: list[str] = []
         self._promised.clear()
         for row in [] if self._fits_now else self._rows.tolist():
@@ -122,7 +121,8 @@ class PreemptionSearch:
         return found
 
     def least_disruptive(self, *, at_once: bool = False) -> Preemption | None:
-        """The least disruptive preemption. `at_once` excludes nodes that also depend on other stops (`_is_enough`)."""
+        """Returns the least disruptive preemption, or None. `at_once` excludes nodes that also depend on other
+        stops."""
         lower = self._lower()
         if not lower or self._fits_now:
             return None
@@ -143,15 +143,16 @@ class PreemptionSearch:
         return None if best is None else self._preemption(best[1], best[2])
 
     def _lower(self) -> set[WorkloadKey]:
-        """The workloads that may be preempted. The targets of this workload's required affinity are excluded."""
+        """Returns the workloads that may be preempted: those of clearly lower priority, except required affinity
+        targets."""
         highest = self._record.spec.priority - PRIORITY_GAP
         workloads = self._state.workloads
         found = {key for key in self._state.replicas_by_workload if workloads[key].spec.priority <= highest}
         found.discard(self._me)  # for a suggestion, the record has a higher priority than the stored one
         near = [term for term in self._record.spec.placement.affinity if term.required]
-        return {key for key in found if not self._is_wanted(key, near)} if near else found
+        return {key for key in found if not self._is_affinity_target(key, near)} if near else found
 
-    def _is_wanted(self, key: WorkloadKey, near: Iterable[Affinity]) -> bool:
+    def _is_affinity_target(self, key: WorkloadKey, near: Iterable[Affinity]) -> bool:
         return key[0] == self._me[0] and any(
             selects(term, owner=self._me[1], name=key[1], labels=labels)
             for term in near
@@ -159,7 +160,7 @@ class PreemptionSearch:
         )
 
     def _sorted_out(self, node_id: str, lower: set[WorkloadKey]) -> tuple[list[Replica], list[Replica]]:
-        """A node's stopping replicas, and its candidate victims. The results of runs reserve nothing, and are
+        """Returns a node's stopping replicas, and its candidate victims. The results of runs reserve nothing, and are
         left out."""
         here = self._state.replicas_on(node_id)
         leaving = [r for r in here if self._leaves(r)]
@@ -167,6 +168,7 @@ class PreemptionSearch:
         return leaving, [r for r in staying if r.status.phase not in _GONE]
 
     def _preemption(self, node_id: str, chosen: list[Replica]) -> Preemption:
+        """Builds the Preemption of these victims, with its summary."""
         priorities = sorted({self._priority(replica) for replica in chosen})
         which = f"a replica of {chosen[0].workload}" if len(chosen) == 1 else f"{len(chosen)} replicas"
         summary = (
@@ -179,7 +181,7 @@ class PreemptionSearch:
         return replica.stopping or replica.id in self._stopping
 
     def _nearest(self) -> Ints:
-        """The rows, ordered by their missing capacity relative to the request, smallest first."""
+        """Returns the rows, ordered by their missing capacity relative to the request, smallest first."""
         lacking = np.zeros(len(self._rows))
         for room in self._rooms:
             capacity = self._table.facts[CAPACITY][room.row][self._rows]
@@ -191,7 +193,7 @@ class PreemptionSearch:
         return found
 
     def _free(self, row: int, without: Iterable[Replica]) -> list[int]:
-        """The free amount of each requested resource that the node limits, in the order of `_rooms`."""
+        """Returns the free amount of each requested resource that the node limits, once `without` have stopped."""
         capacity, used = self._table.facts[CAPACITY][:, row].tolist(), self._table.used[:, row].tolist()
         freed = resources.total(replica.fragment for replica in without)
         return [
@@ -201,6 +203,7 @@ class PreemptionSearch:
         ]
 
     def _asked(self, row: int) -> list[int]:
+        """Returns the requested amount of each resource that the node limits, in the order of `_free`."""
         capacity = self._table.facts[CAPACITY][:, row].tolist()
         return [room.ask for room in self._rooms if room.always or capacity[room.row] > 0]
 
@@ -214,7 +217,7 @@ class PreemptionSearch:
         return all(have >= ask * needed for have, ask in zip(free, asked, strict=True))
 
     def _fit_after(self, row: int, without: Sequence[Replica], count: int) -> int:
-        """How many of `count` replicas would fit."""
+        """Returns how many of `count` replicas would fit on the node once `without` have stopped."""
         if not self._ports_free(row, without):
             return 0
         count = self._with_gpus(row, without, count)
@@ -222,10 +225,11 @@ class PreemptionSearch:
         return min(1 if self._one_at_most(row) else count, *(max(0, have) // ask for have, ask in pairs), count)
 
     def _with_gpus(self, row: int, without: Sequence[Replica], count: int) -> int:
+        """Returns how many of `count` replicas would get their GPUs once `without` have stopped."""
         return self._gpus.fit_without(row, {replica.id for replica in without}, count) if self._gpus else count
 
     def _one_at_most(self, row: int) -> bool:
-        """Whether the host ports allow only one replica on the node."""
+        """Returns whether the host ports allow only one replica on the node."""
         return bool(self._ports) and not self._shares(self._table.ids[row])
 
     def _ports_free(self, row: int, without: Iterable[Replica]) -> bool:
@@ -244,7 +248,7 @@ class PreemptionSearch:
         return True
 
     def _choose(self, row: int, leaving: list[Replica], removable: list[Replica]) -> list[Replica]:
-        """The least disruptive victims on one node; empty if even all candidates are not enough."""
+        """Returns the least disruptive victims on one node, or [] if even all candidates are not enough."""
         if not removable or not self._fits(row, [*leaving, *removable]):
             return []
         singles = [[replica] for replica in removable if self._fits(row, [*leaving, replica])]
@@ -258,7 +262,7 @@ class PreemptionSearch:
         return min([*singles, *pairs, spared], key=self._disruption)
 
     def _is_enough(self, row: int, leaving: Iterable[Replica], chosen: Iterable[Replica]) -> bool:
-        """Whether the replica fits once `chosen`, and other victims that may have been preempted for it, have stopped.
+        """Returns whether the replica fits once `chosen`, and others that may have been preempted for it, have stopped.
 
         Capacity is reserved only until then (`nominations`). During a wait for an unrelated, slow replica, other
         replicas would be placed there and preempted repeatedly.
@@ -268,7 +272,7 @@ class PreemptionSearch:
         return self._fits(row, [*(r for r in kept if self._priority(r) <= highest), *chosen])
 
     def _spared(self, row: int, leaving: list[Replica], removable: list[Replica]) -> list[Replica]:
-        """Starts from all candidates, and spares each unneeded victim, the most disruptive first."""
+        """Returns the victims that remain after sparing each unneeded candidate, the most disruptive first."""
         chosen = list(removable)
         for replica in sorted(removable, key=lambda r: self._disruption([r]), reverse=True):
             rest = [other for other in chosen if other is not replica]
@@ -277,6 +281,7 @@ class PreemptionSearch:
         return chosen
 
     def _disruption(self, chosen: Sequence[Replica]) -> tuple[int, int, int, int, int, str]:
+        """Returns a sort key that is lower for a less disruptive set of victims."""
         priorities = [self._priority(replica) for replica in chosen]
         youngest = -sum(replica.assigned_at_ms for replica in chosen)
         # replicas with volumes cannot move
@@ -284,7 +289,7 @@ class PreemptionSearch:
         return broken, len(chosen), max(priorities), sum(priorities), youngest, min(replica.id for replica in chosen)
 
     def _broken(self, chosen: Iterable[Replica]) -> list[WorkloadKey]:
-        """The workloads that would fall below their `minAvailable`, or further below it."""
+        """Returns the workloads that would fall below their `minAvailable`, or further below it."""
         ending = Counter(_key(replica) for replica in chosen if self._serves(replica))
         return [
             key
@@ -293,7 +298,7 @@ class PreemptionSearch:
         ]
 
     def _serving(self, key: WorkloadKey) -> int:
-        """How many of the workload's replicas are serving and not stopping."""
+        """Returns how many of the workload's replicas are serving and not stopping."""
         if key not in self._available:
             ids = self._state.replicas_by_workload.get(key, ())
             self._available[key] = sum(self._serves(self._state.replicas[i]) for i in ids)

@@ -1,4 +1,4 @@
-"""Soft constraints that depend on the node alone, and not on the replicas that are placed meanwhile."""
+"""Defines soft constraints that depend on the node alone, and not on the replicas that are placed meanwhile."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from cloudless.core.spec import NodeAffinity, WorkloadSpec
 
 @dataclass(frozen=True, slots=True)
 class Preference:
-    """`points` is the penalty for a node with this facet value: at least 0 and below 2, like `score.points`."""
+    """Penalizes nodes by a facet. `points` gives a value's penalty: at least 0 and below 2, like `score.points`."""
 
     facet: str
     points: Callable[[Any], float]
@@ -26,7 +26,7 @@ def node_preferences(spec: WorkloadSpec) -> list[Preference]:
 
 
 def wake_preferences(record: WorkloadRecord) -> list[Preference]:
-    """A waking workload returns to the nodes that kept its images."""
+    """Returns a waking workload's preference for the nodes that kept its images, or []."""
     nodes = record.sleep.nodes if record.sleep is not None and record.sleep.phase is SleepPhase.WAKING else ()
     return [Preference(attributes.DOMAIN + "node", lambda node_id: score.points(node_id not in nodes))] if nodes else []
 

@@ -32,7 +32,7 @@ def better_place(
     usage: Mapping[str, NodeUsage],
     now_ms: int,
 ) -> PlacementDecision | None:
-    """A clearly better placement for a replica of the current generation; None if its node is good enough.
+    """Returns a clearly better placement for a replica of the current generation, or None if its node is good enough.
 
     All nodes are evaluated without the replica. The other node must score higher by `MARGIN` with no greater preference
     penalty, or satisfy a required constraint that the current node violates. A service that only regains
@@ -45,7 +45,7 @@ def better_place(
         useful = {node.id for node in others if spread.has_stayed(node, now_ms) and improves(node)}
         if not useful:
             return None
-        for node in (each for each in others if each.id not in useful):
+        for node in (other for other in others if other.id not in useful):
             without = without.with_node(replace(node, cordoned=True))
 
     def planner() -> Planner:
@@ -74,4 +74,5 @@ def better_place(
 
 
 def _penalty(shown: CandidateScore) -> float:
+    """Returns the weighted preference penalty within a node's score."""
     return next((term.value * term.weight for term in shown.terms if term.name == "preference"), 0.0)

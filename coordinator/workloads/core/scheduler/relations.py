@@ -32,14 +32,13 @@ def by_labels(term: Affinity | AntiAffinity) -> bool:
 
 
 def label_sets(record: WorkloadRecord) -> list[Mapping[str, str]]:
-    """The replica labels of the present generation and of each one that is kept."""
-    return [replica_labels(record.metadata, each) for each in (record.spec, *(r.spec for r in record.history))]
+    """Returns the replica labels of the present generation and of each one that is kept."""
+    return [replica_labels(record.metadata, spec) for spec in (record.spec, *(r.spec for r in record.history))]
 
 
 def selects(term: Affinity | AntiAffinity, *, owner: str, name: str, labels: Mapping[str, str]) -> bool:
-    """Whether a term of the workload `owner` matches the workload `name` in the same namespace, whose replicas have
-    these labels.
-    """
+    """Returns whether a term of the workload `owner` matches the workload `name` in the same namespace, whose replicas
+    have these labels."""
     if by_labels(term):
         equal = all(labels.get(key) == value for key, value in term.match_labels.items())
         return equal and meets_all(term.match_expressions, labels)
@@ -47,7 +46,7 @@ def selects(term: Affinity | AntiAffinity, *, owner: str, name: str, labels: Map
 
 
 def required_about_others(record: WorkloadRecord) -> Iterator[Repulsion]:
-    """The required anti-affinity terms of each retained generation that may match other workloads."""
+    """Yields the required anti-affinity terms of each retained generation that may match other workloads."""
     name = record.metadata.name
     for revision in record.history:
         for term in revision.spec.placement.anti_affinity:
@@ -56,6 +55,7 @@ def required_about_others(record: WorkloadRecord) -> Iterator[Repulsion]:
 
 
 def host_ports(record: WorkloadRecord) -> bool:
+    """Returns whether any retained generation of the workload takes host ports."""
     return any(resources.host_ports_of(revision.spec) for revision in record.history)
 
 
@@ -74,13 +74,13 @@ class Relations:
         return cls(Map(), None, Map(), Map(), Map(), Map(), Map())
 
     def matching(self, namespace: str, labels: Mapping[str, str]) -> list[WorkloadKey]:
-        """The workloads of the namespace whose replicas may have all these labels, in order."""
+        """Returns the sorted workloads of the namespace whose replicas may have all these labels."""
         found = [self.by_label.get((namespace, key, value), _NONE) for key, value in labels.items() or (_ANY,)]
         fewest, *others = sorted(found, key=len)
         return [(namespace, name) for name in sorted(fewest) if all(name in names for names in others)]
 
     def repulsions(self, record: WorkloadRecord) -> list[tuple[WorkloadKey, int, AntiAffinity]]:
-        """The required anti-affinity terms of other workloads that match `record`, as sorted (workload, generation,
+        """Returns other workloads' required anti-affinity terms that match `record`, as sorted (workload, generation,
         term)."""
         namespace, me = record.metadata.namespace, record.metadata.name
         labels = replica_labels(record.metadata, record.spec)
@@ -96,7 +96,7 @@ class Relations:
         ]
 
     def derived(self, state: State, keys: Iterable[WorkloadKey]) -> Relations:
-        """The relations of `state`, in which at most the workloads `keys` have changed."""
+        """Returns the relations of `state`, in which at most the workloads `keys` have changed."""
         by_label, by_name, by_other = self.by_label, self.repelling_name, self.repelling_label
         repelling, ports = self.repelling, self.with_host_ports
         for key in dict.fromkeys(keys):
@@ -127,15 +127,17 @@ def _labels(key: WorkloadKey, record: WorkloadRecord | None) -> list[Label]:
 
 
 def _names(key: WorkloadKey, repulsions: Iterable[Repulsion]) -> list[WorkloadKey]:
+    """Returns the workloads that the terms repel by name."""
     return [(key[0], term.workload) for _, term in repulsions if not by_labels(term)]
 
 
 def _first_labels(key: WorkloadKey, repulsions: Iterable[Repulsion]) -> list[Label]:
-    """One label of each term, as the term's index key: a workload without that label cannot match."""
+    """Returns one label of each term, as the term's index key: a workload without that label cannot match."""
     return [(key[0], *min(term.match_labels.items(), default=_ANY)) for _, term in repulsions if by_labels(term)]
 
 
 def _moved(index: Map[K, Ids], name: str, old: Iterable[K], new: Iterable[K]) -> Map[K, Ids]:
+    """Returns the index with `name` listed under the `new` keys instead of the `old` ones."""
     kept = dict.fromkeys(new)
     gone = [key for key in dict.fromkeys(old) if key not in kept]
     for key in gone:
@@ -164,6 +166,7 @@ def relations_of(state: State) -> Relations:
 
 
 def _remembered(relations: Relations) -> Relations:
+    """Adds the relations to the cache of recent versions, and returns them."""
     _recent.append(relations)
     del _recent[:-_KEPT]
     return relations

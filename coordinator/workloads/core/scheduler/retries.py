@@ -26,7 +26,7 @@ _REASONS: Final = ["it has failed work that other nodes completed", "it failed h
 
 
 class FailureHistory:
-    """Where the workload's work has failed. Empty unless it is a job or a cron."""
+    """Holds where the workload's work has failed. It is empty unless the workload is a job or a cron."""
 
     def __init__(self, state: State, record: WorkloadRecord) -> None:
         self._state, self._record = state, record
@@ -38,11 +38,13 @@ class FailureHistory:
     def _read_runs(self) -> None:
         replicas = self._state.replicas_of(self._record.metadata.namespace, self._record.metadata.name)
         for run in filter(runs.is_unfinished, self._record.runs):
-            own = [each for each in replicas if each.run == run.number and not each.stopping]
-            failures = Counter(run.failed_on) + Counter(each.node_id for each in own if retries.blames_node(each))
-            for each in own:
-                if each.status.phase is ReplicaPhase.SUCCEEDED:
-                    del failures[each.node_id]
+            own = [replica for replica in replicas if replica.run == run.number and not replica.stopping]
+            failures = Counter(run.failed_on) + Counter(
+                replica.node_id for replica in own if retries.blames_node(replica)
+            )
+            for replica in own:
+                if replica.status.phase is ReplicaPhase.SUCCEEDED:
+                    del failures[replica.node_id]
             self._failures += failures
             if runs.tally(run, own)[0]:
                 self._strikes += failures
@@ -52,7 +54,8 @@ class FailureHistory:
         return [Preference(attributes.DOMAIN + "node", lambda node_id: score.points(counts[node_id]))] if counts else []
 
     def verdicts(self, table: NodeTable, static: Iterable[Verdict]) -> list[Verdict]:
-        """`static`: the verdicts that do not depend on free capacity."""
+        """Returns the verdict that rejects nodes for earlier failures, if any. `static` are the capacity-independent
+        ones."""
         if not (self._failures or self._strikes):
             return []
         eligible = np.ones(len(table), np.bool_)
@@ -70,6 +73,7 @@ class FailureHistory:
         return [Verdict(FILTER, codes, _REASONS)] if codes.any() else []
 
     def _is_busy_with_it(self, node_id: str) -> bool:
+        """Returns whether the node runs a replica of the same job or, for a step, of the same workflow run."""
         return any(map(self._is_same_work, self._state.replicas_on(node_id)))
 
     def _is_same_work(self, replica: Replica) -> bool:

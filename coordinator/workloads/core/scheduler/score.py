@@ -24,7 +24,7 @@ UNKNOWN: Final = 0.5
 
 @dataclass(frozen=True, slots=True)
 class Weights:
-    """How much each term counts; shown in `cluster status` and with every decision."""
+    """Sets how much each term counts. They are shown in `cluster status` and with every decision."""
 
     locality: float = 0.30
     reliability: float = 0.25
@@ -69,7 +69,7 @@ FADING: Final = tuple(0.5 ** (hours / WEEK_HOURS) for hours in range(26 * WEEK_H
 
 
 def places_known(placement: Placement, region: str, zone: str) -> tuple[float, int]:
-    """How well a region and zone match the ordered preferences, as a sum and its number of terms."""
+    """Returns how well a region and zone match the ordered preferences, as a sum and its number of terms."""
     total, count = 0.0, 0
     for preferred, actual in ((placement.regions, region), (placement.zones, zone)):
         if preferred:
@@ -79,12 +79,12 @@ def places_known(placement: Placement, region: str, zone: str) -> tuple[float, i
 
 
 def nearness(usage: NodeUsage | None) -> float | None:
-    """Nearness by the measured round trip; None if none was measured."""
+    """Returns a nearness from 0 to 1 by the measured round trip, or None if none was measured."""
     return RTT_HALF_MS / (RTT_HALF_MS + usage.rtt_us / 1000) if usage is not None and usage.rtt_us > 0 else None
 
 
 def locality(node: Node, usage: NodeUsage | None, placement: Placement) -> float:
-    """The locality term, from the ordered region and zone preferences and the measured round trip."""
+    """Returns the locality term, from the ordered region and zone preferences and the measured round trip."""
     total, count = places_known(placement, node.region, node.zone)
     near = nearness(usage)
     if near is not None:
@@ -93,7 +93,7 @@ def locality(node: Node, usage: NodeUsage | None, placement: Placement) -> float
 
 
 def reliability(node: Node, *, now_ms: int) -> float:
-    """The reliability term, a product of:
+    """Returns the reliability term, a product of:
 
     - uptime, which rises from 0.5 towards 1 with the whole minutes since the node became ready;
     - its availability, from its record, blended with its class's availability while the record is young;
@@ -118,7 +118,7 @@ def reliability(node: Node, *, now_ms: int) -> float:
 
 
 def stays(presence: NodePresence | None, *, now_ms: int) -> float:
-    """The lowest probability that the device is online in any of the next hours; 1 without observations."""
+    """Returns the lowest probability that the device is online in any of the next hours; 1 without observations."""
     hours = week(presence)
     if hours is None:
         return 1.0
@@ -126,27 +126,27 @@ def stays(presence: NodePresence | None, *, now_ms: int) -> float:
 
 
 def week(presence: NodePresence | None) -> tuple[int, ...] | None:
-    """How likely the device is online in each hour of the week, per mille. An unobserved hour (-1) is estimated from
-    the same hour of the other days, or else 1000. None while nothing is known."""
+    """Returns how likely the device is online in each hour of the week, per mille, or None while nothing is known. An
+    unobserved hour (-1) is estimated from the same hour of the other days, or else 1000."""
     if presence is None or len(presence.online_permille) != WEEK_HOURS:
         return None
     hours = tuple(min(1000, permille) for permille in presence.online_permille)
-    return hours if min(hours) >= 0 else tuple(_filled(hours, hour) for hour in range(WEEK_HOURS))
+    return hours if min(hours) >= 0 else tuple(_estimate_hour(hours, hour) for hour in range(WEEK_HOURS))
 
 
-def _filled(hours: tuple[int, ...], hour: int) -> int:
+def _estimate_hour(hours: tuple[int, ...], hour: int) -> int:
     alike = [hours[hour]] if hours[hour] >= 0 else [permille for permille in hours[hour % 24 :: 24] if permille >= 0]
     return sum(alike) // len(alike) if alike else 1000
 
 
 def hours_ahead(now_ms: int) -> list[int]:
-    """The next HOURS_AHEAD hours of the week, where 0 starts on Monday at 00:00 UTC."""
+    """Returns the next HOURS_AHEAD hours of the week, where 0 starts on Monday at 00:00 UTC."""
     first = now_ms // HOUR_MS + _EPOCH_HOUR
     return [(first + ahead) % WEEK_HOURS for ahead in range(HOURS_AHEAD)]
 
 
 def cost(node: Node, usage: NodeUsage | None) -> float:
-    """The cost term (1 is cheapest), from device class and operator weight. Low battery and metering lower it."""
+    """Returns the cost term (1 is cheapest), from device class and operator weight. Battery and metering lower it."""
     device = node.device
     value = UNKNOWN if device.device_class is None else _CHEAPNESS[device.device_class]
     source = usage.power_source if usage is not None and usage.power_source else device.power_source
@@ -162,7 +162,7 @@ def cost(node: Node, usage: NodeUsage | None) -> float:
 
 
 def network_penalty(node: Node, usage: NodeUsage | None) -> float:
-    """The network penalty: 0.5 for a metered link, plus up to 0.5 for a long round trip."""
+    """Returns the network penalty: 0.5 for a metered link, plus up to 0.5 for a long round trip."""
     far = 0.0
     if usage is not None and usage.rtt_us > 0:
         rtt_ms = usage.rtt_us / 1000
@@ -173,7 +173,7 @@ def network_penalty(node: Node, usage: NodeUsage | None) -> float:
 def utilization(
     used: ResourceAmounts, ask: ResourceAmounts, capacity: ResourceAmounts, *, own: int, wanted: int
 ) -> float:
-    """How full the node would be (bin-packing), minus the share of the workload that it already holds (`own` of
+    """Returns how full the node would be (bin-packing), minus the share of the workload that it already holds (`own` of
     `wanted` replicas). Similar nodes therefore share a workload's replicas, while a small remainder still fills a node
     that is in use.
 
@@ -210,13 +210,13 @@ def formula(
 
 
 def points(excess: int) -> float:
-    """The penalty for one violated preference: from 1 to below 2, growing with the excess."""
+    """Returns the penalty for one preference: 0 if it is met, else from 1 to below 2, growing with the excess."""
     return 0.0 if excess <= 0 else 1 + excess / (1 + excess)
 
 
 def preference_weight(terms: int) -> float:
-    """The preference term's weight, for a spec with `terms` soft constraints besides the built-in ones. One violated
-    constraint of full weight then exceeds the whole range of S."""
+    """Returns the preference term's weight, for a spec with `terms` soft constraints besides the built-in ones. One
+    violated constraint of full weight then exceeds the whole range of S."""
     return 2.0 * (terms + 2)
 
 
@@ -231,7 +231,7 @@ def terms(
     preference_weight: float,
     weights: Weights,
 ) -> tuple[ScoreTerm, ...]:
-    """The terms as they are stored with a decision; `preference` only where it is not zero."""
+    """Returns the terms as they are stored with a decision, with `preference` only if it is not zero."""
     shown = (
         ScoreTerm("locality", locality, weights.locality),
         ScoreTerm("reliability", reliability, weights.reliability),

@@ -23,18 +23,18 @@ _LOSSES_MAX: Final = 10
 
 
 def skews(metadata: Metadata, spec: WorkloadSpec) -> list[tuple[str, int]]:
-    """The topology keys of a service's spread, with their allowed skews. A preferred anti-affinity to itself is the
-    older way to ask Kubernetes for a spread."""
+    """Returns the topology keys of a service's spread, with their allowed skews. A preferred anti-affinity to itself
+    counts too: it is the older way to ask Kubernetes for a spread."""
     placement = spec.placement
     if spec.type not in (WorkloadType.SERVICE, None) or not (placement.spread or placement.anti_affinity):
         return []
     own = partial(selects, owner=metadata.name, name=metadata.name, labels=replica_labels(metadata, spec))
-    apart = [(each.topology_key, 1) for each in placement.anti_affinity if not each.required and own(each)]
-    return [(each.topology_key, max(1, each.max_skew)) for each in placement.spread] + apart
+    apart = [(term.topology_key, 1) for term in placement.anti_affinity if not term.required and own(term)]
+    return [(term.topology_key, max(1, term.max_skew)) for term in placement.spread] + apart
 
 
 def regains(record: WorkloadRecord) -> bool:
-    """The annotation decides instead, if it is set."""
+    """Returns whether the service is moved to regain its spread. If the rebalance annotation is set, it is not."""
     return (
         record.regains_spread
         and REBALANCE not in record.metadata.annotations
@@ -43,7 +43,7 @@ def regains(record: WorkloadRecord) -> bool:
 
 
 def has_stayed(node: Node, now_ms: int) -> bool:
-    """Whether the node has been ready for long enough that a replica is unlikely to be lost with it soon."""
+    """Returns whether the node has been ready for long enough that a replica is unlikely to be lost with it soon."""
     losses = min(node.reliability.losses_milli / 1000, _LOSSES_MAX) if node.reliability else 0
     needed_ms = min(STAYED_MS * 3 ** max(0, round(losses) - 1), _STAYED_MS_MAX)
     if node.device.device_class in (DeviceClass.LAPTOP, DeviceClass.PHONE):
@@ -52,15 +52,15 @@ def has_stayed(node: Node, now_ms: int) -> bool:
 
 
 def improved_by(state: State, record: WorkloadRecord, replica: Replica) -> Callable[[Node], bool]:
-    """Tells whether moving the replica to a node reduces a skew that is too large, and makes no other too large."""
+    """Returns a test of whether moving the replica to a node reduces an excessive skew, and causes no other."""
     nodes = [
-        state.nodes[each.node_id]
-        for each in state.replicas_of(replica.namespace, replica.workload)
-        if each.node_id in state.nodes
+        state.nodes[peer.node_id]
+        for peer in state.replicas_of(replica.namespace, replica.workload)
+        if peer.node_id in state.nodes
     ]
     here = state.nodes[replica.node_id]
     terms = [
-        (key, skew, Counter(domain_of(each, key) for each in nodes))
+        (key, skew, Counter(domain_of(host, key) for host in nodes))
         for key, skew in skews(record.metadata, record.spec)
     ]
 

@@ -48,15 +48,15 @@ T = TypeVar("T")
 
 
 class Usages(dict[str, NodeUsage]):
-    """Live usage by node id that is never modified again, so it can be compared by identity."""
+    """Maps node ids to live usage. It is never modified again, so it can be compared by identity."""
 
     __slots__ = ()
 
 
 @dataclass(slots=True, eq=False)
 class Facet:
-    """Each node's value of a facet, as an index into `values`. That list only grows, and all versions of a table share
-    it."""
+    """Holds each node's value of a facet, as an index into `values`. That list only grows, and all versions of a table
+    share it."""
 
     codes: Codes
     values: list[Any]
@@ -69,6 +69,7 @@ class Facet:
         return facet
 
     def encoded(self, values: Iterable[Hashable]) -> Codes:
+        """Returns the code of each value, and adds new values to the shared list."""
         lookup, known = self.lookup, self.values
         codes = []
         for value in values:
@@ -86,7 +87,8 @@ class Facet:
 
 
 class NodeTable:
-    """`used` and the capacities follow `resources.ACCOUNTED`. The constants above index `facts` and `judged`."""
+    """Holds the nodes in columns. `used` and the capacities follow `resources.ACCOUNTED`. The constants above index
+    `facts` and `judged`."""
 
     def __init__(self, state: State) -> None:
         self._nodes_map: Map[str, Node] = Map()
@@ -111,7 +113,7 @@ class NodeTable:
         return len(self.ids)
 
     def facet(self, name: str) -> Facet:
-        """The facet's column, built on first use."""
+        """Returns the facet's column, which is built on first use."""
         found = self._facets.get(name)
         if found is None:
             if name == attributes.PRESSURE:
@@ -127,7 +129,7 @@ class NodeTable:
         return np.fromiter(map(self.index.__getitem__, ids), np.int64, len(ids))
 
     def holders(self, state: State, ports: frozenset[Port]) -> dict[int, list[Port]]:
-        """The held host ports among `ports`, by node row. `state` must be the table's own state."""
+        """Returns the held host ports among `ports`, by node row. `state` must be the table's own state."""
         if self._ports is None:
             held: dict[str, frozenset[Port]] = {}
             for key in relations_of(state).with_host_ports:
@@ -150,11 +152,11 @@ class NodeTable:
         )
 
     def changed_since(self, state: State) -> list[str] | None:
-        """The nodes that a later state changed; None if that is unknown."""
+        """Returns the nodes that a later state changed, or None if that is unknown."""
         return touched_since(state.touched_nodes, self._touched)
 
     def differing(self, state: State) -> list[str]:
-        """The nodes that differ in an arbitrary state, found by a full scan. Ignores host ports."""
+        """Returns the nodes that differ in an arbitrary state, found by a full scan. Ignores host ports."""
         nodes, reserved = self._nodes_map, self._reserved_map
         found = [i for i, node in state.nodes.items() if nodes.get(i) is not node]
         found += [i for i in self.ids if i not in state.nodes]
@@ -162,7 +164,7 @@ class NodeTable:
         return found + [i for i in reserved if i not in state.reserved]
 
     def derived(self, state: State, touched: Iterable[str], *, ports_known: bool) -> NodeTable:
-        """The table of `state`, in which at most the `touched` nodes have changed."""
+        """Returns the table of `state`, in which at most the `touched` nodes have changed."""
         ids = sorted(set(touched))
         table = self._copy()
         table._nodes_map, table._reserved_map = state.nodes, state.reserved
@@ -215,6 +217,7 @@ class NodeTable:
             self._facets[attributes.PRESSURE] = pressure.with_rows(self.rows_of(ids), [()] * len(ids))
 
     def _move(self, change: Any) -> None:
+        """Replaces every column with the result of `change`, which inserts or deletes rows."""
         self.used, self.facts, self.judged = change(self.used), change(self.facts), change(self.judged)
         if self.weeks is not None:
             self.weeks = change(self.weeks)
@@ -228,12 +231,14 @@ class NodeTable:
         self.index = {node_id: row for row, node_id in enumerate(self.ids)}
 
     def _reserve(self, ids: Sequence[str], reserved: Mapping[str, ResourceAmounts]) -> None:
+        """Copies these nodes' reserved amounts into `used`."""
         rows = self.rows_of(ids)
         values = [_amounts(reserved.get(i, resources.NOTHING)) for i in ids]
         self.used = self.used.copy()
         self.used[:, rows] = np.array(values, np.int64).T
 
     def _describe(self, ids: Sequence[str], nodes: Mapping[str, Node]) -> None:
+        """Updates the facts, facets and score terms of these nodes from their new records."""
         if not ids:
             return
         rows, found = self.rows_of(ids), [nodes[i] for i in ids]
@@ -263,6 +268,7 @@ class NodeTable:
             self.weeks[:, row] = 1000 if week is None else week
 
     def _judge(self, rows: Ints) -> None:
+        """Recomputes the cost, network penalty, metering and nearness of these rows."""
         judged = []
         for row in rows.tolist():
             node, usage = self.nodes[row], self.usages[row]
@@ -273,7 +279,7 @@ class NodeTable:
         self.judged[:, rows] = np.array(judged, np.float64).T
 
     def with_usage(self, usage: Mapping[str, NodeUsage]) -> NodeTable:
-        """The table with this live usage; the same object if nothing changed."""
+        """Returns the table with this live usage, which is the same object if nothing changed."""
         if usage is self._usage:
             return self
         table = self._copy()
@@ -295,7 +301,8 @@ class NodeTable:
         return table
 
     def _report(self, changed: Sequence[tuple[int, NodeUsage | None]]) -> None:
-        """Every node may have reported since the last plan, but usually only its round trip matters here."""
+        """Stores changed usage reports and updates the columns; only two if just the round trip changed, as is
+        usual."""
         before, self.usages = self.usages, list(self.usages)
         timed, rtts_us, others = [], [], []
         for row, report in changed:
@@ -316,7 +323,7 @@ class NodeTable:
                 self._facets[attributes.PRESSURE] = pressure.with_rows(rows, values)
 
     def _time(self, rows: Ints, rtts_ms: Floats) -> None:
-        """`score.nearness` and `score.network_penalty` of these rows, bit-identical."""
+        """Sets `score.nearness` and `score.network_penalty` of these rows from their round trips, bit-identically."""
         self.judged = judged = self.judged.copy()
         judged[NEAR, rows] = score.RTT_HALF_MS / (score.RTT_HALF_MS + rtts_ms)
         judged[NETWORK, rows] = 0.5 * judged[METERED, rows] + 0.5 * (rtts_ms / (rtts_ms + 4 * score.RTT_HALF_MS))
@@ -331,6 +338,7 @@ def _stretches(items: Iterable[T]) -> Iterator[list[T]]:
 
 
 def _same(before: Sequence[list[str]], after: Iterable[str]) -> bool:
+    """Returns whether `after` has the same ids in the same order as the chunks `before`."""
     return all(old == new for old, new in zip_longest(before, _stretches(after)))
 
 
@@ -346,7 +354,7 @@ def _renewed(
             continue
         stretches.append(new)
         pairs = enumerate(zip(old, new, strict=True), number * _STRETCH)
-        found += [(place, two) for place, (one, two) in pairs if one is not two]
+        found += [(place, two) for place, (earlier, two) in pairs if earlier is not two]
     return stretches, found
 
 
@@ -355,6 +363,7 @@ def _amounts(value: ResourceAmounts) -> tuple[int, ...]:
 
 
 def _facts(node: Node) -> tuple[int, ...]:
+    """Returns a node's column of `NodeTable.facts`."""
     record = node.reliability
     history = (
         (0, 0, 0, 0, 0, 0)
@@ -389,22 +398,24 @@ _recent: Final[list[NodeTable]] = []  # a cache of recent versions, newest last
 
 
 def table_of(state: State, usage: Mapping[str, NodeUsage]) -> NodeTable:
-    """The table of the state's nodes with this live usage, derived from a recent one."""
+    """Returns the table of the state's nodes with this live usage, derived from a recent one."""
     return _remembered(_advanced(state).with_usage(usage))
 
 
 def nodes_of(state: State) -> NodeTable:
-    """The table of the state's nodes, for callers that do not depend on live usage."""
+    """Returns the table of the state's nodes, for callers that do not depend on live usage."""
     return _remembered(_advanced(state))
 
 
 def _remembered(table: NodeTable) -> NodeTable:
+    """Adds the table to the cache of recent versions, and returns it."""
     _recent.append(table)
     del _recent[:-_KEPT]
     return table
 
 
 def _advanced(state: State) -> NodeTable:
+    """Returns the state's table: a cached one, one derived from a recent one, or a new one."""
     for position in range(len(_recent) - 1, -1, -1):
         if _recent[position].is_of(state):
             return _recent.pop(position)

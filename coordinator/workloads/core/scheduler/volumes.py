@@ -57,7 +57,7 @@ class VolumeNeeds:
     preferences: tuple[Preference, ...] = ()
 
     def no_fit(self, obstacles: str) -> str:
-        """The summary of a decision without a node."""
+        """Returns the summary of a decision without a node."""
         return f"{self.pin}{', and ' if self.pin else ''}no node fits: {obstacles or 'there are no nodes'}"
 
 
@@ -91,7 +91,8 @@ def volume_needs(state: State, record: WorkloadRecord, ordinal: int | None) -> V
 
 
 def instability(node: Node) -> int:
-    """0 for a stationary device on mains power with a good record; more for each reason to expect absences."""
+    """Returns 0 for a stationary device on mains power with a good record, and more for each reason to expect
+    absences."""
     record = node.reliability
     observed = record is not None and record.updated_at_ms - record.first_ready_at_ms >= score.HOUR_MS
     absent = observed and record is not None and record.available_permille < _AVAILABLE_PERMILLE_MIN
@@ -100,6 +101,8 @@ def instability(node: Node) -> int:
 
 
 def _space(state: State, demand: VolumeDemand) -> filters.Check:
+    """Returns the check that a node lends enough free disk space for the new volumes, and can restore any clones."""
+
     def check(node_id: str) -> str | None:
         node = state.nodes[node_id]
         if not lent_bytes(node):
@@ -114,18 +117,19 @@ def _space(state: State, demand: VolumeDemand) -> filters.Check:
 
 
 def broken_rule(node: Node, namespace: str, users: Iterable[WorkloadRecord]) -> str:
-    """Why the node may not be given the data of these workloads; empty if it may. Its current condition is ignored."""
+    """Returns why the node may not get these workloads' data, or "" if it may. Its current condition is ignored."""
     if (owner := node.device.owner) is not None and owner.namespaces and namespace not in owner.namespaces:
         return "its owner does not allow the namespace"
     for record in users:
-        for part in (part for each in filters.kind_filters(record.spec) if each.name in _RULES for part in each.parts):
+        for part in (part for rule in filters.kind_filters(record.spec) if rule.name in _RULES for part in rule.parts):
             if why := part.check(attributes.value(part.facet, node, None)):
                 return f"the rules of {record.metadata.name}, which uses the data, exclude it: {why}"
     return ""
 
 
 def _clone_rules(state: State, record: WorkloadRecord, ordinal: int | None) -> filters.Check:
-    """A clone gets its source volume's data, so the users of both decide. A node that has the data is exempt."""
+    """Returns the check that a node may get a clone's data, by the rules of the workloads that use the clone or its
+    source. A node that has the data is exempt."""
     namespace, volumes = record.metadata.namespace, state.table(PersistentVolume)
     rules: list[tuple[str, list[WorkloadRecord]]] = []  # (exempt node, workloads that use the volume)
     for _, name in claims(record.metadata.name, record.spec, ordinal):
@@ -144,7 +148,7 @@ def _clone_rules(state: State, record: WorkloadRecord, ordinal: int | None) -> f
 
 
 def _homes_of_app(state: State, record: WorkloadRecord) -> set[str]:
-    """The nodes with volumes of the workload's app. A later service, such as a backup, may mount several of them."""
+    """Returns the nodes with volumes of the workload's app. A later service, such as a backup, may mount several."""
     app = record.metadata.labels.get(APP)
     if not app or not named_by(record):
         return set()
@@ -155,7 +159,7 @@ def _homes_of_app(state: State, record: WorkloadRecord) -> set[str]:
 
 
 def sharers(state: State, record: WorkloadRecord) -> list[WorkloadRecord]:
-    """The other workloads that must run on this workload's node, because of a chain of shared volumes."""
+    """Returns the other workloads that must run on this workload's node, because of a chain of shared volumes."""
     found, wanted = {record.metadata.name: record}, list(named_by(record))
     seen = set(wanted)
     while wanted:
@@ -167,17 +171,18 @@ def sharers(state: State, record: WorkloadRecord) -> list[WorkloadRecord]:
 
 
 def _unsuitability(state: State, record: WorkloadRecord, others: list[WorkloadRecord]) -> Callable[[str], float]:
-    """Per node, counts the sharers that its attributes exclude, and a lack of capacity or ports for all of them."""
+    """Returns a function that penalizes a node for each sharer it excludes, and for lacking capacity or ports for
+    all."""
     matching = (
-        (*filters.kind_filters(each.spec, grant_filters(state, each.metadata, each.spec)), *platform_filters(each))
-        for each in others
+        (*filters.kind_filters(other.spec, grant_filters(state, other.metadata, other.spec)), *platform_filters(other))
+        for other in others
     )
-    kinds = [[part for each in found for part in each.parts] for found in matching]
+    kinds = [[part for rule in rules for part in rule.parts] for rules in matching]
     everyone = (record, *others)
     asked = resources.total(
-        resources.fragment_of(each.spec) for each in everyone for _ in range(max(1, each.spec.replicas))
+        resources.fragment_of(workload.spec) for workload in everyone for _ in range(max(1, workload.spec.replicas))
     )
-    ports = {port for each in others for port in resources.host_ports_of(each.spec)}
+    ports = {port for other in others for port in resources.host_ports_of(other.spec)}
 
     def points(node_id: str) -> float:
         node = state.nodes[node_id]

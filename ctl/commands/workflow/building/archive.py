@@ -21,12 +21,13 @@ _EPOCH: Final = "1970-01-01T00:00:00Z"
 
 
 def write_archive(path: Path, base: BaseImage, added: Sequence[Path], reference: str) -> str:
-    """Returns the digest of the image's manifest."""
+    """Writes the base image with the `added` layers to `path`, and returns the digest of its manifest."""
     with tarfile.open(path, "w", format=tarfile.PAX_FORMAT) as archive, ExitStack() as files:
-        own = [files.enter_context(each.open("rb")) for each in added]
+        own = [files.enter_context(layer.open("rb")) for layer in added]
         written: set[str] = set()
 
         def blob(file: IO[bytes], media_type: str) -> dict[str, Any]:
+            """Adds the file to the archive as a blob, unless it is there, and returns its OCI descriptor."""
             compression = _COMPRESSIONS.get(file.read(2), "")
             file.seek(0)
             digest = hashlib.file_digest(file, "sha256").hexdigest()  # type: ignore[call-overload]
@@ -36,8 +37,8 @@ def write_archive(path: Path, base: BaseImage, added: Sequence[Path], reference:
                 _add(archive, f"blobs/sha256/{digest}", file, size)
             return {"mediaType": f"{_OCI}.{media_type}{compression}", "digest": f"sha256:{digest}", "size": size}
 
-        layers = [blob(each, "layer.v1.tar") for each in (*map(base.open, base.layers), *own)]
-        config = blob(_json(_config(base.config, [each["digest"] for each in layers[-len(own) :]])), "config.v1+json")
+        layers = [blob(file, "layer.v1.tar") for file in (*map(base.open, base.layers), *own)]
+        config = blob(_json(_config(base.config, [layer["digest"] for layer in layers[-len(own) :]])), "config.v1+json")
         document = {"schemaVersion": 2, "mediaType": f"{_OCI}.manifest.v1+json", "config": config, "layers": layers}
         manifest = blob(_json(document), "manifest.v1+json")
         manifest["platform"] = {
@@ -47,7 +48,7 @@ def write_archive(path: Path, base: BaseImage, added: Sequence[Path], reference:
             "io.containerd.image.name": reference,
             "org.opencontainers.image.ref.name": reference,
         }
-        config_name, *layer_names = (f"blobs/{each['digest'].replace(':', '/')}" for each in (config, *layers))
+        config_name, *layer_names = (f"blobs/{entry['digest'].replace(':', '/')}" for entry in (config, *layers))
         for name, value in {
             "oci-layout": {"imageLayoutVersion": "1.0.0"},
             "index.json": {"schemaVersion": 2, "mediaType": f"{_OCI}.index.v1+json", "manifests": [manifest]},
@@ -59,8 +60,9 @@ def write_archive(path: Path, base: BaseImage, added: Sequence[Path], reference:
 
 
 def _config(base: dict[str, Any], digests: Sequence[str]) -> dict[str, Any]:
+    """Returns the base image's config with the new layers, and the paths and working directory for the code."""
     settings = base.get("config") or {}
-    env = {name: value for name, _, value in (each.partition("=") for each in settings.get("Env") or ())}
+    env = {name: value for name, _, value in (text.partition("=") for text in settings.get("Env") or ())}
     env["PATH"] = f"{PACKAGES}/bin:{env.get('PATH', _PATH)}"
     env["PYTHONPATH"] = ":".join(filter(None, (CODE, PACKAGES, env.get("PYTHONPATH"))))
     env.setdefault("PYTHONUNBUFFERED", "1")  # so that a step's log is live

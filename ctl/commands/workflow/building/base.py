@@ -38,18 +38,20 @@ class Interpreter:
 
 
 def read_base(file: IO[bytes], name: str, architecture: str) -> BaseImage:
-    """`file` is uncompressed. `architecture` chooses among several images. Raises InvalidArgument (BadArchive)."""
+    """Reads the image for `architecture` from an uncompressed archive. Raises InvalidArgument (BadArchive)."""
     try:
         archive = tarfile.open(fileobj=file, mode="r:")  # noqa: SIM115 (the caller closes the file)
         images = [BaseImage(archive, _document(archive, config), layers) for config, layers in _images(archive)]
-        images = [each for each in images if each.config["os"] == "linux" and architecture in ("", each.architecture)]
+        images = [
+            image for image in images if image.config["os"] == "linux" and architecture in ("", image.architecture)
+        ]
         for image in images:
             _check(image)
     except (tarfile.TarError, LookupError, TypeError, ValueError, AttributeError, RecursionError) as error:
         cause = f"{error} is missing" if isinstance(error, KeyError) else str(error).partition("\n")[0]
         raise InvalidArgument(f"{name} is not an image archive: {cause}", reason="BadArchive", remedy=_REMEDY) from None
     if len(images) != 1:
-        found = ", ".join(each.architecture for each in images)
+        found = ", ".join(image.architecture for image in images)
         what = f"several images ({found})" if images else f"no Linux image for {architecture or 'any architecture'}"
         raise InvalidArgument(f"{name} has {what}", reason="BadArchive", remedy="choose one with --arch, or save one")
     return images[0]
@@ -58,30 +60,32 @@ def read_base(file: IO[bytes], name: str, architecture: str) -> BaseImage:
 def _check(image: BaseImage) -> None:
     if len(image.config["rootfs"]["diff_ids"]) != len(image.layers):
         raise ValueError("its manifest and its config list different layers")
-    if not all(isinstance(each, str) for each in (image.config.get("config") or {}).get("Env") or ()):
+    if not all(isinstance(text, str) for text in (image.config.get("config") or {}).get("Env") or ()):
         raise ValueError("its environment is not a list of text")
     for layer in image.layers:
         image.open(layer).close()
 
 
 def _images(archive: tarfile.TarFile) -> Iterator[tuple[str, tuple[str, ...]]]:
-    """The name of each image's config, and those of its layers."""
+    """Yields the name of each image's config, and those of its layers."""
     names = set(archive.getnames())
     if "manifest.json" in names:
-        yield from ((each["Config"], tuple(each["Layers"])) for each in _document(archive, "manifest.json"))
+        yield from ((entry["Config"], tuple(entry["Layers"])) for entry in _document(archive, "manifest.json"))
         return
     documents, seen = [_document(archive, "index.json")], set[str]()
     for _ in range(_INDEX_DEPTH_MAX):
         # An index may list platforms whose manifests were not saved.
-        inner = sorted(names.intersection(_blob(each) for one in documents for each in one.get("manifests", ())) - seen)
+        inner = sorted(
+            names.intersection(_blob_path(entry) for index in documents for entry in index.get("manifests", ())) - seen
+        )
         seen.update(inner)
         documents = [_document(archive, name) for name in inner]
         yield from (
-            (_blob(each["config"]), tuple(map(_blob, each["layers"]))) for each in documents if "layers" in each
+            (_blob_path(doc["config"]), tuple(map(_blob_path, doc["layers"]))) for doc in documents if "layers" in doc
         )
 
 
-def _blob(descriptor: Any) -> str:
+def _blob_path(descriptor: Any) -> str:
     return f"blobs/{descriptor['digest'].replace(':', '/')}"
 
 
@@ -101,7 +105,7 @@ def _document(archive: tarfile.TarFile, name: str) -> Any:
 
 
 def python_of(image: BaseImage) -> Interpreter:
-    """The interpreter of the highest layer that has one. Raises InvalidArgument (NoPython)."""
+    """Returns the Python interpreter of the highest layer that has one. Raises InvalidArgument (NoPython)."""
     version, musl = "", False
     for layer in image.layers:
         try:

@@ -1,4 +1,4 @@
-"""`workflow build`."""
+"""Defines the `workflow build` command."""
 
 from __future__ import annotations
 
@@ -91,7 +91,7 @@ def build(
                 python = python_of(image)
                 app.note(f"installing {listed.name} for Python {python.version} on linux/{image.architecture}")
                 layer.install(listed, packages, python, image.architecture)
-            left_out = frozenset((work, *(Path(each).resolve() for each in (base, save) if each)))
+            left_out = frozenset((work, *(Path(path).resolve() for path in (base, save) if path)))
             files = layer.write_layer(work / "layer", code, packages, left_out=left_out)
             size_bytes = (work / "layer").stat().st_size
             digest = archive.write_archive(work / "image", image, [work / "layer"], tag)
@@ -107,7 +107,7 @@ def build(
         app.print(f"saved to {save}" if save else f"imported on {', '.join(imported) or 'no node'}")
     for node, failure in failures.items():
         app.note(f"error: node/{node}: cannot import {tag}: {failure}")
-    return next((each.exit_code for each in failures.values()), 0)
+    return next((failure.exit_code for failure in failures.values()), 0)
 
 
 def _save(image: Path, target: Path) -> dict[str, CloudlessError]:
@@ -122,6 +122,7 @@ def _save(image: Path, target: Path) -> dict[str, CloudlessError]:
 
 
 def _import(app: App, image: Path, nodes: list[str]) -> dict[str, CloudlessError]:
+    """Imports the image on the nodes, and returns the error of each that failed."""
     with source.opened(str(image)) as built:
         outcomes = transfer.send(app, built, nodes)
-    return {node: each for node, each in zip(nodes, outcomes, strict=True) if isinstance(each, CloudlessError)}
+    return {node: outcome for node, outcome in zip(nodes, outcomes, strict=True) if isinstance(outcome, CloudlessError)}

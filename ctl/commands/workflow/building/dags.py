@@ -51,16 +51,18 @@ ENV PYTHONPATH=/app${{PYTHONPATH:+:$PYTHONPATH}} PYTHONUNBUFFERED=1
 
 
 def with_images(app: App, parsed: Parsed, *, build: bool) -> Parsed:
-    """`parsed` with the digests of its DAGs' images, and their service accounts. Without `build`, an image that no node
-    has keeps its tag. Raises CloudlessError."""
+    """Returns `parsed` with the digests of its DAGs' images, and their service accounts. Raises CloudlessError.
+
+    Without `build`, an image that no node has keeps its tag.
+    """
     pinned = {}
     for image in parsed.dags:
         if found := _resolved(app, image, build=build):
             pinned[image.reference] = found
     tags = {image.reference for image in parsed.dags}
-    jobs = (step.job for each in parsed.of(WorkflowManifest) for step in (*each.spec.steps, *each.spec.on_exit))
+    jobs = (step.job for flow in parsed.of(WorkflowManifest) for step in (*flow.spec.steps, *flow.spec.on_exit))
     used = {job.service_account for job in jobs if job and job.containers[0].image in tags}
-    used -= {each.metadata.name for each in parsed.rest if each.kind.name == "ServiceAccount"}
+    used -= {doc.metadata.name for doc in parsed.rest if doc.kind.name == "ServiceAccount"}
     head = {"apiVersion": "cloudless.dev/v1", "kind": "ServiceAccount"}
     accounts = [
         Source("Airflow's tasks", json.dumps(head | {"metadata": {"name": name}, "spec": {"role": role}}))
@@ -69,21 +71,20 @@ def with_images(app: App, parsed: Parsed, *, build: bool) -> Parsed:
     ]
     bucket = _bucket(app)
     rest = [
-        _using(each, parsed.dags, pinned, bucket) if isinstance(each, WorkflowManifest) else each
-        for each in parsed.rest
+        _using(doc, parsed.dags, pinned, bucket) if isinstance(doc, WorkflowManifest) else doc for doc in parsed.rest
     ]
     return dataclasses.replace(parsed, rest=(*parse(accounts, namespace=app.namespace).rest, *rest))
 
 
 def provided(app: App, image: DagImage) -> PinnedImage:
-    """Builds the image unless a node has it. Raises CloudlessError."""
+    """Returns the pinned image, which it builds unless a node has it. Raises CloudlessError."""
     found = _resolved(app, image, build=True)
     assert found is not None
     return found
 
 
 def _bucket(app: App) -> str:
-    """The bucket for large XComs and whole logs, if the namespace has it."""
+    """Returns the name of the bucket for large XComs and whole logs, or "" if the namespace lacks it."""
     try:
         rpc.GetBucket(app.client, bucket_pb2.GetBucketRequest(namespace=app.namespace, name=_BUCKET))
     except NotFound:
@@ -94,13 +95,15 @@ def _bucket(app: App) -> str:
 def _using(
     document: WorkflowManifest, images: Iterable[DagImage], pinned: Mapping[str, PinnedImage], bucket: str
 ) -> WorkflowManifest:
+    """Returns the workflow with its jobs' images pinned, its bucket set, and the annotations of its import."""
+
     def steps(listed: Iterable[WorkflowStep]) -> tuple[WorkflowStep, ...]:
-        return tuple(replace(each, job=spec_using(each.job, pinned)) if each.job else each for each in listed)
+        return tuple(replace(step, job=spec_using(step.job, pinned)) if step.job else step for step in listed)
 
     spec = replace(document.spec, bucket=bucket) if document.file.endswith(".py") else document.spec
     spec = replace(spec, steps=steps(spec.steps), on_exit=steps(spec.on_exit))
     annotations = dict(document.metadata.annotations)
-    for image in (each for each in images if document.metadata.name in each.workflows):
+    for image in (item for item in images if document.metadata.name in item.workflows):
         annotations[imports.ANNOTATION] = image.imported
         annotations |= {earlier.ANNOTATION: image.terms} if image.terms else {}
         if found := pinned.get(image.reference):
@@ -109,7 +112,10 @@ def _using(
 
 
 def _resolved(app: App, image: DagImage, *, build: bool) -> PinnedImage | None:
-    """Asks the nodes first, so that an image that they lost is built again."""
+    """Returns the image as the nodes have it, or else builds it if `build` allows; otherwise None.
+
+    It asks the nodes first, so that an image that they lost is built again.
+    """
     try:
         found = PinnedImage(*image.pinned) if image.pinned else _on_nodes(app, image)
         return found or (installed(app, image, partial(_built, app)) if build else None)
@@ -127,13 +133,13 @@ def _resolved(app: App, image: DagImage, *, build: bool) -> PinnedImage | None:
 
 
 def _deployed(app: App, image: DagImage) -> PinnedImage | None:
-    """The image of a stored workflow that was made from the same files."""
-    same = (each for each in stored_project.workflows(app) if each.metadata.annotations.get(TAG) == image.reference)
+    """Returns the image of a stored workflow that was made from the same files, or None."""
+    same = (flow for flow in stored_project.workflows(app) if flow.metadata.annotations.get(TAG) == image.reference)
     return next(filter(None, map(stored_project.image_in, same)), None)
 
 
 def _on_nodes(app: App, image: DagImage) -> PinnedImage | None:
-    """One node is enough: the others fetch it from there."""
+    """Returns the pinned image if a ready node has it, or None. One is enough: the others fetch it from there."""
     for node, digest in compose_builds.already_there(app, transfer.ready_nodes(app), image.reference).items():
         return _pinned(image, digest, exact_node(app, node).node.device.arch)
     return None
@@ -144,6 +150,7 @@ def _pinned(image: DagImage, digest: str, architecture: str) -> PinnedImage:
 
 
 def _built(app: App, image: DagImage) -> PinnedImage:
+    """Builds the image, sends it to the ready nodes of its architecture, and returns its pinned reference."""
     app.note(f"building the image of the DAG files on {image.base}")
     try:
         with tempfile.TemporaryDirectory(prefix="cloudless-build-") as name:
@@ -158,7 +165,7 @@ def _built(app: App, image: DagImage) -> PinnedImage:
     except OSError as error:
         remedy = "check that TMPDIR has free space for three times the image"
         raise InvalidArgument(f"cannot build: {error}", reason="BuildFailed", remedy=remedy) from None
-    imported = [each for each in outcomes if not isinstance(each, CloudlessError)]
+    imported = [outcome for outcome in outcomes if not isinstance(outcome, CloudlessError)]
     if not imported:
         raise outcomes[0]
     app.note(f"the image is on {len(imported)} of {len(nodes)} ready {architecture} nodes")
@@ -199,6 +206,7 @@ def _with_builder(builder: builders.Builder, image: DagImage, work: Path, archit
 
 
 def _on_archive(app: App, image: DagImage, work: Path) -> str:
+    """Builds `work`/image on a base archive, without a builder, and returns its architecture."""
     with open(work / "base", "w+b") as plain:
         with source.opened(image.base) as given:
             plain.writelines(given.chunks())
@@ -223,12 +231,12 @@ def _on_archive(app: App, image: DagImage, work: Path) -> str:
 def _has_airflow(base: BaseImage) -> bool:
     for name in base.layers:
         with tarfile.open(fileobj=base.open(name), mode="r|*") as members:
-            if any(f"/apache_airflow_core-{AIRFLOW_VERSION}.dist-info" in each.name for each in members):
+            if any(f"/apache_airflow_core-{AIRFLOW_VERSION}.dist-info" in member.name for member in members):
                 return True
     return False
 
 
 def _compile(python: str, directory: Path, inside: str) -> None:
-    """Without bytecode, each task would compile Airflow again. A layer has no times to check it against."""
+    """Compiles the directory to bytecode, so that no task has to. It is unchecked, as a layer has no file times."""
     options = ["-qq", "-j0", "-x", "/tests/", "--invalidation-mode=unchecked-hash", "-d", inside]
     subprocess.run([python, "-I", "-m", "compileall", *options, str(directory)], check=False)

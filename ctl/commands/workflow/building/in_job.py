@@ -38,8 +38,12 @@ def build(app: App, work: Path, *, dockerfile: str, base: str, architecture: str
         files["base.tar"], base = Path(base), f"{_transport(base)}:base.tar"
     text = dockerfile.format(base=base)
     wanted = ImageBuild("requirements.txt", "the DAG files", "", jobs.WORK, dockerfile_inline=text)
-    devices = [exact_node(app, each).node.device for each in transfer.ready_nodes(app, architecture=architecture)]
-    own_users = any(x.name == USER_NAMESPACES_FEATURE and x.available for each in devices for x in each.features)
+    devices = [exact_node(app, node).node.device for node in transfer.ready_nodes(app, architecture=architecture)]
+    own_users = any(
+        feature.name == USER_NAMESPACES_FEATURE and feature.available
+        for device in devices
+        for feature in device.features
+    )
     spec = {"securityContext": {"hostUsers": False}} if own_users else {}
     container = _CONTAINER | {"image": app.environment.get(BUILDER_VARIABLE) or BUILDER_IMAGE}
     with jobs.running(app, "build the image", container, architecture, **spec) as job:
@@ -52,6 +56,7 @@ def build(app: App, work: Path, *, dockerfile: str, base: str, architecture: str
 
 
 def _transport(archive: str) -> str:
+    """Returns buildah's transport for an image archive: `oci-archive` or `docker-archive`."""
     try:
         with tarfile.open(archive) as members:
             return "oci-archive" if "index.json" in members.getnames() else "docker-archive"

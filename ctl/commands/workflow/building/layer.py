@@ -19,8 +19,11 @@ MACHINES: Final = {"amd64": "x86_64", "arm64": "aarch64", "arm": "armv7l", "386"
 
 
 def install(requirements: Path, target: Path, python: Interpreter, architecture: str, **building: Any) -> None:
-    """Takes only wheels from an index, unless `building` has the options that allow more.
-    Raises FailedPrecondition (BuildFailed, ToolMissing)."""
+    """Installs the requirements into `target`, for the base image's Python and architecture.
+
+    It takes only wheels from an index, unless `building` has the options that allow more. Raises FailedPrecondition
+    (BuildFailed, ToolMissing).
+    """
     from cloudless.host.python_packages import installation, interpreter  # slow to import
 
     machine, library = MACHINES.get(architecture, architecture), "musl" if python.musl else "gnu"
@@ -29,7 +32,10 @@ def install(requirements: Path, target: Path, python: Interpreter, architecture:
 
 
 def write_layer(layer: Path, code: Path, packages: Path | None, *, left_out: frozenset[Path]) -> int:
-    """Returns the number of code files. Raises InvalidArgument for a file that cannot go into an image."""
+    """Packs the code and the packages into a layer, and returns the number of code files.
+
+    Raises InvalidArgument for a file that cannot go into an image.
+    """
 
     def is_code(path: Path) -> bool:
         # Hidden files often hold credentials: .env, .git, .aws.
@@ -44,7 +50,7 @@ def write_layer(layer: Path, code: Path, packages: Path | None, *, left_out: fro
 
 
 def write_project_layer(layer: Path, staged: Path, links: Mapping[str, str]) -> None:
-    """Of an Airflow project. Its tasks write into it, and the base image chooses their user."""
+    """Packs a staged Airflow project into a layer, writable by all: its tasks write there, as the base image's user."""
     project = staged / PROJECT[1:]
     with tarfile.open(layer, "w", format=tarfile.PAX_FORMAT) as archive:
         for path in _walk(staged / CODE[1:], lambda _: True):
@@ -72,7 +78,7 @@ def write_packages_layer(layer: Path, packages: Path) -> None:
 def _walk(path: Path, wanted: Callable[[Path], bool]) -> Iterator[Path]:
     yield path
     if path.is_dir() and not path.is_symlink():
-        for child in filter(wanted, sorted(path.iterdir(), key=lambda each: each.name)):
+        for child in filter(wanted, sorted(path.iterdir(), key=lambda entry: entry.name)):
             yield from _walk(child, wanted)
 
 
@@ -80,7 +86,8 @@ def _add(archive: tarfile.TarFile, root: Path, path: Path, inside: str, *, writa
     """Adds an entry without its times, owners or umask. Returns whether it is a file."""
     found, entry = path.lstat(), tarfile.TarInfo((Path(inside[1:]) / path.relative_to(root)).as_posix())
     entry.mode = 0o644 if stat.S_ISREG(found.st_mode) and not found.st_mode & stat.S_IXUSR else 0o755
-    entry.mode |= 0o022 * writable
+    if writable:
+        entry.mode |= 0o022
     if stat.S_ISREG(found.st_mode):
         entry.size = found.st_size
         with path.open("rb") as file:

@@ -28,22 +28,24 @@ if TYPE_CHECKING:
 
 
 def reimport(app: App, names: Sequence[str]) -> list[Outcome]:
-    """Without names, the stale ones. Raises CloudlessError."""
-    stored = {each.metadata.name: each for each in stored_project.workflows(app)}
-    for name in (each for each in names if each not in stored):
+    """Imports the named workflows' projects again, or the stale ones, and returns the outcomes. Raises
+    CloudlessError."""
+    stored = {flow.metadata.name: flow for flow in stored_project.workflows(app)}
+    for name in (wanted for wanted in names if wanted not in stored):
         raise NotFound(
             f"workflow {app.namespace}/{name} does not exist", remedy="list them with `cloudlessctl get workflows`"
         )
     outcomes: list[Outcome] = []
-    for name in names or [name for name, each in stored.items() if each.source.stale_settings]:
-        if name not in (each.name for each in outcomes):
+    for name in names or [name for name, flow in stored.items() if flow.source.stale_settings]:
+        if name not in (outcome.name for outcome in outcomes):
             outcomes += _applied(app, _read(app, stored[name], stored))
-            if name not in (each.name for each in outcomes):  # also if it was paused before
+            if name not in (outcome.name for outcome in outcomes):  # also if it was paused before
                 removed.retire(app, name)
     return outcomes
 
 
 def _read(app: App, workflow: workflow_pb2.Workflow, stored: dict[str, workflow_pb2.Workflow]) -> Parsed:
+    """Fetches a workflow's project from its image, imports its DAG files again, and returns the resources."""
     annotations, pinned = workflow.metadata.annotations, stored_project.image_in(workflow)
     record = imports.decoded(annotations.get(imports.ANNOTATION, ""))
     if annotations.get(imports.ANNOTATION) == imports.RETIRED:
@@ -75,12 +77,12 @@ def _read(app: App, workflow: workflow_pb2.Workflow, stored: dict[str, workflow_
     for warning in parsed.warnings:
         app.note(f"warning: {warning}")
     return replace(
-        parsed, rest=tuple(x for x in parsed.rest if not _is_newer(app, stored.get(x.metadata.name), pinned))
+        parsed, rest=tuple(doc for doc in parsed.rest if not _is_newer(app, stored.get(doc.metadata.name), pinned))
     )
 
 
 def _is_newer(app: App, workflow: workflow_pb2.Workflow | None, image: PinnedImage) -> bool:
-    """A DAG that was applied since, from other files, must not go back."""
+    """Returns whether the DAG was applied since from other files, and so must not go back. Prints a note if so."""
     other = workflow and stored_project.image_in(workflow)
     if workflow is None or (other and other.reference == image.reference):
         return False
@@ -97,6 +99,7 @@ def _not_stored(name: str) -> FailedPrecondition:
 
 
 def _applied(app: App, parsed: Parsed) -> list[Outcome]:
+    """Applies the resources, pauses the DAGs that are gone, and returns the workflows' outcomes."""
     gone, wanted = removed.find(app, parsed), Options(cause="apply")
     parsed = workspace.with_workspace(app, dags.with_images(app, parsed, build=False))
     app.fabric.check_schemas(parsed.documents, NOTHING)
@@ -106,7 +109,7 @@ def _applied(app: App, parsed: Parsed) -> list[Outcome]:
     for finding in result.findings:
         app.note_finding(finding)
     outcomes = result.outcomes
-    for error in (each.error for each in outcomes if each.error):
+    for error in (outcome.error for outcome in outcomes if outcome.error):
         raise error
     removed.pause(app, gone, dry_run=False)
-    return [each for each in outcomes if each.kind == "Workflow"]
+    return [outcome for outcome in outcomes if outcome.kind == "Workflow"]

@@ -39,23 +39,28 @@ _VOLUME: Final = {"apiVersion": "cloudless.dev/v1", "kind": "Volume", "metadata"
 
 
 def with_workspace(app: App, parsed: Parsed) -> Parsed:
-    """`parsed` with the volume if it is missing, or with tasks that do not mount it. Raises CloudlessError."""
-    dags = [each for each in parsed.of(WorkflowManifest) if each.file.endswith(".py")]
-    exists = any((x.kind.name, x.metadata.name) == ("Volume", layout.VOLUME) for x in parsed.rest) or _exists(app)
-    setting, sharing = _setting(app), list(filter(_mounts, dags))
+    """Returns `parsed` with its DAGs' tasks fitted to the workspace and the quota. Raises CloudlessError.
+
+    It adds the volume if that is missing, or makes tasks that do not mount it.
+    """
+    dags = [doc for doc in parsed.of(WorkflowManifest) if doc.file.endswith(".py")]
+    exists = any((doc.kind.name, doc.metadata.name) == ("Volume", layout.VOLUME) for doc in parsed.rest) or _exists(app)
+    setting, sharing = _setting(app), list(filter(_mounts_workspace, dags))
     can_share = sharing and setting != "off" and (exists or _can_be_made(app))
     directories = _directories(app, sharing, is_asked=setting == "on") if can_share else {}
-    jobs = (step.job for each in dags if each.key in directories for step in each.spec.steps if step.job)
+    jobs = (step.job for dag in dags if dag.key in directories for step in dag.spec.steps if step.job)
     if any(root_mount(job.containers[0]) for job in jobs):
         _require_newer_node(app)
-    if exists and (leaving := [x.metadata.name for x in dags if x.key not in directories and _has_files(app, x)]):
+    if exists and (
+        leaving := [dag.metadata.name for dag in dags if dag.key not in directories and _has_files(app, dag)]
+    ):
         app.note(
             f"warning: the tasks of {listed(leaving)} no longer mount volume/{layout.VOLUME}, which has their files "
             f"and is kept. They start without those files; to keep using them, set {layout.SETTING}=on in the config "
             f'map {_SETTINGS}, and remove any "workspace": False from their executor_config'
         )
-    applied = _applied(app, [each for each in dags if each.key in directories])
-    is_limited, keys = _needs_limits(app), {each.key for each in dags}
+    applied = _applied(app, [dag for dag in dags if dag.key in directories])
+    is_limited, keys = _needs_limits(app), {dag.key for dag in dags}
 
     def fitted(document: Document) -> Document:
         if not isinstance(document, WorkflowManifest) or document.key not in keys:
@@ -76,11 +81,11 @@ def for_older_image(parsed: Parsed) -> Parsed:
 
     def older(job: WorkloadSpec) -> WorkloadSpec:
         task, *others = job.containers
-        mounts = tuple(each for each in task.volume_mounts if not _needs_root_volume(each))
-        env = tuple(each for each in task.env if each.name != EARLY_VARIABLE)
+        mounts = tuple(mount for mount in task.volume_mounts if not _needs_root_volume(mount))
+        env = tuple(var for var in task.env if var.name != EARLY_VARIABLE)
         return replace(job, containers=(replace(task, volume_mounts=mounts, env=env), *others))
 
-    rest = (_with_jobs(each, older) if isinstance(each, WorkflowManifest) else each for each in parsed.rest)
+    rest = (_with_jobs(doc, older) if isinstance(doc, WorkflowManifest) else doc for doc in parsed.rest)
     return dataclasses.replace(parsed, rest=tuple(rest))
 
 
@@ -92,21 +97,22 @@ def _applied(app: App, dags: Sequence[WorkflowManifest]) -> dict[tuple[str, str]
     """Returns for each DAG the number by which its tasks tell a return to earlier files from an old run. It is the time
     of the apply that changed the image, so that applying the same files again changes nothing."""
     stored = {dag.key: _variables(_stored_steps(app, dag.metadata.name)) for dag in dags}
-    numbers = {key: each.get(layout.APPLIED_VARIABLE, "") for key, each in stored.items()}
-    found = {key: int(each) if each.isdecimal() else 0 for key, each in numbers.items()}
+    numbers = {key: env.get(layout.APPLIED_VARIABLE, "") for key, env in stored.items()}
+    found = {key: int(text) if text.isdecimal() else 0 for key, text in numbers.items()}
     images = {dag.key: _variables(dag.spec.steps).get(layout.IMAGE_VARIABLE) for dag in dags}
     changed = {image for key, image in images.items() if stored[key].get(layout.IMAGE_VARIABLE) != image}
-    new = max([app.clock.now_ms(), *(each + 1 for each in found.values())])  # the last client's clock may be ahead
+    new = max([app.clock.now_ms(), *(number + 1 for number in found.values())])  # the last client's clock may be ahead
     return {key: new if image in changed else found[key] for key, image in images.items()}
 
 
 def _variables(steps: Iterable[workflow_pb2.WorkflowStep | WorkflowStep]) -> dict[str, str]:
     """Returns the variables of the tasks in the steps, which are messages or records."""
-    containers = (each for step in steps if step.job for each in step.job.containers[:1])
-    return {variable.name: variable.value for each in containers for variable in each.env}
+    containers = (container for step in steps if step.job for container in step.job.containers[:1])
+    return {variable.name: variable.value for container in containers for variable in container.env}
 
 
 def _stamped(job: WorkloadSpec, applied: int) -> WorkloadSpec:
+    """Returns the job with the number of its apply in a variable, if its task mounts the workspace at /."""
     task, *others = job.containers
     if not applied or not root_mount(task):
         return job
@@ -115,20 +121,24 @@ def _stamped(job: WorkloadSpec, applied: int) -> WorkloadSpec:
 
 
 def _has_files(app: App, dag: WorkflowManifest) -> bool:
+    """Returns whether the stored DAG has a directory in the workspace."""
     return bool(_stored_directory(app, dag.metadata.name))
 
 
 def _directories(app: App, dags: Sequence[WorkflowManifest], *, is_asked: bool) -> dict[tuple[str, str], str]:
-    """For each DAG that gets the workspace, its project's directory there. A stored DAG keeps its own wherever its
-    files are now. One that has none is not moved to one node unasked, and nor are new DAGs of its project."""
-    stored = {each.key: _stored_directory(app, each.metadata.name) for each in dags}
+    """Returns the project's directory in the workspace for each DAG that gets one.
+
+    A stored DAG keeps its own wherever its files are now. One that has none is not moved to one node unasked, and nor
+    are new DAGs of its project.
+    """
+    stored = {dag.key: _stored_directory(app, dag.metadata.name) for dag in dags}
     found: dict[tuple[str, str], str] = {}
-    for root in sorted({_root(each) for each in dags}):
-        own = {each.key: stored[each.key] for each in dags if _root(each) == root}
+    for root in sorted({_root(dag) for dag in dags}):
+        own = {dag.key: stored[dag.key] for dag in dags if _root(dag) == root}
         known = next(filter(None, own.values()), None)
         if known or is_asked or "" not in own.values():
             known = known or _new_directory(app, root, dags, taken=found.values())
-            found |= {key: each or known for key, each in own.items() if is_asked or each != ""}
+            found |= {key: directory or known for key, directory in own.items() if is_asked or directory != ""}
     if len(found) < len(dags):
         app.note(
             f"note: the tasks of {len(dags) - len(found)} of these DAGs share no files, as before; to give them a "
@@ -138,22 +148,26 @@ def _directories(app: App, dags: Sequence[WorkflowManifest], *, is_asked: bool) 
 
 
 def _new_directory(app: App, root: Path, applied: Sequence[WorkflowManifest], *, taken: Iterable[str]) -> str:
-    """Two projects in one directory would read each other's data, and many are in a directory `airflow`. A stored DAG
-    is of this project if its file is here, and is not one of those that now define other DAGs."""
-    files, used = {Path(each.file).resolve() for each in applied}, set(taken)
+    """Returns the workspace directory of a stored DAG of this project, or else an unused one.
+
+    Two projects in one directory would read each other's data, and many are in a directory `airflow`. A stored DAG is
+    of this project if its file is here, and is not one of those that now define other DAGs.
+    """
+    files, used = {Path(doc.file).resolve() for doc in applied}, set(taken)
     for dag in rpc.ListDags(app.client, airflow_pb2.ListDagsRequest(namespace=app.namespace)).dags:
         if dag.file and (directory := _stored_directory(app, dag.name)):
             if (file := root / dag.file).is_file() and file.resolve() not in files:
                 return directory
             used.add(directory)
     name = layout.PROJECTS + (re.sub(r"[^\w-]+", "-", root.name, flags=re.ASCII).strip("-")[:100] or "default")
-    free = next(each for each in chain([name], (f"{name}-{number}" for number in count(2))) if each not in used)
+    free = next(option for option in chain([name], (f"{name}-{number}" for number in count(2))) if option not in used)
     if free != name:
         app.note(f"note: other DAGs have their files in {name} of volume/{layout.VOLUME}, so these get {free}")
     return free
 
 
 def _exists(app: App) -> bool:
+    """Returns whether the workspace volume exists."""
     try:
         rpc.GetVolume(app.client, volume_pb2.GetVolumeRequest(namespace=app.namespace, name=layout.VOLUME))
     except NotFound:
@@ -162,7 +176,7 @@ def _exists(app: App) -> bool:
 
 
 def _setting(app: App) -> str:
-    """Empty if it is not stated."""
+    """Returns the config map's workspace setting: "on", "off", or "" if it is not stated."""
     try:
         found = rpc.GetConfigMap(app.client, configmap_pb2.GetConfigMapRequest(namespace=app.namespace, name=_SETTINGS))
     except NotFound:
@@ -175,6 +189,7 @@ def _setting(app: App) -> str:
 
 
 def _can_be_made(app: App) -> bool:
+    """Returns whether a node may be able to hold the workspace volume, and warns if none can."""
     with contextlib.suppress(PermissionDenied):
         views, _ = NODE.items(app, Query())
         if views and not any(view.node.device.owner.volume_bytes for view in views):
@@ -206,17 +221,19 @@ def _require_newer_node(app: App) -> None:
 
 
 def _needs_limits(app: App) -> bool:
+    """Returns whether a quota of the namespace restricts memory limits."""
     quotas = rpc.ListQuotas(app.client, quota_pb2.ListQuotasRequest(options={"namespace": app.namespace})).quotas
-    return any(MEMORY_LIMITS in each.spec.hard for each in quotas)
+    return any(MEMORY_LIMITS in quota.spec.hard for quota in quotas)
 
 
-def _mounts(document: WorkflowManifest) -> bool:
-    return any(each.name == layout.VOLUME for step in document.spec.steps if step.job for each in step.job.volumes)
+def _mounts_workspace(document: WorkflowManifest) -> bool:
+    return any(volume.name == layout.VOLUME for step in document.spec.steps if step.job for volume in step.job.volumes)
 
 
 def _root(document: WorkflowManifest) -> Path:
+    """Returns the DAG's project directory: the parent of an enclosing `dags`, or else the file's own."""
     directory = Path(document.file).absolute().parent.resolve()
-    return next((each.parent for each in (directory, *directory.parents) if each.name == "dags"), directory)
+    return next((path.parent for path in (directory, *directory.parents) if path.name == "dags"), directory)
 
 
 def _stored_steps(app: App, name: str) -> Sequence[workflow_pb2.WorkflowStep]:
@@ -228,31 +245,33 @@ def _stored_steps(app: App, name: str) -> Sequence[workflow_pb2.WorkflowStep]:
 
 
 def _stored_directory(app: App, name: str) -> str | None:
-    """Empty: the stored DAG's tasks have no workspace. None: it has no tasks yet."""
-    containers = [each for step in _stored_steps(app, name) for each in step.job.containers]
-    mounts = [mount for each in containers for mount in each.volume_mounts if mount.name == layout.VOLUME]
-    own = (str(each.sub_path) for each in mounts if each.sub_path.startswith(layout.PROJECTS))
+    """Returns a stored DAG's directory in the workspace: "" if its tasks have no workspace, None if it has no tasks."""
+    containers = [container for step in _stored_steps(app, name) for container in step.job.containers]
+    mounts = [mount for container in containers for mount in container.volume_mounts if mount.name == layout.VOLUME]
+    own = (str(mount.sub_path) for mount in mounts if mount.sub_path.startswith(layout.PROJECTS))
     return next(own, "" if containers and not mounts else None)
 
 
 def _with_jobs(document: WorkflowManifest, change: Callable[[WorkloadSpec], WorkloadSpec]) -> WorkflowManifest:
+    """Returns the workflow with `change` applied to the job of every step."""
+
     def steps(listed: Sequence[WorkflowStep]) -> tuple[WorkflowStep, ...]:
-        return tuple(replace(each, job=change(each.job)) if each.job else each for each in listed)
+        return tuple(replace(step, job=change(step.job)) if step.job else step for step in listed)
 
     spec = replace(document.spec, steps=steps(document.spec.steps), on_exit=steps(document.spec.on_exit))
     return dataclasses.replace(document, spec=spec)
 
 
 def _fitted(job: WorkloadSpec, project: str | None, *, is_limited: bool) -> WorkloadSpec:
-    """`project` None: it gets no workspace."""
+    """Returns an Airflow task's job with its `project` directory mounted (None: no workspace), and limited if asked."""
     task, *others = job.containers
     if PACKAGE not in task.command:
         return job
     mounts = tuple(
-        replace(each, sub_path=project) if each.name == layout.VOLUME and layout.PROJECTS in each.sub_path else each
-        for each in task.volume_mounts
-        if project or each.name != layout.VOLUME
+        replace(mount, sub_path=project) if mount.name == layout.VOLUME and layout.PROJECTS in mount.sub_path else mount
+        for mount in task.volume_mounts
+        if project or mount.name != layout.VOLUME
     )
     resources = replace(task.resources, unlimited=task.resources.unlimited and not is_limited)
-    volumes = tuple(each for each in job.volumes if project or each.name != layout.VOLUME)
+    volumes = tuple(volume for volume in job.volumes if project or volume.name != layout.VOLUME)
     return replace(job, volumes=volumes, containers=(replace(task, volume_mounts=mounts, resources=resources), *others))

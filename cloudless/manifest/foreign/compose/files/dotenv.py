@@ -22,7 +22,7 @@ _QUOTING: Final = str.maketrans({"\\": "\\\\", '"': '\\"', "$": "\\$", "\n": "\\
 
 
 class DotenvError(Exception):
-    """The message never quotes the file, which may hold secrets."""
+    """Reports a malformed env file. The message never quotes the file, which may hold secrets."""
 
     def __init__(self, line: int, message: str, remedy: str) -> None:
         super().__init__(message)
@@ -32,8 +32,8 @@ class DotenvError(Exception):
 def parse_dotenv(
     data: bytes, lookup: Lookup, *, raw: bool = False, unset: Callable[[str], None] = lambda _: None
 ) -> dict[str, tuple[str, int]]:
-    """Each variable's value and line. A reference is looked up with `lookup` first, then among the earlier lines. A
-    name without a value takes it from `lookup`, if that has one. Raises DotenvError."""
+    """Returns each variable's value and line. A reference is looked up with `lookup` first, then among the earlier
+    lines. A name without a value takes it from `lookup`, if that has one. Raises DotenvError."""
     found: dict[str, tuple[str, int]] = {}
 
     def known(name: str) -> str | None:
@@ -56,7 +56,7 @@ def parse_dotenv(
 
 
 def dotenv(variables: Mapping[str, str]) -> bytes:
-    """A file from which `parse_dotenv` reads these variables."""
+    """Returns a file from which `parse_dotenv` reads these variables."""
     return "".join(f'{key}="{value.translate(_QUOTING)}"\n' for key, value in sorted(variables.items())).encode()
 
 
@@ -71,7 +71,7 @@ def _decoded(data: bytes) -> str:
 
 
 def _entries(text: str) -> Iterator[tuple[int, str, str | None, bool]]:
-    """The line, name and text of each entry, and whether the text may have variables."""
+    """Yields the line, name and text of each entry, and whether the text may have variables."""
     line, counted, position = 1, 0, 0
     while (blank := _BLANK.match(text, position)) and blank.end() < len(text):
         line, counted = line + text.count("\n", counted, blank.end()), blank.end()
@@ -87,22 +87,28 @@ def _entries(text: str) -> Iterator[tuple[int, str, str | None, bool]]:
             if quoted is None:
                 raise DotenvError(line, f"the value has no closing {quote}", "add it")
             position = quoted.end()
-            yield line, name, _ESCAPE.sub(_in_double if quote == '"' else _in_single, quoted[1]), quote == '"'
+            yield (
+                line,
+                name,
+                _ESCAPE.sub(_unescape_double_quoted if quote == '"' else _unescape_single_quoted, quoted[1]),
+                quote == '"',
+            )
         else:
             end = text.find("\n", position)
             start, position = position, len(text) if end < 0 else end
             yield line, name, text[start:position].partition(" #")[0].rstrip(), True
 
 
-def _in_single(found: re.Match[str]) -> str:
+def _unescape_single_quoted(found: re.Match[str]) -> str:
     return "'" if found[1] == "'" else found[0]
 
 
-def _in_double(found: re.Match[str]) -> str:
+def _unescape_double_quoted(found: re.Match[str]) -> str:
     return chr(int(found[1], 8)) if len(found[1]) > 1 else _ESCAPED.get(found[1], found[0])
 
 
 def _raw(text: str) -> Iterator[tuple[int, str, str | None, bool]]:
+    """Yields the entries of a file in Docker's raw format, which has no quotes or variables."""
     for line, written in enumerate(text.split("\n"), 1):
         name, separator, value = written.removesuffix("\r").lstrip().partition("=")
         if name.startswith("#") or not (name or separator):

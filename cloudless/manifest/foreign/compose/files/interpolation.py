@@ -28,7 +28,7 @@ class Interpolation:
         self._required: set[str] = set()
 
     def document(self, root: Mapping, scope: Scope) -> Mapping:
-        """The copy has no top-level extensions of others: they only hold anchors."""
+        """Returns an interpolated copy of a document, without others' top-level extensions, which only hold anchors."""
         items = {key: node for key, node in root.items.items() if key == "x-cloudless" or not key.startswith("x-")}
         copy = self._copy(Mapping(root.line, root.column, items, root.keys), Line(root.line, scope))
         assert isinstance(copy, Mapping)
@@ -50,15 +50,15 @@ class Interpolation:
     def _copy(self, node: Node, line: Line) -> Node:
         self._translation.count((line, node.column), values=1)
         if isinstance(node, Sequence):
-            rows = [self._copy(each, Line(each.line, line.scope, line, f"[{n}]")) for n, each in enumerate(node.items)]
+            rows = [self._copy(item, Line(item.line, line.scope, line, f"[{n}]")) for n, item in enumerate(node.items)]
             return Sequence(line, node.column, rows, tag=node.tag)
         if isinstance(node, Scalar):
             return self._scalar(node, line)
         copy = Mapping(line, node.column, tag=node.tag)
-        for key, each in node.items.items():
+        for key, value in node.items.items():
             number, column = node.keys[key]
             below = Line(number, line.scope, line, f".{key}")
-            copy.items[key], copy.keys[key] = self._copy(each, below), (below, column)
+            copy.items[key], copy.keys[key] = self._copy(value, below), (below, column)
         return copy
 
     def _scalar(self, node: Scalar, line: Line) -> Scalar:
@@ -86,7 +86,7 @@ class Interpolation:
 
 
 def _typed(node: Scalar) -> tuple[str, str]:
-    """The kind and text of an unquoted scalar, as Go's YAML library reads it and Compose prints it."""
+    """Returns the kind and text of an unquoted scalar, as Go's YAML library reads it and Compose prints it."""
     text = node.text
     if node.kind == "bool":
         return "bool", text.lower()
@@ -103,7 +103,7 @@ def _typed(node: Scalar) -> tuple[str, str]:
 
 
 def _shortest(number: float) -> str:
-    """Go's %v."""
+    """Formats a float as Go's %v does."""
     exact = Decimal(repr(number)).normalize()
     if -4 <= exact.adjusted() < 6:
         return f"{exact:f}"

@@ -37,7 +37,8 @@ _SECTIONS: Final = ("services", "volumes", "networks", "secrets", "configs", "mo
 def load_project(
     translation: Translation, files: Many[tuple[str, Mapping]], workstation: Workstation | None
 ) -> tuple[Project, Node]:
-    """The project of these documents, each with its file's name, and their merged tree. Raises ExpansionExceeded."""
+    """Returns the project of these documents (each with its file's name) and their merged tree. Raises
+    ExpansionExceeded."""
     settings = workstation.settings if workstation is not None else ComposeSettings()
     project = Project(translation, workstation)
     loader, before = _Loader(project), len(translation.problems)
@@ -46,13 +47,13 @@ def load_project(
     if workstation is not None:
         first = workstation.resolve(files[0][0])
         project.directory = workstation.resolve(settings.project_directory or str(first.parent))
-        named = settings.env_files or _listed(workstation.environment.get("COMPOSE_ENV_FILES", ""))
+        named = settings.env_files or _split_commas(workstation.environment.get("COMPOSE_ENV_FILES", ""))
         paths = [workstation.resolve(name) for name in named]
         if not paths and workstation.environment.get("COMPOSE_DISABLE_ENV_FILE", "").lower() not in ("1", "true"):
             paths = loader.default_env_file(project.directory)
         environment = _Recorded({"PWD": str(workstation.directory), **workstation.environment}, project.variables)
         variables = _Recorded(loader.variables(environment, paths, whole), project.variables)
-    project.profiles = frozenset(settings.profiles or _listed(variables.get("COMPOSE_PROFILES", "")))
+    project.profiles = frozenset(settings.profiles or _split_commas(variables.get("COMPOSE_PROFILES", "")))
     _name(project, settings.project_name or variables.get("COMPOSE_PROJECT_NAME", ""), files, variables, whole)
     if project.name:
         variables = layered({"COMPOSE_PROJECT_NAME": project.name}, variables)
@@ -62,7 +63,8 @@ def load_project(
 
 
 def layered(*layers: Variables[str, str]) -> Variables[str, str]:
-    """The first layer with a variable decides. A copy would count as a use of every variable."""
+    """Returns a view in which the first layer with a variable decides. A copy would count as a use of every
+    variable."""
     return ChainMap(*layers)  # type: ignore[arg-type]
 
 
@@ -100,13 +102,14 @@ def dotenv_entries(
     return entries
 
 
-def _listed(text: str) -> tuple[str, ...]:
+def _split_commas(text: str) -> tuple[str, ...]:
     return tuple(part.strip() for part in text.split(",") if part.strip())
 
 
 def _name(
     project: Project, given: str, files: Many[tuple[str, Mapping]], variables: Variables[str, str], at: At
 ) -> None:
+    """Sets the project's name: the given one, else that in its files, else its directory's."""
     if given and not _PROJECT_NAME.fullmatch(given):
         remedy = "use a-z, 0-9, - and _ in --project-name or COMPOSE_PROJECT_NAME, starting with a letter or digit"
         project.translation.report(at, "", "the project's name is not valid", remedy)
@@ -133,7 +136,7 @@ class _Loader:
         return [directory / ".env"] if workstation is not None and workstation.is_file(directory / ".env") else []
 
     def variables(self, environment: Variables[str, str], paths: Many[Path], at: At) -> Variables[str, str]:
-        """The environment takes precedence over the files, and a later file over an earlier one."""
+        """Returns the environment on top of the env files' variables; a later file overrides an earlier one."""
         found: dict[str, str] = {}
         self._project.private.update(paths)
         for path in paths:
@@ -144,6 +147,7 @@ class _Loader:
         return self._variables[-1]
 
     def model(self, documents: Many[tuple[Scope, Mapping]], including: tuple[Path, ...]) -> Node:
+        """Returns the merged tree of these documents, with variables, `include` and `extends` resolved."""
         result: Node | None = None
         for scope, root in documents:
             copy = self._interpolation.document(root, scope)
@@ -174,6 +178,7 @@ class _Loader:
         return [(replace(scope, file=name), root) for root in roots if isinstance(root, Mapping)]
 
     def _local(self, name: str, at: At) -> Path | None:
+        """Resolves the path of a local Compose file, or reports a remote one and returns None."""
         if _REMOTE.match(name):
             self._translation.report(at, "", "remote Compose files are not fetched", "download it, and give its path")
             return None
@@ -199,7 +204,7 @@ class _Loader:
         directory = (self._project.path(stated, at) if stated else None) or paths[0].parent
         read = [path for path in env_files if path] or self.default_env_file(directory)
         scope = Scope("", directory, self.variables(scope_of(at).variables, read, at))
-        documents = [each for path in paths for each in self._documents(path, scope, at)]
+        documents = [pair for path in paths for pair in self._documents(path, scope, at)]
         included = self.model(documents, (*including, paths[0]))
         assert isinstance(included, Mapping)
         for key in _SECTIONS:
@@ -214,7 +219,7 @@ class _Loader:
         if not isinstance(service, Mapping) or "extends" not in service.items:
             return service
         node, at = service.items["extends"], service.keys["extends"]
-        own = replace(service, items={key: each for key, each in service.items.items() if key != "extends"})
+        own = replace(service, items={key: value for key, value in service.items.items() if key != "extends"})
         long_form = native({"service": node}, at) if isinstance(node, Scalar) else node
         source = Reader(self._translation, long_form, "", fields.EXTENDS)
         other, file = source.word("service"), source.word("file")
@@ -237,6 +242,7 @@ class _Loader:
         return services.items[name]
 
     def _services_in(self, file: str, at: At) -> Mapping | None:
+        """Loads the services of another file for `extends`, with a cache; None if that fails."""
         path, variables = self._local(file, at), scope_of(at).variables
         if path is None:
             return None
@@ -252,10 +258,10 @@ class _Loader:
 
 
 def _count(translation: Translation, node: Node, at: At) -> None:
-    """Counts a tree that is about to be repeated."""
+    """Counts a tree that is about to be repeated against the limit on expansion."""
     if isinstance(node, Scalar):
         translation.count(at, node.text, values=1)
         return
     translation.count(at, *(() if isinstance(node, Sequence) else node.items), values=1)
-    for each in node.items if isinstance(node, Sequence) else node.items.values():
-        _count(translation, each, at)
+    for child in node.items if isinstance(node, Sequence) else node.items.values():
+        _count(translation, child, at)

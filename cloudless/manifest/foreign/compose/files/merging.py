@@ -22,7 +22,7 @@ _PAIRS: Final = frozenset(
 
 
 def merged(base: Node | None, over: Node, path: tuple[str, ...] = ()) -> Node:
-    """`over` on top of `base`, neither of which is changed. A !reset stays in the result until `without_resets`."""
+    """Returns `over` merged on top of `base`, changing neither. A !reset stays in the result until `without_resets`."""
     field = ".".join(path[2:])
     if base is None or is_null(base) or base.tag == RESET or over.tag in (RESET, OVERRIDE):
         return over
@@ -45,22 +45,22 @@ def merged(base: Node | None, over: Node, path: tuple[str, ...] = ()) -> Node:
 
 def without_resets(node: Node) -> Node:
     if isinstance(node, Sequence):
-        return Sequence(node.line, node.column, [without_resets(each) for each in node.items if each.tag != RESET])
+        return Sequence(node.line, node.column, [without_resets(item) for item in node.items if item.tag != RESET])
     if isinstance(node, Mapping):
-        items = {key: without_resets(each) for key, each in node.items.items() if each.tag != RESET}
+        items = {key: without_resets(value) for key, value in node.items.items() if value.tag != RESET}
         return Mapping(node.line, node.column, items, {key: node.keys[key] for key in items})
     return node
 
 
 def hosts_as_list(node: Node | None) -> list[Node]:
-    """`extra_hosts` as a list of HOST=ADDRESS."""
+    """Returns `extra_hosts` as a list of HOST=ADDRESS."""
     if not isinstance(node, Mapping):
         return as_list(node)
     return [
-        native(f"{name}={each.text}", at_of(each)) if isinstance(each, Scalar) else each
+        native(f"{name}={address.text}", at_of(address)) if isinstance(address, Scalar) else address
         for name, addresses in node.items.items()
         if addresses.tag != RESET
-        for each in as_list(addresses)
+        for address in as_list(addresses)
     ]
 
 

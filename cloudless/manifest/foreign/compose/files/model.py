@@ -19,7 +19,7 @@ from cloudless.yamlfile.problem import Problem
 def load_model(
     sources: Sequence[tuple[str, bytes | str]], workstation: Workstation
 ) -> tuple[ComposeModel | None, list[Problem]]:
-    """`sources` are the name and content of each file. The model is None if there are problems."""
+    """Loads a project's model from each file's name and content. Returns it, or None, with the problems."""
     documents: list[tuple[str, loader.Mapping]] = []
     problems: list[Problem] = []
     for name, data in sources:
@@ -42,7 +42,7 @@ def load_model(
 
 
 def model_of(project: Project, tree: loader.Node, documents: Sequence[tuple[str, loader.Mapping]]) -> ComposeModel:
-    """Its `files` and `variables` grow while the project is translated."""
+    """Returns the model of a loaded project. Its `files` and `variables` grow while the project is translated."""
     return ComposeModel(
         name=project.name,
         is_named=project.is_named,
@@ -57,9 +57,9 @@ def model_of(project: Project, tree: loader.Node, documents: Sequence[tuple[str,
 
 def _plain(node: loader.Node) -> Any:
     if isinstance(node, loader.Mapping):
-        return {key: _plain(each) for key, each in node.items.items()}
+        return {key: _plain(value) for key, value in node.items.items()}
     if isinstance(node, loader.Sequence):
-        return [_plain(each) for each in node.items]
+        return [_plain(item) for item in node.items]
     if node.kind == "bool":
         return node.text.lower() == "true"
     if node.kind == "int" and node.text.isdecimal() and len(node.text) < 19 and str(int(node.text)) == node.text:

@@ -1,4 +1,4 @@
-"""Compose's interpolation: $NAME, ${NAME}, the operators :- - :+ + :? ?, and $$. It follows compose-go's `template`."""
+"""Interpolates $NAME, ${NAME}, the operators :- - :+ + :? ?, and $$, as compose-go's `template` does."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ _BRACES: Final = re.compile(r"\{.?|\}|\n")  # Compose skips the character after 
 
 
 class InterpolationError(Exception):
-    """The message names variables, and never has their values."""
+    """Reports a text that cannot be interpolated. The message names variables, and never has their values."""
 
     def __init__(self, message: str, remedy: str, *, variable: str = "") -> None:
         super().__init__(message)
@@ -26,8 +26,8 @@ class InterpolationError(Exception):
 
 
 def interpolate(text: str, lookup: Lookup, unset: Callable[[str], None] = lambda _: None, _depth: int = 0) -> str:
-    """`text` with its variables replaced. `unset` is called for each variable that has neither a value nor a default,
-    and is therefore empty. Raises InterpolationError."""
+    """Returns `text` with its variables replaced. `unset` is called for each variable that has neither a value nor a
+    default, and is therefore empty. Raises InterpolationError."""
     if _depth > NESTING_MAX:
         raise InterpolationError(f"variables are nested deeper than {NESTING_MAX} levels", "use fewer defaults")
     parts: list[str] = []
@@ -63,7 +63,7 @@ def interpolate(text: str, lookup: Lookup, unset: Callable[[str], None] = lambda
 
 
 def _closing_brace(text: str, start: int) -> int:
-    """The brace that balances an open one, or else the last on the line."""
+    """Returns the index of the brace that balances an open one, or else of the last on the line."""
     depth, last = 1, -1
     for found in _BRACES.finditer(text, start):
         if found[0] == "\n":

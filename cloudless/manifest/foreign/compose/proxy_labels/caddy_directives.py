@@ -30,21 +30,21 @@ _SIZE: Final = re.compile(r"([0-9]{1,15})(?:([kmgt])(i?))?b?")
 
 
 def apply(directive: Directive, words: list[str], effects: Effects) -> None:
-    """For a directive that passes the request on. `words`: its arguments after the matcher. Raises Refused."""
+    """Adds the effect of a directive that passes the request on. `words` follow its matcher. Raises Refused."""
     block = directive.block
     match directive.name, words:
         case (("header" | "request_header"), _):
             kind = "responseHeaders" if directive.name == "header" else "requestHeaders"
-            lines = [words, *([each.name, *each.words] for each in block if each.name != "defer")]
+            lines = [words, *([option.name, *option.words] for option in block if option.name != "defer")]
             _headers(directive, kind, [line for line in lines if line], effects)
         case "encode", _:
             effects.add("compress")
-        case "request_body", [] if [each.name for each in block] == ["max_size"]:
+        case "request_body", [] if [option.name for option in block] == ["max_size"]:
             if (size := _SIZE.fullmatch("".join(block[0].words).lower())) is None:
                 raise directive.refusal()
             effects.limit_body(int(size[1]) * (1024 if size[3] else 1000) ** " kmgt".index(size[2] or " "))
         case (("basic_auth" | "basicauth"), [] | ["bcrypt", *_]):
-            users = [f"{each.name}:{_hash(''.join(each.words))}" for each in block]
+            users = [f"{user.name}:{_hash(''.join(user.words))}" for user in block]
             effects.ask_password(users, "".join(words[1:]) or "restricted")
         case "forward_auth", [upstream]:
             _forward_auth(directive, upstream, effects)
@@ -61,7 +61,7 @@ def apply(directive: Directive, words: list[str], effects: Effects) -> None:
 
 
 def _hash(text: str) -> str:
-    """Older versions of Caddy want it in Base64."""
+    """Returns a password hash, decoded if it is in Base64, as older versions of Caddy want it."""
     with contextlib.suppress(ValueError):
         return base64.b64decode(text, validate=True).decode()
     return text
@@ -85,20 +85,20 @@ def _headers(directive: Directive, kind: str, lines: list[list[str]], effects: E
 
 def _forward_auth(directive: Directive, upstream: str, effects: Effects) -> None:
     uri, copied = "", []
-    for each in directive.block:
-        if each.name == "uri" and not _PLACEHOLDER.search("".join(each.words)):
-            uri = "".join(each.words)
-        elif each.name == "copy_headers":
-            copied += [*each.words, *(header.name for header in each.block)]
-        elif not (_TUNING.fullmatch(each.name) or _SENT_ANYWAY.fullmatch(" ".join(each.words).lower())):
-            raise each.refusal()
+    for option in directive.block:
+        if option.name == "uri" and not _PLACEHOLDER.search("".join(option.words)):
+            uri = "".join(option.words)
+        elif option.name == "copy_headers":
+            copied += [*option.words, *(header.name for header in option.block)]
+        elif not (_TUNING.fullmatch(option.name) or _SENT_ANYWAY.fullmatch(" ".join(option.words).lower())):
+            raise option.refusal()
     if not uri.startswith("/") or (found := _upstream(directive, upstream)) is None:
         raise directive.refusal()
     effects.ask_checker(url="{}://{}:{}".format(*found) + uri, style="caddy", responseHeaders=copied)
 
 
 def _upstream(directive: Directive, text: str) -> tuple[str, str, str] | None:
-    """The scheme, host and port."""
+    """Returns the scheme, host and port of an upstream, or None if it cannot be parsed."""
     if own := _OWN_UPSTREAM.fullmatch(text):
         scheme, host, port = own[1], directive.owner, own[2]
     elif other := _UPSTREAM.fullmatch(text):
@@ -109,7 +109,7 @@ def _upstream(directive: Directive, text: str) -> tuple[str, str, str] | None:
 
 
 def redirect(directive: Directive, words: list[str], router: Router) -> None:
-    if len(words) not in (1, 2) or any(each not in _URL_PARTS for each in _PLACEHOLDER.findall(words[0])):
+    if len(words) not in (1, 2) or any(part not in _URL_PARTS for part in _PLACEHOLDER.findall(words[0])):
         raise directive.refusal()
     to, status = _PLACEHOLDER.sub(lambda found: _URL_PARTS[found[0]], words[0].replace("$", "$$")), "".join(words[1:])
     router.effects.add("redirect", regex=_URL, to=to, status=number(_STATUSES.get(status, status), 302))
@@ -118,16 +118,16 @@ def redirect(directive: Directive, words: list[str], router: Router) -> None:
 def reverse_proxy(
     translation: Translation, directive: Directive, words: list[str], router: Router, services: Mapping[str, Labelled]
 ) -> None:
-    words = [*words, *(word for each in directive.block if each.name == "to" for word in each.words)]
+    words = [*words, *(word for line in directive.block if line.name == "to" for word in line.words)]
     found = _upstream(directive, words[0]) if len(words) == 1 else None
-    router.service = next((name for name, each in services.items() if found and found[1] in each.names), "")
+    router.service = next((name for name, service in services.items() if found and found[1] in service.names), "")
     if found is None or not router.service:
         router.obstacle = "Caddy's reverse_proxy must name one service of the project, as {{upstreams 80}} does"
         return
     router.protocol = found[0]
     router.set_port(found[2])
     effects = router.effects
-    for option in (one for each in directive.block for one in (each.block if each.name == "transport" else [each])):
+    for option in (inner for line in directive.block for inner in (line.block if line.name == "transport" else [line])):
         match option.name, option.words:
             case (("header_up" | "header_down"), [_, *_]):
                 kind = "requestHeaders" if option.name == "header_up" else "responseHeaders"
@@ -143,5 +143,5 @@ def reverse_proxy(
                 )
             case name, _ if name != "to":
                 raise option.refusal()
-    if any(each.name == "transport" and each.words != ["http"] for each in directive.block):
+    if any(line.name == "transport" and line.words != ["http"] for line in directive.block):
         router.obstacle = "only Caddy's transport http is supported"

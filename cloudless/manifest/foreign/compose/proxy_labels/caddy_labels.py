@@ -32,14 +32,16 @@ class Directive:
 
     @property
     def block(self) -> list[Directive]:
-        return sorted(self.below.values(), key=lambda each: (each.order, each.name))
+        return sorted(self.below.values(), key=lambda child: (child.order, child.name))
 
     def refusal(self) -> Refused:
+        """Returns the error that refuses this directive."""
         return Refused(f"Caddy's {self.name[:60]}, as it is written: {UNPROTECTED}", PROTECT)
 
 
 def blocks_of(owner: str, labels: Settings) -> list[Directive]:
-    """The sites, snippets and global options. A key's parts beyond DEPTH_MAX stay joined, and so are unknown."""
+    """Returns the sites, snippets and global options. A key's parts beyond DEPTH_MAX stay joined, and so are
+    unknown."""
     root = Directive("", (0, 0), owner)
     for key, (value, at) in labels.items():
         if not _LABEL.fullmatch(key):
@@ -55,7 +57,7 @@ def blocks_of(owner: str, labels: Settings) -> list[Directive]:
 
 
 def split_matcher(directive: Directive) -> tuple[str, list[str]]:
-    """The matcher, and the other arguments."""
+    """Returns a directive's matcher, and its other arguments."""
     words = directive.words
     is_target = directive.name in ("redir", "rewrite") and len(words) == 1
     if words and not is_target and (words[0] == "*" or words[0].startswith(("/", "@"))):
@@ -71,42 +73,48 @@ def matches_of(matcher: str, named: Mapping[str, Directive]) -> list[Match]:
     # Tests of one kind, or of one header, are alternatives.
     groups: dict[object, list[Match]] = {}
     for index, test in enumerate(_tests(named[matcher])):
-        key = index if test.name == "not" else (test.name, *test.words[: test.name == "header"])
+        header_name = test.words[:1] if test.name == "header" else []
+        key = index if test.name == "not" else (test.name, *header_name)
         groups.setdefault(key, []).extend(_test(test))
     return _all_of(list(groups.values()))
 
 
 def _tests(parent: Directive) -> list[Directive]:
+    """Returns the tests of a matcher: its block, or the single test on its own line."""
     if not parent.words:
         return parent.block
     return [Directive(parent.words[0], parent.at, parent.owner, 0, parent.words[1:], parent.below)]
 
 
 def _all_of(groups: list[list[Match]]) -> list[Match]:
+    """Returns the alternatives that satisfy one match of every group. Raises Refused if there are too many."""
     matches = [Match()]
     for group in groups:
         if max(len(groups), len(matches) * len(group)) > ALTERNATIVES_MAX:
             raise Refused(f"the matcher has more than {ALTERNATIVES_MAX} alternatives", "simplify it")
-        matches = [found for one in matches for other in group if (found := both(one, other))]
+        matches = [found for earlier in matches for other in group if (found := both(earlier, other))]
     return matches
 
 
 def _test(test: Directive) -> list[Match]:
+    """Converts one test of a matcher to its alternative matches. Raises Refused."""
     match test.name, test.words:
         case "not", _ if len(inner := _tests(test)) == 1 and inner[0].name != "not":
-            return _all_of([negated(each) for each in _test(inner[0])])
+            return _all_of([negated(match) for match in _test(inner[0])])
         case "path", [_, *_]:
-            return [_path(each) for each in test.words]
+            return [_path(pattern) for pattern in test.words]
         case "path_regexp", [*_, regex]:
             return [of_path_regex(regex)]
         case "host", [_, *_]:
-            return [of_host(each) for each in test.words]
+            return [of_host(host) for host in test.words]
         case "method", [_, *_]:
             return [where("method", *map(str.upper, test.words))]
         case "header", [name, value]:
             return [where("header", name=name, regex=_glob(value))]
         case (("remote_ip" | "client_ip"), [_, *_]):
-            networks = [each for word in test.words for each in (_PRIVATE if word == "private_ranges" else [word])]
+            networks = [
+                network for word in test.words for network in (_PRIVATE if word == "private_ranges" else [word])
+            ]
             return [where("client", *networks)]
     raise test.refusal()
 

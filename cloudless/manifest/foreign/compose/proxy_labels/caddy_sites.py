@@ -30,7 +30,7 @@ _ADDRESS: Final = re.compile(r"(?:(https?)://)?([^:/]*)(?::(80|443))?/?")
 
 def routers_of(translation: Translation, services: Mapping[str, Labelled]) -> Iterator[Router]:
     sites: dict[str, list[Directive]] = {}  # the blocks of all services for one address are merged
-    for block in (each for name, service in services.items() for each in blocks_of(name, service.labels)):
+    for block in (found for name, service in services.items() for found in blocks_of(name, service.labels)):
         if not block.words or not block.below:
             translation.warn(
                 block.at,
@@ -56,7 +56,7 @@ def routers_of(translation: Translation, services: Mapping[str, Labelled]) -> It
             continue
         plain = found[1] == "http" or found[3] == "80"
         # The most specific site gets a request, and in it the first way that matches.
-        priority = -10_000 * (found[2].startswith("*") + 2 * (not found[2]))
+        priority = -20_000 if not found[2] else -10_000 if found[2].startswith("*") else 0
         start = Router(address, at, Effects(options={"timeout": LONG_TIMEOUT}), priority, plain, not plain)
         start.owner, start.program = directives[0].owner, CADDY
         site = _Site(translation, services, sites, start)
@@ -67,17 +67,19 @@ def routers_of(translation: Translation, services: Mapping[str, Labelled]) -> It
 
 
 def _group(directive: Directive) -> str:
+    """Returns the name under which a directive is ordered: `handle_path` counts as `handle`."""
     return "handle" if directive.name == "handle_path" else directive.name
 
 
 def _position(directive: Directive) -> tuple[int, int, bool, bool]:
-    """Caddy's order: by directive, then the longest path, then other matchers."""
+    """Returns a sort key for Caddy's order: by directive, then the longest path, then other matchers."""
     matcher, name = split_matcher(directive)[0], _group(directive)
     length = len(matcher.removesuffix("*")) if matcher.startswith("/") else 0
     return _ORDER.index(name) if name in _ORDER else -1, -length, matcher == "*", matcher.endswith("*")
 
 
 def _guards(directive: Directive) -> bool:
+    """Returns whether the directive, or one within it, authenticates or denies requests."""
     return directive.name.endswith("auth") or directive.name in _DENYING or any(map(_guards, directive.block))
 
 
@@ -103,35 +105,40 @@ class _Site:
             yield replace(self._start, matches=[host], obstacle="Caddy's site has no reverse_proxy or redir")
 
     def _handlers(self, directives: list[Directive]) -> Iterator[Directive]:
-        """Resolves imports, and takes out the directives that handle no request."""
-        for each in directives:
-            self.at, self._count = each.at, self._count + 1
-            self._translation.count(each.at, *each.words, values=1)
+        """Yields the directives that handle requests, with imports resolved, and records or ignores the others."""
+        for directive in directives:
+            self.at, self._count = directive.at, self._count + 1
+            self._translation.count(directive.at, *directive.words, values=1)
             if self._count > DIRECTIVES_MAX:
                 raise Refused(f"the site has more than {DIRECTIVES_MAX} directives", "check its imports for a cycle")
-            if each.name == "import":
-                if (snippet := self._snippets.get(f"({' '.join(each.words)})")) is None:
+            if directive.name == "import":
+                if (snippet := self._snippets.get(f"({' '.join(directive.words)})")) is None:
                     what = f"the snippet has arguments, or is not defined in these labels: {UNPROTECTED}"
                     raise Refused(what, "write its directives as labels of this site")
                 yield from self._handlers(snippet)
-            elif each.name.startswith("@"):
-                if self._named.setdefault(each.name, each) is not each:
-                    raise Refused(f"the site has two matchers named {each.name[:60]}", "rename one of them")
-            elif each.name == "tls" and not any(option.name in ("client_auth", "import") for option in each.block):
-                self._start.issuer = FABRIC if each.words == ["internal"] else ""
-            elif each.name in _IGNORED:
+            elif directive.name.startswith("@"):
+                if self._named.setdefault(directive.name, directive) is not directive:
+                    raise Refused(f"the site has two matchers named {directive.name[:60]}", "rename one of them")
+            elif directive.name == "tls" and not any(
+                option.name in ("client_auth", "import") for option in directive.block
+            ):
+                self._start.issuer = FABRIC if directive.words == ["internal"] else ""
+            elif directive.name in _IGNORED:
                 self._translation.warn(
-                    each.at, "", f"ignored: the routes are served without Caddy's {each.name}", REMOVE_UNLESS_NEEDED
+                    directive.at,
+                    "",
+                    f"ignored: the routes are served without Caddy's {directive.name}",
+                    REMOVE_UNLESS_NEEDED,
                 )
-            elif each.name in _BLOCKS:
-                inner = list(self._handlers(each.block))
-                inner = inner if each.name == "route" else sorted(inner, key=_position)
-                yield replace(each, below={str(n): replace(one, order=n) for n, one in enumerate(inner)})
+            elif directive.name in _BLOCKS:
+                inner = list(self._handlers(directive.block))
+                inner = inner if directive.name == "route" else sorted(inner, key=_position)
+                yield replace(directive, below={str(n): replace(child, order=n) for n, child in enumerate(inner)})
             else:
-                yield each
+                yield directive
 
     def _walk(self, levels: list[list[Directive]], match: Match, effects: Effects) -> Iterator[Router]:
-        """`levels`: the directives that are left in each open block, from the innermost one."""
+        """Yields a router for each way through `levels`, the directives left in each open block, innermost first."""
         for depth, level in enumerate(levels):
             for index, directive in enumerate(level):
                 self.at = directive.at
@@ -139,7 +146,7 @@ class _Site:
                     directive.at, *directive.words, values=len(level) + len(directive.below) + len(match.when)
                 )
                 exclusive = {"handle", "rewrite"} & {_group(directive)}
-                rest = [[each for each in level[index + 1 :] if _group(each) not in exclusive], *levels[depth + 1 :]]
+                rest = [[later for later in level[index + 1 :] if _group(later) not in exclusive], *levels[depth + 1 :]]
                 for wanted in self._matches(directive, effects):
                     if narrowed := both(match, wanted):
                         yield from self._enter(directive, rest, narrowed, effects.copy())
@@ -149,19 +156,22 @@ class _Site:
             yield replace(self._start, matches=[match], effects=denial())
 
     def _matches(self, directive: Directive, effects: Effects) -> Iterator[Match]:
-        for each in matches_of(split_matcher(directive)[0], self._named):
-            if effects.has("rewrite") and (each[1:3] != Match()[1:3] or any(one.type == "path" for one in each.when)):
+        for match in matches_of(split_matcher(directive)[0], self._named):
+            if effects.has("rewrite") and (
+                match[1:3] != Match()[1:3] or any(test.type == "path" for test in match.when)
+            ):
                 raise Refused(
                     "a path cannot be matched after it is rewritten", "match the whole path, in its own handle"
                 )
-            yield each
-            if _guards(directive) and each.path.lower() != each.path.upper():  # Caddy ignores case
-                any_case = where("path", regex="(?i)" + path_regex(each))
-                yield from filter(None, [both(Match(each.name, when=each.when), any_case)])
+            yield match
+            if _guards(directive) and match.path.lower() != match.path.upper():  # Caddy ignores case
+                any_case = where("path", regex="(?i)" + path_regex(match))
+                yield from filter(None, [both(Match(match.name, when=match.when), any_case)])
 
     def _enter(
         self, directive: Directive, rest: list[list[Directive]], match: Match, effects: Effects
     ) -> Iterator[Router]:
+        """Yields the routers for requests that reach a directive, going on with `rest` if it passes them on."""
         matcher, words = split_matcher(directive)
         router = replace(self._start, at=directive.at, owner=directive.owner, matches=[match], effects=effects)
         if directive.name in _BLOCKS:

@@ -44,7 +44,7 @@ class Proxy:
     is_on_host: bool
 
     def published(self, port: int) -> int | None:
-        """None unless it is published on every address."""
+        """Returns the node's port for a container's port if it is published on every address, or else None."""
         return port if self.is_on_host else self.public_ports.get(port)
 
     @property
@@ -53,7 +53,7 @@ class Proxy:
 
 
 def program_of(image: str) -> str | None:
-    """Empty for a companion that only gets certificates; None for any other image."""
+    """Returns the proxy program of an image: "" for a companion that only gets certificates, None for any other."""
     found = _IMAGE.fullmatch(image[:500])
     return found and (found[1] or "")
 
@@ -66,16 +66,16 @@ def described(project: Project, name: str, program: str, source: Reader) -> Prox
             given = word(node, "target") or word(node, "source") if is_long else source.text_of(node, section)
             target = clean(str(PurePosixPath(directory, given)))
             mounts[target] = Mount(section, "", target, at_of(node))
-    published = [each for each in ports_of(source).published if each.protocol == "TCP"]
-    public = {each.target: each.node_port for each in published if not each.address}
-    bound = frozenset(each.target for each in published) - public.keys()
+    published = [port for port in ports_of(source).published if port.protocol == "TCP"]
+    public = {port.target: port.node_port for port in published if not port.address}
+    bound = frozenset(port.target for port in published) - public.keys()
     labels = labels_of(source, source.inner("deploy"), project)
     labelled = Labelled(labels, (), is_replaced=True, networks=docker_networks(project, source))
     return Proxy(name, program, source, labelled, mounts, public, bound, source.peek("network_mode") == "host")
 
 
 def docker_networks(project: Project, source: Reader) -> tuple[str, ...]:
-    """The names that Docker would give a service's networks."""
+    """Returns the names that Docker would give a service's networks."""
     listed = as_mapping(source.node.items.get("networks")) if source.node is not None else None
     names = list(listed.items) if isinstance(listed, Mapping) and listed.items else ["default"]
     defined, found = project.sections.get("networks"), []
@@ -88,12 +88,12 @@ def docker_networks(project: Project, source: Reader) -> tuple[str, ...]:
 
 
 def is_shared(project: Project, proxy: Proxy) -> bool:
-    """Whether other projects are meant to join it. Their routes would stay open if its project were refused."""
-    return proxy.is_on_host or not all(each.startswith(project.scoped("")) for each in proxy.labelled.networks)
+    """Returns whether other projects are meant to join the proxy. Their routes would stay open if it were refused."""
+    return proxy.is_on_host or not all(network.startswith(project.scoped("")) for network in proxy.labelled.networks)
 
 
 def close_or_refuse(project: Project, proxy: Proxy, at: At, what: str, remedy: str) -> None:
-    """For a setting because of which the coordinators close routes."""
+    """Reports a setting for which the coordinators close routes: as a warning if the proxy is shared, else an error."""
     if is_shared(project, proxy):
         project.translation.warn(at, "", f"{what}; the routes that depend on it are closed", remedy)
     else:
@@ -101,6 +101,7 @@ def close_or_refuse(project: Project, proxy: Proxy, at: At, what: str, remedy: s
 
 
 def check(project: Project, proxy: Proxy, *, is_alone: bool) -> None:
+    """Reports a proxy that publishes no public port, and mounted files that may protect routes but are not read."""
     if not proxy.is_public and not proxy.labelled.is_private and (is_alone or is_shared(project, proxy)):
         what = "the proxy publishes no port on all addresses, so only private routes are served"
         project.translation.warn(proxy.source.at, "", what, f"publish its ports, or give it the label {PRIVATE}=true")
@@ -120,7 +121,7 @@ def check(project: Project, proxy: Proxy, *, is_alone: bool) -> None:
 
 
 def files_of(project: Project, mount: Mount, target: str) -> dict[str, Path] | None:
-    """The local files at or below `target`, which is in the mount, by their path in the container. None if unknown."""
+    """Returns the local files at or below `target` in the mount, by their path in the container; None if unknown."""
     root = local_path(mount, project) if mount.kind == "bind" else None
     if root is None or project.workstation is None:
         return None
@@ -130,15 +131,15 @@ def files_of(project: Project, mount: Mount, target: str) -> dict[str, Path] | N
             return None if path == root and path.suffix not in ("", ".d") else {}  # Docker creates a directory
         if project.workstation.is_file(path):
             return {target: path}
-        found = [each for each, _ in islice(project.workstation.files_below(path), _FILES_MAX + 1)]
+        found = [file for file, _ in islice(project.workstation.files_below(path), _FILES_MAX + 1)]
     except OSError:
         return None
-    return None if found[_FILES_MAX:] else {f"{target}/{each.relative_to(path).as_posix()}": each for each in found}
+    return None if found[_FILES_MAX:] else {f"{target}/{file.relative_to(path).as_posix()}": file for file in found}
 
 
 def behind(proxy: Proxy, services: dict[str, Labelled]) -> dict[str, Labelled]:
-    """The services and the proxy itself. Its privacy and trusted proxies are the default of the others."""
+    """Returns the services and the proxy itself, with the proxy's privacy and trusted proxies as their defaults."""
     own = proxy.labelled.labels
     shared = {key: own[key] for key in (PRIVATE, TRUSTED_PROXIES) if key in own}
-    others = {name: replace(each, labels=shared | each.labels) for name, each in services.items()}
+    others = {name: replace(service, labels=shared | service.labels) for name, service in services.items()}
     return others | {proxy.name: proxy.labelled}

@@ -34,7 +34,7 @@ _UNRECORDED: Final = (*ROUTING_LABELS, "caddy")  # they may hold password hashes
 
 @dataclass(frozen=True, slots=True)
 class Context:
-    """What a project's routes know of their proxy."""
+    """Holds what a project's routes know of their proxy."""
 
     proxy: Proxy | None = None
     settings: ProxyConfigSpec = ProxyConfigSpec()  # those of `proxy`, without middlewares
@@ -64,38 +64,43 @@ def config_name(project: Project) -> str:
 
 
 def _secret(config: str, effects: Effects) -> str:
+    """Returns the name of the secret that holds a basic-auth middleware's users."""
     return dns_label(f"{config}-{effects.users_from}", unique_by=effects.users_from)
 
 
 def shared_secret(project: Project, context: Context, effects: Effects) -> str:
-    """An entry point may ask for the same password as its router. Both then name one secret, and it counts once."""
-    may_repeat = effects.users_from and any(each.middlewares for each in context.settings.entry_points)
+    """Returns the name of a middleware's secret if an entry point may ask for the same password as the router, or else
+    "". Both then name one secret, and it counts once."""
+    may_repeat = effects.users_from and any(entry.middlewares for entry in context.settings.entry_points)
     return _secret(config_name(project), effects) if may_repeat else ""
 
 
 def needs_of(project: Project, context: Context, route: Route, services: Mapping[str, Labelled]) -> dict[str, object]:
-    """The route's `spec.proxy`."""
+    """Returns the route's `spec.proxy`: what it needs from a ProxyConfig."""
     routers = [route.router, *filter(None, [route.twin])]
     first, program = route.router.service or route.router.owner, route.router.program
-    names = dict.fromkeys(name for each in routers for name in (first, each.owner, *each.definers))
+    names = dict.fromkeys(name for router in routers for name in (first, router.owner, *router.definers))
     involved = {name: services[name] for name in names if name not in ("", FILE_PROVIDER)}
-    asked = next((each.labels[PROXY_LABEL][0].strip() for each in involved.values() if PROXY_LABEL in each.labels), "")
+    asked = next(
+        (service.labels[PROXY_LABEL][0].strip() for service in involved.values() if PROXY_LABEL in service.labels), ""
+    )
     own = config_name(project) if context.settings.program == program else ""
-    usual = [{"entryPoints": [HTTPS if each.secure else HTTP]} for each in routers]
+    usual = [{"entryPoints": [HTTPS if router.secure else HTTP]} for router in routers]
     if route.router.secure and route.router.plain and not route.twin:
         usual.append({"entryPoints": [HTTP]})
-    traefik = [stated(entryPoints=each.entry_points, tls=each.tls) for each in routers]
+    traefik = [stated(entryPoints=router.entry_points, tls=router.tls) for router in routers]
     return stated(
         program=program,
         config=dns_label(asked) if asked else own,
         required=program in context.unselected,
         routers=traefik if program == TRAEFIK else usual,
-        services=[_as_seen(project, name, each, route.router.at) for name, each in involved.items()],
+        services=[_as_seen(project, name, service, route.router.at) for name, service in involved.items()],
         networks=services[first].networks[:ENTRIES_MAX] if first else (),
     )
 
 
 def _as_seen(project: Project, name: str, service: Labelled, at: At) -> dict[str, object]:
+    """Returns a service as its proxy sees it: its name, and those labels that may be recorded."""
     labels = {key: value for key, (value, _) in service.labels.items() if not key.lower().startswith(_UNRECORDED)}
     labels = {"com.docker.compose.project": project.name, "com.docker.compose.service": name} | labels
     short = [pair for pair in labels.items() if max(map(len, pair)) <= TEXT_LENGTH_MAX]
@@ -111,34 +116,34 @@ def declare(
     routes: list[Route],
     checker_url: Callable[[str, At], str],
 ) -> None:
-    """A project without a proxy shares only the middlewares that seem meant for others: those that it does not use
-    itself, and forward authentication."""
+    """Declares the project's ProxyConfig, if it needs one. A project without a proxy shares only the middlewares that
+    seem meant for others: those that it does not use itself, and forward authentication."""
     proxy, settings = context.proxy, context.settings
     used = {name for route in routes for name in route.router.effects.names}
     shared = [
-        each
-        for each in definitions_of(project.translation, services)
-        if settings.program == TRAEFIK or each.name not in used or "forwardAuth" in each.effects.options
+        defined
+        for defined in definitions_of(project.translation, services)
+        if settings.program == TRAEFIK or defined.name not in used or "forwardAuth" in defined.effects.options
     ]
     if proxy is None and not shared:
         return
     name = config_name(project) if proxy else dns_label(f"{project.name}-middlewares")
     at = proxy.source.at if proxy else shared[0].at
-    middlewares = [_middleware(project, name, each, services, checker_url) for each in shared]
+    middlewares = [_middleware(project, name, defined, services, checker_url) for defined in shared]
     target = project.declare("ProxyConfig", name, at)
     put(target, "spec.middlewares", middlewares, at)
     if proxy is None:
         return
     inherited = {name for entry in settings.entry_points for name in entry.middlewares} if routes else set()
-    for each, made in zip(shared, middlewares, strict=True):
-        if each.name in inherited and "unsupported" in made:
-            close_or_refuse(project, proxy, each.at, f"{made['unsupported']}: {UNPROTECTED}", PROTECT)
+    for defined, made in zip(shared, middlewares, strict=True):
+        if defined.name in inherited and "unsupported" in made:
+            close_or_refuse(project, proxy, defined.at, f"{made['unsupported']}: {UNPROTECTED}", PROTECT)
     set_entry(target, "metadata.labels", COMPOSE_SERVICE, label_value(proxy.name), at)
     fields = stated(
         program=settings.program,
         mustEnable=settings.must_enable,
         constraints=settings.constraints,
-        entryPoints=[_entry_point(each) for each in settings.entry_points],
+        entryPoints=[_entry_point(point) for point in settings.entry_points],
         private=proxy.labelled.is_private,
         trustedProxies=proxy.labelled.labels.get(TRUSTED_PROXIES, ("",))[0].replace(",", " ").split(),
         networks=proxy.labelled.networks[:ENTRIES_MAX],
@@ -167,7 +172,8 @@ def _middleware(
     services: Mapping[str, Labelled],
     checker_url: Callable[[str, At], str],
 ) -> dict[str, object]:
-    """One that cannot be honoured refuses nothing here. It closes the routes that use it."""
+    """Converts a middleware for the ProxyConfig, and declares its secret. One that cannot be honoured refuses nothing
+    here, but closes the routes that use it."""
     effects, at, secret = defined.effects, defined.at, _secret(config, defined.effects)
     made: dict[str, Any] = stated(
         name=defined.name,
@@ -189,8 +195,9 @@ def _middleware(
 
 
 def _invalid(made: dict[str, object], at: At) -> str:
+    """Returns why a converted middleware is not valid, or "" if it is."""
     decoder = Decoder("")
     spec = ProxyConfigSpec(middlewares=(decoder.object(ProxyMiddleware, native(made, at), ""),))
-    problems = [each.message for each in decoder.problems]
-    problems += (each.message for each in validate_proxy_config(Metadata("any", "any"), spec))
+    problems = [problem.message for problem in decoder.problems]
+    problems += (violation.message for violation in validate_proxy_config(Metadata("any", "any"), spec))
     return f"a value that is not valid ({problems[0]})" if problems else ""

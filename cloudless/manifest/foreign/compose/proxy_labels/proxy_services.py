@@ -24,14 +24,14 @@ _ENDPOINTS: Final = ("DOCKER_HOST", "providers.docker.endpoint", "providers.swar
 
 
 def _quiet(project: Project, source: Reader) -> tuple[Project, Reader]:
-    """For a look at a service that is read, and reported on, later."""
+    """Returns copies of the project and the service that discard problems, for a look before it is converted."""
     translation = Translation(project.translation.file)
     return replace(project, translation=translation, files={}), Reader(translation, source.node, "")
 
 
 def _mounts_socket(source: Reader) -> bool:
     mounts = mounts_of(Reader(Translation(""), source.node, "")).values()
-    return any(ENGINE_SOCKET.search(each.source) for each in mounts)
+    return any(ENGINE_SOCKET.search(mount.source) for mount in mounts)
 
 
 def _is_socket_proxy(source: Reader) -> bool:
@@ -39,7 +39,8 @@ def _is_socket_proxy(source: Reader) -> bool:
 
 
 def proxy_program(project: Project, source: Reader, *, has_socket_proxy: bool = False) -> str | None:
-    """One that does not watch Docker is an ordinary service."""
+    """Returns the program of a proxy that watches Docker ("" for a certificate companion), or None for other
+    services."""
     program = proxies.program_of(source.peek("image"))
     if program is None or "build" in source:
         return None
@@ -69,7 +70,7 @@ def take_proxies(project: Project, enabled: dict[str, Reader]) -> tuple[dict[str
     taken = {name: enabled.pop(name) for name in sockets if found}
     texts = {name: _text_of(project, source) for name, source in enabled.items() if taken}
     for name, source in taken.items():
-        hosts = "|".join(re.escape(each) for each in (name, source.peek("container_name")) if each)
+        hosts = "|".join(re.escape(host) for host in (name, source.peek("container_name")) if host)
         address = re.compile(rf"(?<![\w.-])(?:{hosts})(?![\w.-])")
         if user := next((other for other, text in texts.items() if address.search(text)), ""):
             what = f"{user[:60]} reads Docker through {name[:60]}, but nodes do not run Docker"
@@ -82,7 +83,7 @@ def take_proxies(project: Project, enabled: dict[str, Reader]) -> tuple[dict[str
                 "not started: nodes do not run Docker, and the ingress needs no socket proxy",
                 level=Level.NOTE,
             )
-    for index, proxy in enumerate(each for each in found.values() if each.program):
+    for index, proxy in enumerate(known for known in found.values() if known.program):
         if index:
             what = "the ingress can replace only one proxy of a project"
             translation.report(proxy.source.at, "", what, "move this service to a project of its own")
@@ -92,7 +93,7 @@ def take_proxies(project: Project, enabled: dict[str, Reader]) -> tuple[dict[str
 
 
 def _text_of(project: Project, source: Reader) -> str:
-    """Its variables and arguments."""
+    """Returns a service's command line and the values of its variables as one text."""
     project, source = _quiet(project, source)
-    words = [each.text for key in ("entrypoint", "command") for each in command_line(source, key) or ()]
+    words = [part.text for key in ("entrypoint", "command") for part in command_line(source, key) or ()]
     return " ".join([*words, *texts_of(traefik_files.environment(project, source)).values()])

@@ -1,4 +1,4 @@
-"""Our own labels for the routes of a Compose service, whichever proxy's labels state those routes."""
+"""Applies Cloudless's own labels to the routes of a Compose service, whichever proxy's labels state those routes."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ _LISTS: Final = {f"{_PREFIX}share-hosts-with": "shareHostsWith", TRUSTED_PROXIES
 
 
 def apply(router: Router, services: Mapping[str, Labelled]) -> None:
-    """The labels of the service that gets the requests override those of the service that states the router."""
+    """Applies Cloudless's labels to a router. Those of its destination override those of the service that states it."""
     options = router.effects.options
     for service in (services[name] for name in (router.owner, router.service) if name):
         labels = service.labels
@@ -49,12 +49,12 @@ def _check_privacy(translation: Translation, service: Labelled) -> None:
 
 
 def _check_devices(translation: Translation, routers: list[Router]) -> None:
-    for router in (each for each in routers if lacks_devices(each.effects)):
+    for router in (found for found in routers if lacks_devices(found.effects)):
         translation.warn(router.at, "", *NO_DEVICES)
 
 
 def check(translation: Translation, services: Mapping[str, Labelled], routers: list[Router]) -> None:
-    """A label that protects nothing must not go unnoticed."""
+    """Reports the labels for logins, privacy and devices that would protect nothing."""
     _check_devices(translation, routers)
     routed = {name for router in routers for name in (router.owner, router.service)}
     for name, service in services.items():

@@ -34,11 +34,15 @@ class Route:
 
 
 def arrange(translation: Translation, routers: list[Router]) -> list[Route]:
-    """Raises TooManyRoutes."""
-    served = [each for each in routers if not each.only_redirects and not each.obstacle]
-    hosts = list(dict.fromkeys(match.name for each in served if each.protocol != PASSTHROUGH for match in each.matches))
-    secure = _reachable(translation, [each for each in served if each.secure], hosts)
-    plain = _reachable(translation, [each for each in served if each.plain and not each.effects.redirects], hosts)
+    """Returns the routes for these routers, with their priorities. Raises TooManyRoutes."""
+    served = [router for router in routers if not router.only_redirects and not router.obstacle]
+    hosts = list(
+        dict.fromkeys(match.name for router in served if router.protocol != PASSTHROUGH for match in router.matches)
+    )
+    secure = _reachable(translation, [router for router in served if router.secure], hosts)
+    plain = _reachable(
+        translation, [router for router in served if router.plain and not router.effects.redirects], hosts
+    )
     routes = list(_merged(translation, plain, secure))
     for router in routers:
         if router.only_redirects:
@@ -58,7 +62,8 @@ def _rank(match: Match, router: Router) -> tuple[object, ...]:
 
 
 def _reachable(translation: Translation, routers: list[Router], hosts: list[str | None]) -> dict[Match, Router]:
-    """The matches that get requests. One for several hosts is repeated for each of them that the project names."""
+    """Returns the router of each match that gets requests. A match for several hosts is repeated for each of them that
+    the project names."""
     candidates = [
         (own, router)
         for router in routers
@@ -69,8 +74,8 @@ def _reachable(translation: Translation, routers: list[Router], hosts: list[str 
     if len(candidates) > 4 * ROUTES_MAX:
         raise TooManyRoutes
     found: dict[Match, Router] = {}
-    for match, router in sorted(candidates, key=lambda each: _rank(*each), reverse=True):
-        above = next((found[each] for each in found if each.name == match.name and covers(each, match)), None)
+    for match, router in sorted(candidates, key=lambda pair: _rank(*pair), reverse=True):
+        above = next((found[higher] for higher in found if higher.name == match.name and covers(higher, match)), None)
         if above is None or _survives(translation, match, router, above):
             found.setdefault(match, router)
         if len(found) > ROUTES_MAX:
@@ -79,7 +84,8 @@ def _reachable(translation: Translation, routers: list[Router], hosts: list[str 
 
 
 def _survives(translation: Translation, match: Match, router: Router, above: Router) -> bool:
-    """For a match that a preferred router covers. That is usually a mistake, and must not cost a protection."""
+    """Returns whether a match stays although a preferred router covers it, and warns. That is usually a mistake, and
+    must not cost a protection."""
     if match not in router.matches or router.name == above.name or router.outcome == above.outcome:
         return False
     what = f"{title(above.name)} takes precedence for {match.host}{match.path[:60]}"
@@ -96,7 +102,7 @@ def _survives(translation: Translation, match: Match, router: Router, above: Rou
 
 
 def _merged(translation: Translation, plain: dict[Match, Router], secure: dict[Match, Router]) -> Iterator[Route]:
-    """Routers for HTTP and HTTPS often share a rule. They become one route if they agree."""
+    """Yields the routes for HTTP and HTTPS. Routers for both that share a rule become one route if they agree."""
     passed = {match.name for match, router in secure.items() if router.protocol == PASSTHROUGH}
     for match, router in secure.items():
         twin = None if match.name in passed else plain.pop(match, None)
@@ -113,10 +119,12 @@ def _merged(translation: Translation, plain: dict[Match, Router], secure: dict[M
 
 
 def _met(router: Router, routes: list[Route]) -> list[Route]:
-    return [route for route in routes if any(both(route.match, each) for each in router.matches)]
+    """Returns the routes that share some requests with the router."""
+    return [route for route in routes if any(both(route.match, match) for match in router.matches)]
 
 
 def _redirect(translation: Translation, router: Router, routes: list[Route]) -> None:
+    """Applies a router that only redirects to HTTPS: the secure routes that it overlaps stop serving plain HTTP."""
     met = [route for route in _met(router, routes) if route.secure]
     for route in met:
         route.plain = False
@@ -126,7 +134,7 @@ def _redirect(translation: Translation, router: Router, routes: list[Route]) -> 
 
 
 def _skip(translation: Translation, router: Router, routes: list[Route]) -> None:
-    """The rest of the project can run without the router, unless another route would serve its requests."""
+    """Reports a router that is not served: as an error if another route would get its requests, else as a warning."""
     what = f"{title(router.name)} is not served: {router.obstacle}"
     if heirs := [route.router for route in _met(router, routes) if route.router.priority <= router.priority]:
         what += f"; its requests would go to {title(heirs[0].name)}"
@@ -139,7 +147,7 @@ def _prioritise(routes: list[Route]) -> None:
     ascending = sorted(routes, key=lambda route: _rank(route.match, route.router))
     for index, route in enumerate(ascending):
         rivals = [lower for lower in ascending[:index] if _compete(route, lower)]
-        for lower in sorted(rivals, key=lambda each: covers(route.match, each.match)):
+        for lower in sorted(rivals, key=lambda rival: covers(route.match, rival.match)):
             if covers(route.match, lower.match):  # see `_survives`
                 lower.priority = max(lower.priority, route.priority)
             else:

@@ -1,4 +1,4 @@
-"""A router: some requests, their treatment and their destination. The labels of every proxy are read into routers."""
+"""Defines the router that every proxy's labels are read into: some requests, their treatment and destination."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ FROM_IMAGE: Final = 0  # as a port: the one that the image exposes
 
 @dataclass(frozen=True, slots=True)
 class Labelled:
-    """A Compose service. `ports` are the TCP ports that it lists, and `names` its DNS names."""
+    """Describes a Compose service. `ports` are the TCP ports that it lists, and `names` its DNS names."""
 
     labels: Settings
     ports: tuple[int, ...]
@@ -78,5 +78,5 @@ def texts_of(settings: Settings) -> dict[str, str]:
 
 
 def title(name: str) -> str:
-    """For messages. In quotes, the name would be replaced with the whole label wherever that has a variable."""
+    """Returns "the router NAME" for messages, unquoted: a quoted name would be replaced by a label with a variable."""
     return f"the router {repr(name[:60])[1:-1]}"

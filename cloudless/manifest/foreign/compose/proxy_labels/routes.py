@@ -47,10 +47,11 @@ def routed(
     routes = _routes(project.translation, services, inherited)
     route_labels.check(project.translation, services, [route.router for route in routes])
     secured = {route.match.host: route.router for route in routes if route.secure}
-    by_name = {name: service for service, each in services.items() for name in each.names}
+    by_name = {name: service for service, labelled in services.items() for name in labelled.names}
     ports: dict[str, dict[int, At]] = {}
 
     def checker_url(text: str, at: At) -> str:
+        """Returns a checker's URL with the service's resource name as its host, and records the port as routed."""
         url = _URL.fullmatch(text)
         if not url or not (checker := by_name.get(url[2].lower())):
             return text
@@ -95,6 +96,7 @@ def _routes(translation: Translation, services: Mapping[str, Labelled], inherite
 
 
 def _check(translation: Translation, router: Router, services: Mapping[str, Labelled]) -> None:
+    """Drops a router's invalid hosts with a warning, and sets its obstacle if it cannot be served."""
     for match in list(router.matches):
         if match.name is not None and (problem := host_problem(match.name)):
             router.matches.remove(match)
@@ -145,8 +147,8 @@ def _declare(project: Project, route: Route, service: str | None, secret: str) -
 
 
 def _stripped(match: Match, steps: list[dict[str, Any]]) -> tuple[str, list[dict[str, object]]]:
-    """Moves a step that always strips the same prefix into the rule, where the proxy also keeps the result from
-    being a protected path."""
+    """Returns the prefix that a step always strips, if any, and the other steps. The prefix goes into the rule, where
+    the proxy also keeps the result from being a protected path."""
     at = next((n for n, step in enumerate(steps) if _READING_PATH & {*step, step.get("check")}), 0)
     prefixes = steps[at].get("rewrite", {}).get("stripPrefixes", ()) if steps else ()
     first = next((prefix for prefix in prefixes if both(match, Match(None, prefix))), "/")
@@ -158,7 +160,8 @@ def _stripped(match: Match, steps: list[dict[str, Any]]) -> tuple[str, list[dict
 
 
 def _tls(target: Writer, route: Route, securing: Router | None) -> None:
-    """`securing`: a router that serves the host over HTTPS. All routes of a host name the same certificate."""
+    """Writes a route's `tls` and HTTPS redirect. `securing` is a router that serves the host over HTTPS, so that all
+    routes of a host name the same certificate."""
     host, at = route.match.host, route.router.at
     if route.router.protocol == PASSTHROUGH:
         return

@@ -41,7 +41,7 @@ _ELSEWHERE: Final = (  # a part of a key, its subject, and what replaces it
 def configured(
     project: Project, proxy: Proxy, services: dict[str, Labelled]
 ) -> tuple[ProxyConfigSpec, dict[str, Labelled]]:
-    """The settings without their middlewares, and the services without the routers that Traefik would not serve."""
+    """Returns Traefik's settings without their middlewares, and the services without the routers it would not serve."""
     translation, static = project.translation, static_settings(project, proxy)
     dynamic = dynamic_settings(project, proxy, static)
     _check(translation, static | dynamic)
@@ -51,11 +51,11 @@ def configured(
         TRAEFIK,
         must_enable=any(key.endswith(".exposedbydefault") and text not in TRUE for key, text in texts.items()),
         constraints=" && ".join(
-            f"({each})" if stated[1:] else each for each in stated if not constraints.problem(each)
+            f"({rule})" if stated[1:] else rule for rule in stated if not constraints.problem(rule)
         ),
         entry_points=_entry_points(proxy, texts, _plain_tls_options(dynamic)),
     )
-    found = {name: _served(project, proxy, settings, each) for name, each in services.items()}
+    found = {name: _served(project, proxy, settings, service) for name, service in services.items()}
     return settings, found | {FILE_PROVIDER: Labelled(_middlewares(translation, dynamic), (), is_replaced=True)}
 
 
@@ -69,7 +69,7 @@ def _check(translation: Translation, settings: Settings) -> None:
         elif key.startswith("tls.options.default.clientauth"):
             translation.report(at, "", f"clientAuth: {UNPROTECTED}", PROTECT)
         elif key.startswith("entrypoints.") and key.endswith(".middlewares") and value:
-            if not all(each.strip() for each in value.split(",")):
+            if not all(entry.strip() for entry in value.split(",")):
                 translation.report(at, "", f"an entry of {key[:80]} is empty", "set its variable, or remove the comma")
         elif key.startswith("http.routers.") and key.endswith(".middlewares"):
             router = key.removesuffix(".middlewares")
@@ -78,31 +78,33 @@ def _check(translation: Translation, settings: Settings) -> None:
 
 
 def _is_own_page(service: str) -> bool:
+    """Returns whether a router's service is a page of Traefik itself, such as its dashboard."""
     return service.endswith("@internal") and service != "noop@internal"
 
 
 def _may_guard_labels(router: str, settings: Settings) -> bool:
-    """Whether a router in a file may take requests from one in labels. One that gives a whole host to a service of the
-    files, such as another machine, does not: no rule for that host is shorter."""
+    """Returns whether a router in a file may take requests from one in labels. One that gives a whole host to a service
+    of the files, such as another machine, does not: no rule for that host is shorter."""
     service, rule = (settings.get(f"{router}.{key}", ("",))[0].strip() for key in ("service", "rule"))
     is_apart = service.partition("@")[2] in ("", "file", "internal") and _ONE_HOST.fullmatch(rule)
     return not _is_own_page(service) and (not is_apart or f"{router}.priority" in settings)
 
 
 def _plain_tls_options(dynamic: Settings) -> set[str]:
-    """The names of the TLS options that ask for no client certificate."""
+    """Returns the names of the TLS options that ask for no client certificate."""
     keys = [key.split(".")[2:4] for key in dynamic if key.startswith("tls.options.")]
     names = {"default", *(key[0] for key in keys)} - {key[0] for key in keys if key[1:] == ["clientauth"]}
     return {"default", *(f"{name}@file" for name in names)}
 
 
 def _middlewares(translation: Translation, dynamic: Settings) -> Settings:
+    """Returns the middlewares of Traefik's files in the form of labels."""
     labels: Settings = {}
     for key, (value, at) in dynamic.items():
         if found := re.fullmatch(r"(http\.middlewares\.[^.]+)\.(.+)", key):
             if "{{" in value:
                 translation.report(at, "", f"{key[:80]} is a template", "write its value")
-            chained = ",".join(each if "@" in each else f"{each}@file" for each in listed(value))
+            chained = ",".join(name if "@" in name else f"{name}@file" for name in listed(value))
             labels[f"traefik.{found[1]}@file.{found[2]}"] = chained if found[2] == "chain.middlewares" else value, at
     return labels
 
@@ -133,14 +135,15 @@ def _entry_point(proxy: Proxy, name: str, own: dict[str, str], plain: set[str], 
         as_default=is_default,
         redirects=has("http.redirections"),
         middlewares=tuple(map(own_name, listed(own.get("http.middlewares", "")))),
-        unsupported="tls.options" * (own.get("http.tls.options", "default").lower() not in plain),
+        unsupported="" if own.get("http.tls.options", "default").lower() in plain else "tls.options",
     )
 
 
 def _served(project: Project, proxy: Proxy, settings: ProxyConfigSpec, service: Labelled) -> Labelled:
-    """The coordinators decide the same from the ProxyConfig. Here, the user learns it before anything is applied."""
+    """Returns the service without the routers that Traefik would not serve, and reports them. The coordinators decide
+    the same from the ProxyConfig, but here the user learns it before anything is applied."""
     translation, labels, schemes = project.translation, dict(service.labels), {}
-    lowered = {key.lower(): each for key, each in labels.items()}
+    lowered = {key.lower(): label for key, label in labels.items()}
     rules = {found[0].removesuffix("rule"): found for found in map(_RULE.fullmatch, lowered) if found}
     if settings.must_enable and ENABLE_LABEL not in lowered:
         if rules:
@@ -154,7 +157,7 @@ def _served(project: Project, proxy: Proxy, settings: ProxyConfigSpec, service: 
         text, at = lowered.get(f"{prefix}entrypoints", ("", lowered[rule[0]][1]))
         translation.count(at, values=len(settings.entry_points))
         router = IngressRouter(listed(text.lower()))
-        entries = [each for each in entry_points_of(router, settings.entry_points) if not each.redirects]
+        entries = [entry for entry in entry_points_of(router, settings.entry_points) if not entry.redirects]
         usable = usable_among(entries, is_private=service.is_private)
         schemes[rule[1]] = frozenset(schemes_of(router, usable))
         if not entries:
@@ -164,10 +167,10 @@ def _served(project: Project, proxy: Proxy, settings: ProxyConfigSpec, service: 
                 "not served: as in Traefik, its entry points only redirect or do not exist",
                 "name an entry point that serves requests",
             )
-            labels = {key: each for key, each in labels.items() if not key.lower().startswith(prefix)}
+            labels = {key: label for key, label in labels.items() if not key.lower().startswith(prefix)}
         elif not usable:
             what = f"the entry point {entries[0].name[:60]!r} is not published on all addresses"
             close_or_refuse(project, proxy, at, what, f"publish it, or add the label {PRIVATE}=true")
-        elif unsupported := next((each.unsupported for each in usable if each.unsupported), ""):
+        elif unsupported := next((entry.unsupported for entry in usable if entry.unsupported), ""):
             close_or_refuse(project, proxy, at, f"{unsupported}: {UNPROTECTED}", PROTECT)
     return replace(service, labels=labels, schemes=schemes)

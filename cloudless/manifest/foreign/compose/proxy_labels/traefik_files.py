@@ -21,24 +21,27 @@ from cloudless.manifest.foreign.reading import Reader, Translation
 from cloudless.yamlfile import loader
 
 _SUFFIXES: Final = (".toml", ".yaml", ".yml")
-_SEARCHED: Final = [f"{each}/traefik{end}" for each in ("/etc/traefik", "/root/.config", "") for end in _SUFFIXES]
+_SEARCHED: Final = [
+    f"{directory}/traefik{end}" for directory in ("/etc/traefik", "/root/.config", "") for end in _SUFFIXES
+]
 _ENV_CALL: Final = re.compile(r'\{\{ *env +["`](\w+)["`] *\}\}')
 
 
 def static_settings(project: Project, proxy: Proxy) -> Settings:
-    """As in Traefik, only the first of a file, the flags and the variables counts."""
-    words = [each for key in ("entrypoint", "command") for each in command_line(proxy.source, key) or ()]
+    """Returns Traefik's static settings. As in Traefik, only the first of a file, the flags and the variables
+    counts."""
+    words = [part for key in ("entrypoint", "command") for part in command_line(proxy.source, key) or ()]
     if words and not words[0].text.startswith("-") and not words[0].text.endswith("traefik"):
         what = "a script starts Traefik, so its settings are not known"
         project.translation.report(at_of(words[0]), "", what, "list only Traefik's flags, under command")
     flags: Settings = {}
-    for index, each in enumerate(words):
-        if each.text.startswith("-"):
-            key, equals, value = each.text.lstrip("-").partition("=")
+    for index, argument in enumerate(words):
+        if argument.text.startswith("-"):
+            key, equals, value = argument.text.lstrip("-").partition("=")
             following = [word.text for word in words[index + 1 : index + 2] if not word.text.startswith("-")]
             value, key = value if equals else [*following, "true"][0], key.lower()
             is_repeated = key in flags and key.endswith(".middlewares")
-            flags[key] = f"{flags[key][0]},{value}" if is_repeated else value, at_of(each)
+            flags[key] = f"{flags[key][0]},{value}" if is_repeated else value, at_of(argument)
     if "configfile" in flags:
         return _required(project, proxy, *flags["configfile"])
     for target in _SEARCHED:
@@ -48,7 +51,7 @@ def static_settings(project: Project, proxy: Proxy) -> Settings:
 
 
 def dynamic_settings(project: Project, proxy: Proxy, static: Settings) -> Settings:
-    """The settings of the file provider."""
+    """Returns the settings of Traefik's file provider."""
     quiet = Translation("")  # its variables may only be for certificates, and their file absent
     variables = environment(replace(project, translation=quiet), Reader(quiet, proxy.source.node, ""))
     if "providers.file.directory" in static:
@@ -66,11 +69,12 @@ def environment(project: Project, source: Reader) -> Settings:
 
 def _variables(project: Project, proxy: Proxy) -> Settings:
     found = environment(project, proxy.source)
-    ours = {name.removeprefix("TRAEFIK_"): each for name, each in found.items() if name.startswith("TRAEFIK_")}
-    return {name.lower().replace("_", "."): each for name, each in ours.items()}
+    ours = {name.removeprefix("TRAEFIK_"): entry for name, entry in found.items() if name.startswith("TRAEFIK_")}
+    return {name.lower().replace("_", "."): entry for name, entry in ours.items()}
 
 
 def _required(project: Project, proxy: Proxy, target: str, at: At, variables: Settings | None = None) -> Settings:
+    """Returns the settings in a file that must be mounted, and reports a problem if it is not."""
     if (found := _mounted(project, proxy, target, variables)) is None:
         what = f"no YAML or TOML file is mounted at {target[:200]}"
         project.translation.report(at, "", what, "mount it, or remove this setting")
@@ -78,12 +82,13 @@ def _required(project: Project, proxy: Proxy, target: str, at: At, variables: Se
 
 
 def _mounted(project: Project, proxy: Proxy, target: str, variables: Settings | None = None) -> Settings | None:
-    """The settings in a file or directory of the container; None if there is no file. `variables` are for templates."""
+    """Returns the settings in a file or directory of the container, or None without a file. `variables` fill
+    templates."""
     wanted = PurePosixPath(clean(f"/{target}"))
-    above = sorted(each for each in proxy.mounts if wanted.is_relative_to(each))[-1:]
-    below = [each for each in proxy.mounts if wanted in PurePosixPath(each).parents]
+    above = sorted(point for point in proxy.mounts if wanted.is_relative_to(point))[-1:]
+    below = [point for point in proxy.mounts if wanted in PurePosixPath(point).parents]
     files: dict[str, tuple[Path, At]] = {}
-    for mount in (proxy.mounts[each] for each in above + below):
+    for mount in (proxy.mounts[point] for point in above + below):
         if (found := files_of(project, mount, str(wanted) if mount.target in above else mount.target)) is None:
             what = "Traefik's configuration may protect routes, and cannot be read from this mount"
             remedy = "copy it into the project and mount it by a relative path; if there is none, remove the mount"
@@ -91,7 +96,7 @@ def _mounted(project: Project, proxy: Proxy, target: str, variables: Settings | 
             return {}
         files |= {name: (path, mount.at) for name, path in found.items() if name.lower().endswith(_SUFFIXES)}
     read = [_read(project, name, *file, variables or {}) for name, file in files.items()]
-    return dict(pair for each in read for pair in each.items()) if files else None
+    return dict(pair for settings in read for pair in settings.items()) if files else None
 
 
 def _read(project: Project, name: str, path: Path, at: At, variables: Settings) -> Settings:
@@ -120,9 +125,9 @@ def _read(project: Project, name: str, path: Path, at: At, variables: Settings) 
 def _flat(project: Project, node: loader.Node, key: str, at: At) -> Iterator[tuple[str, str]]:
     project.translation.count(at, key, values=1)
     if not isinstance(node, loader.Mapping):
-        yield key, ",".join(each.text for each in as_list(node) if isinstance(each, loader.Scalar))
+        yield key, ",".join(item.text for item in as_list(node) if isinstance(item, loader.Scalar))
     elif not node.items:
         yield key, "true"
     else:
-        for name, each in node.items.items():
-            yield from _flat(project, each, f"{key}.{name.lower()}".removeprefix("."), at)
+        for name, child in node.items.items():
+            yield from _flat(project, child, f"{key}.{name.lower()}".removeprefix("."), at)

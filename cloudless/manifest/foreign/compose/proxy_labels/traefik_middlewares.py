@@ -43,7 +43,7 @@ _VALUED_HEADERS: Final = {
 
 
 class Options:
-    """The settings below a prefix. Reading one removes it from `left`."""
+    """Reads the settings below a prefix. Reading one removes it from `left`."""
 
     def __init__(self, left: Settings, prefix: str) -> None:
         self.left, self.prefix = left, prefix
@@ -63,10 +63,11 @@ class Options:
 
     def entries(self, key: str) -> dict[str, str]:
         start = f"{self.prefix}.{key}."
-        return {each.removeprefix(start): self.left.pop(each)[0] for each in list(self.left) if each.startswith(start)}
+        return {name.removeprefix(start): self.left.pop(name)[0] for name in list(self.left) if name.startswith(start)}
 
 
 def own_name(reference: str) -> str:
+    """Returns a middleware's or service's name in lower case, without the suffix `@docker` or `@swarm`."""
     return reference.lower().removesuffix("@docker").removesuffix("@swarm")
 
 
@@ -80,7 +81,8 @@ def effects_of(translation: Translation, names: str, at: At, defined: Mapping[st
             effects.steps.append({"use": own_name(name)})  # the coordinators look for it in the other projects
             continue
         effects.names += (own_name(name),)
-        effects.users_from = effects.users_from or own_name(name) * ("basicauth.users" in left)
+        if not effects.users_from and "basicauth.users" in left:
+            effects.users_from = own_name(name)
         if len(kinds := sorted({key.partition(".")[0] for key in left})) > 1:
             what = f"Traefik refuses the middleware {name[:60]!r}: it is both {kinds[0][:40]} and {kinds[1][:40]}"
             translation.report(at, "", what, "give each its own name, and list both")
@@ -159,7 +161,8 @@ def _headers(options: Options, effects: Effects) -> None:
     secure |= {name: value for key, name in _VALUED_HEADERS.items() if (value := options.text(key))}
     effects.set_headers("responseHeaders", secure)
     age, always = number(options.text("stsseconds")), options.is_on("forcestsheader")
-    more = "; includeSubDomains" * options.is_on("stsincludesubdomains") + "; preload" * options.is_on("stspreload")
+    more = "; includeSubDomains" if options.is_on("stsincludesubdomains") else ""
+    more += "; preload" if options.is_on("stspreload") else ""
     if age:
         hsts = {"Strict-Transport-Security": f"max-age={age}{more}"}
         effects.set_headers("responseHeaders", hsts, https_only=not always)
@@ -179,7 +182,7 @@ def _redirect_regex(options: Options, effects: Effects) -> None:
 
 
 def _strip_prefix(options: Options, effects: Effects) -> None:
-    if prefixes := [each for each in listed(options.needed("prefixes")) if each.startswith("/")]:
+    if prefixes := [prefix for prefix in listed(options.needed("prefixes")) if prefix.startswith("/")]:
         effects.add("rewrite", stripPrefixes=prefixes)
 
 

@@ -47,7 +47,7 @@ _PUBLISH: Final = "publish the service's port with `ports`"
 
 
 class _Labels:
-    """The routers, services and middlewares of a project, by section (such as http.routers) and name."""
+    """Indexes a project's routers, services and middlewares by section (such as http.routers) and name."""
 
     def __init__(self, translation: Translation) -> None:
         self.translation = translation
@@ -87,7 +87,7 @@ class _Labels:
 
 
 class Definition(NamedTuple):
-    """A middleware, with those that it chains."""
+    """Describes a middleware, with those that it chains."""
 
     name: str
     owner: str
@@ -97,7 +97,7 @@ class Definition(NamedTuple):
 
 
 def definitions_of(translation: Translation, services: Mapping[str, Labelled]) -> Iterator[Definition]:
-    """It reports nothing: `routers_of` does, for those that the project uses."""
+    """Yields the HTTP middlewares that the labels define. It reports nothing: `routers_of` does, for those in use."""
     quiet = Translation(translation.file)
     labels = _Labels(quiet)
     for owner, service in services.items():
@@ -106,7 +106,9 @@ def definitions_of(translation: Translation, services: Mapping[str, Labelled]) -
     for name, settings in defined.items():
         at, known = next(iter(settings.values()))[1], len(quiet.problems)
         effects = effects_of(quiet, name, at, defined)
-        why = next((each.message.removesuffix(f": {UNPROTECTED}") for each in quiet.problems[known:]), effects.obstacle)
+        why = next(
+            (problem.message.removesuffix(f": {UNPROTECTED}") for problem in quiet.problems[known:]), effects.obstacle
+        )
         unsupported = why and f"a setting that cannot be honoured ({why})"
         yield Definition(name, labels.owners["http.middlewares", name], at, effects, unsupported)
 
@@ -114,7 +116,8 @@ def definitions_of(translation: Translation, services: Mapping[str, Labelled]) -
 def routers_of(
     translation: Translation, services: Mapping[str, Labelled], inherited: Collection[str] = ()
 ) -> Iterator[Router]:
-    """`inherited`: the middlewares of the entry points."""
+    """Yields the routers that the labels define, with their destinations. `inherited` are the entry points'
+    middlewares."""
     labels = _Labels(translation)
     for owner, service in services.items():
         labels.add(owner, service)
@@ -131,7 +134,7 @@ def routers_of(
                 continue
             router = _router(translation, name, settings, labels.defined[f"{layer}.middlewares"])
             router.owner = labels.owners[f"{layer}.routers", name]
-            router.definers = tuple(labels.owners[f"{layer}.middlewares", each] for each in router.effects.names)
+            router.definers = tuple(labels.owners[f"{layer}.middlewares", used] for used in router.effects.names)
             if schemes := services[router.owner].schemes.get(name):
                 router.plain, router.secure = HTTP in schemes and not router.tls, HTTPS in schemes or router.tls
             if layer == "tcp" and router.effects.has("use"):
@@ -146,10 +149,18 @@ def routers_of(
 
 
 def _warn_of_unused_guards(labels: _Labels, inherited: Collection[str]) -> None:
-    """Traefik ignores them too, but some platforms attach the middlewares of a service to its routers."""
+    """Warns of protecting middlewares that no router names. Traefik ignores them too, but some platforms attach the
+    middlewares of a service to its routers."""
     middlewares, routers = labels.defined["http.middlewares"], labels.defined["http.routers"]
-    lists = (texts_of(each) for each in (*(e for e in routers.values() if "rule" in e), *middlewares.values()))
-    used = {own_name(name) for e in lists for name in listed(e.get("middlewares") or e.get("chain.middlewares", ""))}
+    lists = (
+        texts_of(labelled)
+        for labelled in (*(entry for entry in routers.values() if "rule" in entry), *middlewares.values())
+    )
+    used = {
+        own_name(name)
+        for texts in lists
+        for name in listed(texts.get("middlewares") or texts.get("chain.middlewares", ""))
+    }
     served = {
         labels.owners["http.routers", name]: name
         for name, settings in routers.items()
@@ -185,14 +196,14 @@ def _router(translation: Translation, name: str, settings: Settings, middlewares
         if not _ROUTER_KEYS.fullmatch(key) and (key, value) != ("tls.options", "default"):
             # TLS options can demand client certificates.
             translation.report(place, "", f"{key[:80]}: {UNPROTECTED}", PROTECT)
-    entries = {each: entry_point(each) for each in listed(texts.get("entrypoints", ""))}
+    entries = {point: entry_point(point) for point in listed(texts.get("entrypoints", ""))}
     effects = effects_of(translation, *settings.get("middlewares", ("", at)), middlewares)
     effects.options["timeout"] = LONG_TIMEOUT
     tls = texts.get("tls", "false").lower() != "false" or any(key.startswith("tls.") for key in texts)
     priority = (int(texts["priority"]) if re.fullmatch("-?[0-9]{1,19}", texts.get("priority", "")) else 0) or len(rule)
     plain = not tls and (not any(entries.values()) or "http" in entries.values())
     router = Router(name, at, effects, priority, plain, tls or "https" in entries.values(), obstacle=effects.obstacle)
-    router.entry_points, router.tls = tuple(each.lower() for each in entries), tls
+    router.entry_points, router.tls = tuple(point.lower() for point in entries), tls
     if wildcard := next((key for key, value in texts.items() if key.startswith("tls.domains") and "*" in value), ""):
         what = "each host of the rule gets its own certificate, and only a wildcard host a wildcard certificate"
         translation.warn(settings[wildcard][1], "", what, "for the DNS challenge, list the domain in acme.dns_domains")
@@ -207,6 +218,7 @@ def _router(translation: Translation, name: str, settings: Settings, middlewares
 
 
 def _connect(labels: _Labels, router: Router, section: str, wanted: str, services: Mapping[str, Labelled]) -> None:
+    """Sets the router's destination from its Traefik service: the Compose service, port and protocol."""
     if wanted == "noop@internal":
         if not router.effects.has("redirect"):
             router.effects = replace(denial(), redirects=router.effects.redirects)

@@ -39,9 +39,9 @@ _OF_BALANCER: Final = re.compile(
 
 
 def counts(translation: Translation, labels: Settings) -> bool:
-    """Reports why not, unless the service is disabled on purpose."""
-    read = {key: each for key, each in labels.items() if _READ.match(key.lower())}
-    for value, at in (each for key, each in read.items() if key.lower() == ENABLE_LABEL):
+    """Returns whether Traefik would use the labels. It reports why not, unless the service is disabled on purpose."""
+    read = {key: label for key, label in labels.items() if _READ.match(key.lower())}
+    for value, at in (label for key, label in read.items() if key.lower() == ENABLE_LABEL):
         if value not in (*TRUE, *FALSE):
             what = f"not served: as in Traefik, {ENABLE_LABEL} must be true, and it is {_shown(value)}"
             translation.warn(at, "", what, "write true or false")
@@ -63,7 +63,7 @@ def _shown(value: str) -> str:
 
 
 def _remedy(spelled: str, value: str) -> str:
-    """Empty if Traefik can read the label."""
+    """Returns how to fix a label that Traefik cannot read, or "" if it can."""
     key = spelled.lower()
     if not spelled.startswith("traefik."):
         return "write traefik in lower case"
@@ -80,7 +80,7 @@ def _remedy(spelled: str, value: str) -> str:
         return "write true or false"
     if _NUMBER.fullmatch(setting) and not re.fullmatch("-?(0|[1-9][0-9]{0,17})", value):
         return "write a number"
-    entries = [each.strip() for each in value.split(",")]
+    entries = [entry.strip() for entry in value.split(",")]
     has_gap = not all(entries) if _GUARDING_LIST.fullmatch(setting) else setting == "entrypoints" and not any(entries)
     if value and has_gap:
         return "one of its entries is empty; set the variable that belongs there, or remove the comma"

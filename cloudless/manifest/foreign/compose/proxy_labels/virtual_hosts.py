@@ -26,24 +26,28 @@ _Location = tuple[str, str, Mapping[str, str]]  # the host, the path, and port, 
 
 
 def routers_of(translation: Translation, services: Mapping[str, Labelled]) -> Iterator[Router]:
-    found = [(name, *each) for name, service in services.items() for each in _read(translation, service)]
+    """Yields a router for each host and path that the services' nginx-proxy variables declare."""
+    found = [(name, *entry) for name, service in services.items() for entry in _read_locations(translation, service)]
     of_hosts: dict[str, dict[str, str]] = {}
     for name, _, (host, _, _) in found:
         own = services[name].environment
         of_hosts.setdefault(host, {}).update({key: own[key][0] for key in _OF_HOST if key in own})
-    variables = [texts_of(each.environment) for each in services.values()]
+    variables = [texts_of(service.environment) for service in services.values()]
     certified = {
-        host for each in variables for key in ("LETSENCRYPT_HOST", "ACME_HOST") for host in listed(each.get(key, ""))
+        host
+        for environment in variables
+        for key in ("LETSENCRYPT_HOST", "ACME_HOST")
+        for host in listed(environment.get(key, ""))
     }
     for name, at, location in found:
-        router = _router(name, at, location, services[name])
-        _secure(router, of_hosts[location[0]], is_certified=location[0] in certified)
+        router = _build_router(name, at, location, services[name])
+        _configure_https(router, of_hosts[location[0]], is_certified=location[0] in certified)
         yield router
 
 
-def _read(translation: Translation, service: Labelled) -> Iterator[tuple[At, _Location]]:
+def _read_locations(translation: Translation, service: Labelled) -> Iterator[tuple[At, _Location]]:
     variables = texts_of(service.environment)
-    if not (key := next((each for each in (_MULTIPORTS, "VIRTUAL_HOST") if variables.get(each)), "")):
+    if not (key := next((name for name in (_MULTIPORTS, "VIRTUAL_HOST") if variables.get(name)), "")):
         return
     at = service.environment[key][1]
     if any(label.lower().startswith(("traefik.", "caddy")) for label in service.labels):
@@ -65,33 +69,35 @@ def _read(translation: Translation, service: Labelled) -> Iterator[tuple[At, _Lo
     translation.warn(at, "", what, remedy)
     if key == _MULTIPORTS:
         try:
-            yield from ((at, each) for each in _multiports(variables[key]))
+            yield from ((at, location) for location in _multiports(variables[key]))
         except Refused as error:
             translation.report(at, "", *error.args)
     else:
-        options = {each: variables.get(f"VIRTUAL_{each.upper()}", "") for each in ("port", "proto", "dest")}
+        options = {option: variables.get(f"VIRTUAL_{option.upper()}", "") for option in ("port", "proto", "dest")}
         yield from ((at, (host, variables.get("VIRTUAL_PATH") or "/", options)) for host in listed(variables[key]))
 
 
 def _multiports(text: str) -> Iterator[_Location]:
+    """Parses VIRTUAL_HOST_MULTIPORTS and yields its locations. Raises Refused if it is not a mapping."""
     roots, problems = loader.load(text, _MULTIPORTS)
     if problems or len(roots) != 1 or not isinstance(roots[0], loader.Mapping):
         raise Refused(f"{_MULTIPORTS} is not a mapping of hosts", "write it like {example.org: {/: {port: 8000}}}")
     for host, paths in roots[0].items.items():
         stated = paths.items if isinstance(paths, loader.Mapping) else {}
-        for path in [each for each in stated if not each.startswith("external_")] or ["/"]:
+        for path in [key for key in stated if not key.startswith("external_")] or ["/"]:
             yield host, path, texts_below(stated.get(path))
 
 
-def _router(name: str, at: At, location: _Location, service: Labelled) -> Router:
+def _build_router(name: str, at: At, location: _Location, service: Labelled) -> Router:
     host, path, options = location
     match, priority = _path(path)
     effects = Effects(options={"maxBodySize": NGINX_BODY_BYTES})
     router = Router(name, at, effects, priority, plain=True, secure=False, service=name, owner=name, program=NGINX)
     hosts = of_host_regex(host[1:]) if host.startswith("~") else [of_host(host)]
-    router.matches = [both(each, match) or match._replace(name=each.name) for each in hosts]
+    router.matches = [both(host_match, match) or match._replace(name=host_match.name) for host_match in hosts]
     # The most specific host gets a request, whatever the paths of the others.
-    router.priority -= 2 * _REGEX_PRIORITY * host.startswith(("~", "*"))
+    if host.startswith(("~", "*")):
+        router.priority -= 2 * _REGEX_PRIORITY
     router.port = 80 if len(service.ports) > 1 else min(service.ports, default=FROM_IMAGE)
     if options.get("port"):
         router.set_port(options["port"])
@@ -108,14 +114,16 @@ def _router(name: str, at: At, location: _Location, service: Labelled) -> Router
 
 
 def _path(location: str) -> tuple[Match, int]:
+    """Converts an nginx location to a path match and its priority."""
     if location.startswith("~"):
-        return of_path_regex("(?i)" * location.startswith("~*") + location.lstrip("~* ")), _REGEX_PRIORITY
+        flags = "(?i)" if location.startswith("~*") else ""
+        return of_path_regex(flags + location.lstrip("~* ")), _REGEX_PRIORITY
     if location.startswith("="):
         return Match(None, location.lstrip("= "), EXACT), _REGEX_PRIORITY + 1
     return Match(None, location), len(location)
 
 
-def _secure(router: Router, variables: Mapping[str, str], *, is_certified: bool) -> None:
+def _configure_https(router: Router, variables: Mapping[str, str], *, is_certified: bool) -> None:
     method, hsts = variables.get("HTTPS_METHOD", ""), variables.get("HSTS") or "max-age=31536000"
     if method != "nohttps" and (is_certified or method or variables.get("CERT_NAME")):
         router.secure, router.plain = True, method == "noredirect"

@@ -64,9 +64,10 @@ _CHOICES: Final = {
 
 
 def local_path(mount: Mount, project: Project) -> Path | None:
-    """The path on the user's machine that a bind mount means; None if it means one on the node.
+    """Returns the path on the user's machine that a bind mount means, or None if it means one on the node.
 
-    ${PWD}/conf and the output of `docker compose config` are absolute, but lie in the project."""
+    ${PWD}/conf and the output of `docker compose config` are absolute, but lie in the project.
+    """
     if project.workstation is None:
         return None
     path = project.workstation.resolve(mount.source, scope_of(mount.at).directory)
@@ -75,7 +76,8 @@ def local_path(mount: Mount, project: Project) -> Path | None:
 
 
 def note_local_paths(source: Reader, own: Reader, project: Project) -> None:
-    """Call for every service, enabled or not, before any is converted."""
+    """Records in `project` which local paths a service writes, and what its x-cloudless states about them. Call it for
+    every service, enabled or not, before any is converted."""
     paths = {}
     for mount in mounts_of(Reader(Translation(""), source.node, "")).values():
         if mount.kind == "bind" and (path := local_path(mount, project)) is not None:
@@ -127,6 +129,7 @@ def bind(mounter: Mounter, mount: Mount, project: Project) -> None:
 
 
 def _on_node(mounter: Mounter, mount: Mount, project: Project) -> None:
+    """Converts a bind mount of a path on the node to a device, a shared directory or a hostPath volume."""
     path = clean(mount.source)
     if path.startswith("/dev/") and mount.target.startswith("/dev/"):
         add_device(mounter.source, mounter.container, {"hostPath": path, "containerPath": mount.target}, mount.at)
@@ -160,6 +163,7 @@ def _time_zone(mounter: Mounter, mount: Mount, project: Project) -> None:
 
 
 def _local(mounter: Mounter, mount: Mount, project: Project, path: Path) -> None:
+    """Converts a bind mount of a local path to a Volume, uploaded files, a shared or an empty directory."""
     status, is_hidden = _status(project, path)
     is_file = status is not None and not stat.S_ISDIR(status.st_mode)
     if status is not None and is_file and not stat.S_ISREG(status.st_mode):
@@ -174,7 +178,9 @@ def _local(mounter: Mounter, mount: Mount, project: Project, path: Path) -> None
     else:
         # A directory inside a writable one is the same data. The project's own directory is only source code.
         above = [
-            each for each in path.parents if each in project.written and not project.directory.is_relative_to(each)
+            parent
+            for parent in path.parents
+            if parent in project.written and not project.directory.is_relative_to(parent)
         ]
         root, is_written = above[-1] if above else path, bool(above) or path in project.written
         mount = replace(mount, sub_path=path.relative_to(root).as_posix() if above else "")
@@ -193,7 +199,7 @@ def _local(mounter: Mounter, mount: Mount, project: Project, path: Path) -> None
             raise
         content = contents.UNREADABLE
     if content.files and uploads.runs_as_other_user(mounter):  # uploaded files belong to root
-        content = replace(content, files=[replace(each, mode=each.mode | 0o044) for each in content.files])
+        content = replace(content, files=[replace(file, mode=file.mode | 0o044) for file in content.files])
     place = _Place(root, _identity(project, root), is_file, status)
     name = _name(project, place)
     is_kept = project.stated.get(root) == Holds.DATA or contents.recorded(project, name) in contents.DECIDED
@@ -206,7 +212,7 @@ def _local(mounter: Mounter, mount: Mount, project: Project, path: Path) -> None
         content = replace(content, unfetched=unfetched.check(project, root, mount.at, is_needed=is_needed))
         private_files.warn(mounter, mount, project, path)
     if content.files:
-        fetched = [each for each in content.files if root / each.path not in content.unfetched]
+        fetched = [file for file in content.files if root / file.path not in content.unfetched]
         content = replace(content, files=private_files.as_secrets(project, root, fetched))
     if content.skipped and content.files is not None and holds in (None, Holds.UNRECORDED):
         what = f"{project.shown(content.skipped[0])} is left out: it is not a file, or links to none in the directory"
@@ -234,7 +240,7 @@ def _local(mounter: Mounter, mount: Mount, project: Project, path: Path) -> None
 
 
 def _status(project: Project, path: Path) -> tuple[os.stat_result | None, bool]:
-    """Also whether a directory that the user cannot enter hides the path. Raises OSError."""
+    """Returns a path's status, and whether a directory that the user cannot enter hides it. Raises OSError."""
     assert project.workstation is not None
     try:
         return project.workstation.status(path), False
@@ -253,6 +259,7 @@ class _Place:
 
 
 def _identity(project: Project, path: Path) -> str:
+    """Returns a name for a local path that is the same in every checkout: relative to the project, or to `~`."""
     assert project.workstation is not None
     home = project.workstation.resolve("~")
     if path in project.from_home:
@@ -270,6 +277,7 @@ def volume_name(project: str, identity: str, *, is_file: bool = False) -> str:
 
 
 def _in_files(mounter: Mounter, mount: Mount, project: Project, place: _Place, files: list[uploads.File]) -> None:
+    """Mounts local files read-only, from the config maps or secrets that they are packed into."""
     kind, names = uploads.packed(mounter, project, _name(project, place), files, mount.at, versioned=not place.is_file)
     volume = mounter.volume(f"{'file' if place.is_file else 'directory'}-{digest(place.identity)}", kind, mount.at)
     mounter.mount(volume, replace(mount, read_only=True))
@@ -282,6 +290,7 @@ def _in_files(mounter: Mounter, mount: Mount, project: Project, place: _Place, f
 
 
 def _in_volume(mounter: Mounter, mount: Mount, project: Project, place: _Place, content: Content, holds: Holds) -> None:
+    """Declares and mounts the Volume for a local path, and arranges for its files to get there."""
     name, source = _name(project, place), None
     is_new = ("Volume", name) not in project.documents
     document = project.declare("Volume", name, mount.at)
@@ -312,6 +321,7 @@ def _in_volume(mounter: Mounter, mount: Mount, project: Project, place: _Place, 
 
 
 def _upload(mounter: Mounter, mount: Mount, project: Project, place: _Place, content: Content, holds: Holds) -> None:
+    """Adds the upload that fills a local path's Volume to the project, if one is needed."""
     assert project.workstation is not None
     if content.files == [] and not content.skipped:
         # Root's is left out, because Docker creates a missing directory for root, whichever user needs it.
@@ -328,7 +338,7 @@ def _upload(mounter: Mounter, mount: Mount, project: Project, place: _Place, con
 def _report_outcome(
     mounter: Mounter, mount: Mount, project: Project, place: _Place, content: Content, holds: Holds
 ) -> None:
-    """A warning if the local files are ignored from now on because of a guess, and otherwise a note."""
+    """Reports what a local path becomes: a warning if a guess leaves its files ignored from now on, else a note."""
     name, shown = _name(project, place), project.shown(place.path)
     is_stated, level = place.path in project.stated, Level.NOTE
     why = f" because {content.sign}" if holds is Holds.DATA and content.sign and not is_stated else ""
@@ -346,6 +356,6 @@ def _report_outcome(
         return
     else:
         one = several = _COPIED if content.files else ""
-        remedy, remedies = (f"`cloudlessctl cp` reads and writes {each}" for each in ("it", "them"))
+        remedy, remedies = (f"`cloudlessctl cp` reads and writes {pronoun}" for pronoun in ("it", "them"))
     joint = Joint(shown + (f" ({content.sign})" if why else ""), "{} become volumes on a node" + several, remedies)
     mounter.warn(mount.at, f"{shown} becomes volume/{name} on a node{one}", remedy, level=level, joint=joint)

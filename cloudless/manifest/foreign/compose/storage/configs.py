@@ -60,7 +60,7 @@ def _mount(mounter: Mounter, mount: Mount, definition: Reader, project: Project)
     files = None if external else _files(definition, project, key, is_secret=is_secret)
     volume: dict[str, Any]
     if files:
-        files = [replace(each, mode=mount.mode or each.mode, is_secret=is_secret or each.is_secret) for each in files]
+        files = [replace(file, mode=mount.mode or file.mode, is_secret=is_secret or file.is_secret) for file in files]
         if not uploads.fits(files):
             what = "it is too large: an upload holds 700 KiB in 256 files"
             definition.translation.report(definition.at, definition.path, what, "bind it under volumes instead")
@@ -71,13 +71,13 @@ def _mount(mounter: Mounter, mount: Mount, definition: Reader, project: Project)
     if external:
         what = f"the services that use it wait until {kind.lower()}/{name} exists with the key {key}"
         definition.warn("external", what, f"if it does not: cloudlessctl {command} {name} --from-file {key}=FILE")
-    is_directory = bool(files) and [each.path for each in files or ()] != [key]
+    is_directory = bool(files) and [file.path for file in files or ()] != [key]
     own = mounter.volume(f"{mount.kind[:-1]}-{digest(f'{mount.source} {mount.mode}')}", volume, mount.at)
     mounter.mount(own, replace(mount, sub_path="" if is_directory else key))
 
 
 def _files(definition: Reader, project: Project, key: str, *, is_secret: bool) -> list[uploads.File] | None:
-    """None if the content is not available."""
+    """Returns the files of a config or secret from its file, variable or content, or None if that is not available."""
     stated = [name for name in ("file", "environment", "content") if name in definition]
     if len(stated) != 1 or (is_secret and stated == ["content"]):
         choice = "file, environment and external" if is_secret else "file, environment, content and external"
@@ -113,9 +113,9 @@ def _files(definition: Reader, project: Project, key: str, *, is_secret: bool) -
         definition.warn("file", f"{project.shown(path)} {state}, {waiting}", "create it and apply again", joint=joint)
     else:
         is_file = not stat.S_ISDIR(status.st_mode)
-        if sum(len(each.data) for each in content.files) <= RECORDED_BYTES_MAX:
-            project.files |= {path if is_file else path / each.path: each.data for each in content.files}
+        if sum(len(file.data) for file in content.files) <= RECORDED_BYTES_MAX:
+            project.files |= {path if is_file else path / file.path: file.data for file in content.files}
         return [
-            replace(each, path=key if is_file else each.path, mode=each.mode & 0o555 | 0o444) for each in content.files
+            replace(file, path=key if is_file else file.path, mode=file.mode & 0o555 | 0o444) for file in content.files
         ]
     return None

@@ -33,7 +33,7 @@ _DATABASE: Final = re.compile(r"\.(db|sqlite3?|duckdb|rdb|aof|wt)$|^(PG_VERSION|
 
 @dataclass(frozen=True, slots=True)
 class Content:
-    """The contents of a local path. `files` is None if config maps and secrets cannot hold them."""
+    """Holds the contents of a local path. `files` is None if config maps and secrets cannot hold them."""
 
     files: list[uploads.File] | None = field(default_factory=list)
     skipped: list[Path] = field(default_factory=list)
@@ -46,21 +46,21 @@ UNREADABLE: Final = Content(None, sign="you cannot read it", is_unreadable=True)
 
 
 def is_denied(error: OSError) -> bool:
-    """By the file system. A workstation that has no such files raises errors without a file name."""
+    """Returns whether the file system denied access. A workstation without files raises errors that name no file."""
     return isinstance(error, PermissionError) and error.filename is not None
 
 
 def content_of(project: Project, path: Path, status: os.stat_result | None) -> Content:
-    """Raises OSError."""
+    """Reads a local file or directory: its files if they fit an upload, and any sign of data. Raises OSError."""
     assert project.workstation is not None
     is_directory = status is not None and stat.S_ISDIR(status.st_mode)
     below = project.workstation.files_below(path) if is_directory else [(path, status)] if status else []
     entries, skipped = list[tuple[Path, os.stat_result]](), []
-    for each, own in islice(below, SETTINGS_FILES_MAX + 1):
-        if own is None or not each.name.isprintable() or each.name.startswith(".."):
-            skipped.append(each)
+    for entry, own in islice(below, SETTINGS_FILES_MAX + 1):
+        if own is None or not entry.name.isprintable() or entry.name.startswith(".."):
+            skipped.append(entry)
         else:
-            entries.append((each, own))
+            entries.append((entry, own))
     size_bytes = sum(own.st_size for _, own in entries)
     if len(entries) + len(skipped) > SETTINGS_FILES_MAX or size_bytes > SETTINGS_BYTES_MAX:
         return Content(None, sign=f"it has more than {SETTINGS_FILES_MAX:,} files or {SETTINGS_BYTES_MAX >> 20} MiB")
@@ -69,13 +69,14 @@ def content_of(project: Project, path: Path, status: os.stat_result | None) -> C
         return content
     base, read = (path, project.workstation.read_entry) if is_directory else (path.parent, project.workstation.read)
     files = [
-        uploads.local_file(each.relative_to(base).as_posix(), read(each), portable.mode_of(own))
-        for each, own in entries
+        uploads.local_file(entry.relative_to(base).as_posix(), read(entry), portable.mode_of(own))
+        for entry, own in entries
     ]
     return replace(content, files=files if uploads.fits(files) else None)
 
 
 def _sign(project: Project, entries: list[tuple[Path, os.stat_result]]) -> str:
+    """Returns why the entries look like data rather than settings, or "" if they do not."""
     if database := next((path.name for path, _ in entries if _DATABASE.search(path.name)), ""):
         return f"it has {database[:60]}"
     if other := [status.st_uid for _, status in entries if is_foreign(project, status)]:
@@ -84,7 +85,7 @@ def _sign(project: Project, entries: list[tuple[Path, os.stat_result]]) -> str:
 
 
 def is_foreign(project: Project, status: os.stat_result) -> bool:
-    """Whether it belongs to another user than the project's directory does."""
+    """Returns whether a file belongs to another user than the project's directory does."""
     assert project.workstation is not None
     try:
         home = project.workstation.status(project.directory)
@@ -94,7 +95,7 @@ def is_foreign(project: Project, status: os.stat_result) -> bool:
 
 
 def decide(project: Project, path: Path, content: Content, *, volume: str, is_file: bool, is_written: bool) -> Holds:
-    """For a path that is in the Volume `volume`."""
+    """Decides whether a local path that is in the Volume `volume` holds data or settings, or is merged."""
     assert project.workstation is not None
     if path in project.stated:
         return Holds(project.stated[path])
@@ -120,13 +121,13 @@ def decide(project: Project, path: Path, content: Content, *, volume: str, is_fi
 
 
 def recorded(project: Project, volume: str) -> str | None:
-    """None if the Volume does not exist, or the fabric cannot be asked."""
+    """Returns what the Volume is recorded to hold, or None if it does not exist or the fabric cannot be asked."""
     ask = project.workstation and project.workstation.volume_content
     return ask(volume) if ask else None
 
 
 def is_deployed_as(project: Project, volume: str, holds: Holds) -> bool:
-    """Whether the Volume exists, and is recorded to hold this."""
+    """Returns whether the Volume exists, and is recorded to hold this."""
     found = (record.metadata for record in _deployed(project, "Volume") if record.metadata.name == volume)
     return any(metadata.annotations.get(COMPOSE_CONTENT, "") == holds for metadata in found)
 
@@ -149,5 +150,6 @@ def deleted_files(project: Project, path: Path, content: Content, *, volume: str
 
 
 def _deployed(project: Project, kind: str) -> Sequence[Any]:
+    """Returns the deployed resources of a kind, or () if the fabric cannot be asked."""
     ask = project.workstation and project.workstation.deployed
     return ask(kind) if ask else ()

@@ -31,7 +31,8 @@ _TMPFS_IGNORED: Final = ("noexec", "suid", "dev", "nr_inodes")
 
 @dataclass(frozen=True, slots=True)
 class Mount:
-    """`kind` is volume, bind or tmpfs. A volume without a `source` is anonymous, and belongs to the service `owner`."""
+    """Describes one mount. `kind` is volume, bind or tmpfs. A volume without a `source` is anonymous, and belongs to
+    the service `owner`."""
 
     kind: str
     source: str
@@ -47,7 +48,7 @@ class Mount:
 
 
 def mounts_of(source: Reader) -> dict[str, Mount]:
-    """Takes `volumes` and `tmpfs`. The result is by target, for which a later mount replaces an earlier one."""
+    """Takes `volumes` and `tmpfs`, and returns the mounts by target; a later mount replaces an earlier one."""
     found = []
     for index, node in enumerate(source.nodes("volumes")):
         path = f"{source.below('volumes')}[{index}]"
@@ -58,15 +59,17 @@ def mounts_of(source: Reader) -> dict[str, Mount]:
     for text, at in strings(source, "tmpfs").items():
         target, _, options = text.partition(":")
         found.append(with_tmpfs_options(source, "tmpfs", Mount("tmpfs", "", target, at), options))
-    cleaned = [replace(each, target=clean(each.target)) for each in found if each is not None]
-    return {each.target: each for each in cleaned}
+    cleaned = [replace(mount, target=clean(mount.target)) for mount in found if mount is not None]
+    return {mount.target: mount for mount in cleaned}
 
 
 def clean(path: str) -> str:
+    """Normalizes a POSIX path, including repeated leading slashes."""
     return posixpath.normpath(re.sub("^/+", "/", path)) if path else path
 
 
 def _short(source: Reader, text: str, at: At, path: str) -> Mount | None:
+    """Parses a mount in the short syntax, or reports a problem and returns None."""
     parts = text.split(":")
     if _WINDOWS_PATH.match(text):
         source.translation.report(at, path, "this is a path on Windows", "write a relative path, or name a volume")
@@ -88,6 +91,7 @@ def _short(source: Reader, text: str, at: At, path: str) -> Mount | None:
 
 
 def _long(mount: Reader) -> Mount | None:
+    """Reads a mount in the long syntax, or reports a problem and returns None."""
     kind, name, target = mount.word("type"), mount.word("source"), mount.word("target")
     bind, volume, memory = mount.inner("bind"), mount.inner("volume"), mount.inner("tmpfs")
     found = Mount(
@@ -113,7 +117,7 @@ def _long(mount: Reader) -> Mount | None:
 
 
 def with_tmpfs_options(source: Reader, key: str, mount: Mount, options: str) -> Mount:
-    """Applies options such as `size=64m,ro`."""
+    """Returns the mount with options such as `size=64m,ro` applied."""
     has_owner = False
     for option in filter(None, options.split(",")):
         name, _, value = option.partition("=")
@@ -143,7 +147,7 @@ class Mounter:
 
     def __init__(self, source: Reader, target: Writer, container: Writer) -> None:
         self.source, self.target, self.container = source, target, container
-        self._names = {word(each, "name") for each in as_list(written(target, "spec.volumes"))}
+        self._names = {word(volume, "name") for volume in as_list(written(target, "spec.volumes"))}
 
     def volume(self, name: str, kind: dict[str, Any], at: At) -> str:
         """Adds a volume unless there is one of this name. Returns the name."""

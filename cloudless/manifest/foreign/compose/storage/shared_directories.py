@@ -38,8 +38,8 @@ class _Home(NamedTuple):
 
 
 def on_node(mounter: Mounter, mount: Mount, project: Project, path: str) -> bool:
-    """Mounts an absolute path from the directory volume that contains it; False if there is none. A service that runs
-    with this host path keeps it, because the volume may be on another node."""
+    """Mounts an absolute path from the directory volume that contains it, and returns whether it did. A service that
+    runs with this host path keeps it, because the volume may be on another node."""
     home = _node_directory(mounter, project, PurePosixPath(path), writes=not mount.read_only)
     if home is None or any(v.host_path.path == path for w in _own(project, "Workload") for v in w.spec.volumes):
         return False
@@ -48,11 +48,11 @@ def on_node(mounter: Mounter, mount: Mount, project: Project, path: str) -> bool
 
 
 def local(mounter: Mounter, mount: Mount, project: Project, path: Path, *, identity: str, name: VolumeName) -> bool:
-    """Mounts a local directory from the Volume that has it already; False if the project is to have its own copy."""
+    """Mounts a local directory from the Volume that has it already. Returns False if the project needs its own copy."""
     if project.directory.is_relative_to(path) or path in project.stated or path in project.volume_settings:
         return False
     own, key = name(project.name, identity), _SHARED + digest(identity)
-    volumes = {each.metadata.name for each in deployed(project, "Volume")}
+    volumes = {stored.metadata.name for stored in deployed(project, "Volume")}
     home = _node_directory(mounter, project, path, writes=path in project.written, beside=project.directory)
     home = home or next(_written_by_others(project, path, name), None)
     if own in volumes or not _may_mount(mounter):
@@ -89,7 +89,7 @@ def note_copy(mounter: Mounter, mount: Mount, project: Project, path: Path, hold
         )
     if not volume:
         return
-    others = [(kind, each) for kind in ("Volume", "Workload") for each in _others(project, kind)]
+    others = [(kind, resource) for kind in ("Volume", "Workload") for resource in _others(project, kind)]
     for kind, other in others:
         is_writer = kind == "Volume" and _is_written(other)
         for there in _copied(other):
@@ -107,37 +107,40 @@ def _mount(mounter: Mounter, mount: Mount, home: _Home, name: str) -> None:
 
 
 def _may_mount(mounter: Mounter) -> bool:
-    """A global service has no persistent volumes."""
+    """Returns whether the service may mount persistent volumes, which a global one may not."""
     return written(mounter.target, "spec.type") is None
 
 
 def _node_directory(
     mounter: Mounter, project: Project, path: PurePath, *, writes: bool, beside: Path | None = None
 ) -> _Home | None:
-    """The innermost, unless two nodes have it. None of them may contain `beside`."""
+    """Returns the innermost directory volume that contains the path, but not `beside`; None unless just one node has
+    it."""
     found = [
-        each
-        for each in (deployed(project, "Volume") if _may_mount(mounter) else ())
-        if (root := each.spec.directory.path) and path.is_relative_to(root)
-        if not (writes and each.spec.directory.read_only) and not (beside and beside.is_relative_to(root))
+        volume
+        for volume in (deployed(project, "Volume") if _may_mount(mounter) else ())
+        if (root := volume.spec.directory.path) and path.is_relative_to(root)
+        if not (writes and volume.spec.directory.read_only) and not (beside and beside.is_relative_to(root))
     ]
-    if len({each.spec.node for each in found}) != 1:
+    if len({volume.spec.node for volume in found}) != 1:
         return None
-    best = max(found, key=lambda each: len(each.spec.directory.path))
+    best = max(found, key=lambda volume: len(volume.spec.directory.path))
     return _Home(best.metadata.name, _below(path, best.spec.directory.path))
 
 
 def _written_by_others(project: Project, path: Path, name: VolumeName) -> Iterator[_Home]:
-    """A Volume's name follows from its project and its relative path, which finds those without an annotation."""
+    """Yields the Volumes in which other projects write this path or a parent of it. A Volume's name follows from its
+    project and its relative path, which finds those without an annotation."""
     for volume in filter(_is_written, _others(project, "Volume")):
         owner, home = volume.metadata.labels[COMPOSE_PROJECT], volume.metadata.annotations.get(COMPOSE_DIRECTORY)
-        for root in (each for each in (path, *path.parents) if not project.directory.is_relative_to(each)):
+        for root in (parent for parent in (path, *path.parents) if not project.directory.is_relative_to(parent)):
             is_named = home and Path(home) != project.directory and not Path(home).is_relative_to(root)
             if root in _copied(volume) or (is_named and _is_named(volume, root, home, name)):
                 yield _Home(volume.metadata.name, _below(path, root), owner)
 
 
 def _is_named(volume: Any, root: Path, home: str, name: VolumeName) -> bool:
+    """Returns whether the Volume has the name that its project, in `home`, would give the directory `root`."""
     try:
         return bool(name(volume.metadata.labels[COMPOSE_PROJECT], os.path.relpath(root, home)) == volume.metadata.name)
     except ValueError:  # on another drive
@@ -145,11 +148,13 @@ def _is_named(volume: Any, root: Path, home: str, name: VolumeName) -> bool:
 
 
 def _is_written(volume: Any) -> bool:
-    """Each deployment of settings deletes what another project has added."""
+    """Returns whether others may write to a Volume. Not if it holds settings: each deployment would delete their
+    files."""
     return bool(volume.metadata.annotations.get(COMPOSE_CONTENT) != Holds.SETTINGS)
 
 
 def _copied(resource: Any) -> list[Path]:
+    """Returns the local directories of which a resource's annotations say that it holds a copy."""
     return [Path(value) for key, value in resource.metadata.annotations.items() if key.startswith(_COPY)]
 
 
@@ -163,17 +168,21 @@ def _title(home: _Home) -> str:
 
 def deployed(project: Project, kind: str) -> Sequence[Any]:
     ask = project.workstation and project.workstation.deployed
-    return [each for each in ask(kind) if not each.deleting] if ask else ()
+    return [resource for resource in ask(kind) if not resource.deleting] if ask else ()
 
 
 def _own(project: Project, kind: str) -> list[types_pb2.Workload]:
+    """Returns the deployed resources of a kind that belong to this project."""
     return [
-        each
-        for each in deployed(project, kind)
-        if each.metadata.labels.get(COMPOSE_PROJECT) == label_value(project.name)
+        resource
+        for resource in deployed(project, kind)
+        if resource.metadata.labels.get(COMPOSE_PROJECT) == label_value(project.name)
     ]
 
 
 def _others(project: Project, kind: str) -> list[Any]:
+    """Returns the deployed resources of a kind that belong to other Compose projects."""
     own = (None, label_value(project.name))
-    return [each for each in deployed(project, kind) if each.metadata.labels.get(COMPOSE_PROJECT) not in own]
+    return [
+        resource for resource in deployed(project, kind) if resource.metadata.labels.get(COMPOSE_PROJECT) not in own
+    ]

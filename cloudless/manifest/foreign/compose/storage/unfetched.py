@@ -38,7 +38,7 @@ def check(project: Project, path: Path, at: At, *, is_needed: bool) -> frozenset
         (submodules, "git has not fetched the submodule", "git submodule update --init --recursive"),
     ):
         if found:
-            message = f"{what} {listed([project.shown(each) for each in found], 3)}"
+            message = f"{what} {listed([project.shown(entry) for entry in found], 3)}"
             if is_needed:
                 project.translation.report(at, "", message, workstation.how_to_fetch(command))
             else:
@@ -51,11 +51,11 @@ def _pointers(workstation: Workstation, path: Path) -> Iterator[Path]:
         if (top := workstation.status(path)) is None:
             return
         entries = workstation.files_below(path) if stat.S_ISDIR(top.st_mode) else iter([(path, top)])
-        uses_lfs = any(_names_lfs(workstation, each / ".gitattributes") for each in (path, *path.parents))
-        for number, (each, status) in enumerate(islice(entries, _FILES_MAX), 1):
-            if status and status.st_size in _POINTER_BYTES and _POINTER.fullmatch(_read(workstation, each)):
-                yield each
-            uses_lfs = uses_lfs or (each.name == ".gitattributes" and _names_lfs(workstation, each))
+        uses_lfs = any(_names_lfs(workstation, directory / ".gitattributes") for directory in (path, *path.parents))
+        for number, (entry, status) in enumerate(islice(entries, _FILES_MAX), 1):
+            if status and status.st_size in _POINTER_BYTES and _POINTER.fullmatch(_read(workstation, entry)):
+                yield entry
+            uses_lfs = uses_lfs or (entry.name == ".gitattributes" and _names_lfs(workstation, entry))
             if number >= _SAMPLE_FILES and not uses_lfs:
                 return
 
@@ -65,21 +65,26 @@ def _names_lfs(workstation: Workstation, attributes: Path) -> bool:
 
 
 def _empty_submodules(workstation: Workstation, path: Path) -> Iterator[Path]:
-    known = {*workstation.submodules, *(each for top in (path, *path.parents) for each in _declared(workstation, top))}
-    known |= {nested for each in known for nested in _declared(workstation, each)}
-    for each in known:
-        if each.is_relative_to(path) or path.is_relative_to(each):
+    known = {
+        *workstation.submodules,
+        *(module for top in (path, *path.parents) for module in _declared(workstation, top)),
+    }
+    known |= {nested for module in known for nested in _declared(workstation, module)}
+    for module in known:
+        if module.is_relative_to(path) or path.is_relative_to(module):
             with suppress(OSError):
-                if workstation.status(each) is not None and next(workstation.files_below(each), None) is None:
-                    yield each
+                if workstation.status(module) is not None and next(workstation.files_below(module), None) is None:
+                    yield module
 
 
 def _declared(workstation: Workstation, top: Path) -> list[Path]:
+    """Returns the submodules that a directory's .gitmodules declares."""
     text = _read(workstation, top / ".gitmodules").decode(errors="replace")
     return [top / name.strip().strip('"') for name in _SUBMODULE_PATH.findall(text)]
 
 
 def _read(workstation: Workstation, path: Path) -> bytes:
+    """Returns a file's content, or b"" if it is no file or cannot be read."""
     try:
         return workstation.read(path) if workstation.is_file(path) else b""
     except OSError:

@@ -37,13 +37,13 @@ class File:
 
 
 def local_file(path: str, data: bytes, mode: int) -> File:
-    """A file is secret if others may not read it, or if its path or content suggests so."""
+    """Returns a File, which is secret if others may not read it, or if its path or content suggests so."""
     is_secret = not mode & stat.S_IROTH or _SECRET_NAME.search(path.rpartition("/")[2]) or b"PRIVATE KEY" in data
     return File(path, data, mode & 0o777, bool(is_secret) or ".git" in path.split("/"))
 
 
 def fits(files: list[File]) -> bool:
-    total_bytes = sum(len(each.data) for each in files)
+    total_bytes = sum(len(file.data) for file in files)
     return len(files) <= FILES_MAX and total_bytes <= BYTES_MAX
 
 
@@ -53,7 +53,7 @@ def runs_as_other_user(mounter: Mounter) -> bool:
 
 
 def user_ids(mounter: Mounter) -> tuple[int, int] | None:
-    """Of `user:`, if that is a number other than root's."""
+    """Returns the user and group ids of `user:` if that is a number other than root's, or else None."""
     context = written(mounter.target, "spec.securityContext")
     uid, gid = (word(context, key) if context is not None else "" for key in ("runAsUser", "runAsGroup"))
     return (int(uid), int(gid) if gid.isdecimal() else 0) if uid.isdecimal() and int(uid) else None
@@ -70,7 +70,7 @@ def packed(
     sources: dict[str, Any] = {}
     names = []
     for kind, key, is_secret in (("ConfigMap", "configMaps", False), ("Secret", "secrets", True)):
-        if not (part := [each for each in files if each.is_secret is is_secret]):
+        if not (part := [file for file in files if file.is_secret is is_secret]):
             continue
         version = "" if is_secret else _fingerprint(part)  # a secret's hash would let viewers test guesses
         is_immutable = versioned and not is_secret
@@ -84,8 +84,8 @@ def packed(
             put(mounter.target, RESTART_ON_CHANGE, is_secret, at)
         else:
             set_entry(mounter.target, "spec.replicaAnnotations", f"{kind.lower()}{_CONTENT}{name}", version, at)
-        project.translation.count(at, *(each.path for each in part), values=4 * len(part))
-        items = [{"key": _key(each.path), "path": each.path, "mode": octal(each.mode)} for each in part]
+        project.translation.count(at, *(file.path for file in part), values=4 * len(part))
+        items = [{"key": _key(file.path), "path": file.path, "mode": octal(file.mode)} for file in part]
         sources[key] = [{"name": own, "items": items}]
         names.append(f"{kind.lower()}/{own}")
     return {"projected": sources}, " and ".join(names)
@@ -93,15 +93,16 @@ def packed(
 
 def _declare(project: Project, kind: str, name: str, files: list[File], at: At) -> None:
     target = project.declare(kind, name, at)
-    for each in files:
-        text = None if each.is_secret else _text(each.data)
-        section = "data" if each.is_secret else "spec.binaryData" if text is None else "spec.data"
-        text = base64.b64encode(each.data).decode() if text is None else text
+    for file in files:
+        text = None if file.is_secret else _text(file.data)
+        section = "data" if file.is_secret else "spec.binaryData" if text is None else "spec.data"
+        text = base64.b64encode(file.data).decode() if text is None else text
         project.translation.count(at, text)
-        set_entry(target, section, _key(each.path), text, at)
+        set_entry(target, section, _key(file.path), text, at)
 
 
 def _text(data: bytes) -> str | None:
+    """Decodes the data as UTF-8, or returns None if it is binary."""
     try:
         return None if b"\0" in data else data.decode()
     except UnicodeDecodeError:
@@ -113,4 +114,4 @@ def _key(path: str) -> str:
 
 
 def _fingerprint(files: list[File]) -> str:
-    return digest(" ".join(f"{digest(each.path, 16)} {hashlib.sha256(each.data).hexdigest()}" for each in files), 10)
+    return digest(" ".join(f"{digest(file.path, 16)} {hashlib.sha256(file.data).hexdigest()}" for file in files), 10)

@@ -8,6 +8,7 @@ from cloudless.manifest.foreign.reading import Reader, Writer
 
 
 def describe(volume: Writer, own: Reader) -> None:
+    """Copies the settings in `x-cloudless`, such as size, node and snapshots, into the Volume."""
     for key in ("size", "node", "disk", "protection"):
         put(volume, f"spec.{key}", own.word(key), own.place(key))
     if (writers := own.word("writers")) == "many":

@@ -43,7 +43,7 @@ def mounted(
     project: Project | None = None,
     mounts: Iterable[Mount] | None = None,
 ) -> None:
-    """Takes `shm_size` from a service, and `volumes` and `tmpfs` unless the caller has read its `mounts` already."""
+    """Converts a service's `shm_size`, and its `volumes` and `tmpfs` unless the caller passes them as `mounts`."""
     project = project or Project(source.translation)
     mounter = Mounter(source, target, container)
     source.warn_of_zero("shm_size", outcome="the size is 64Mi")
@@ -55,23 +55,23 @@ def mounted(
             if mount.kind == "bind":
                 mounter.warn(mount.at, "the replica gets a large /dev/shm of its own, not the node's", "use shm_size")
         elif mount.kind == "tmpfs":
-            _in_memory(mounter, mount)
+            _mount_tmpfs(mounter, mount)
         elif mount.kind == "bind":
             bind(mounter, mount, project)
         elif mount.source:
-            _named(mounter, mount, project)
+            _mount_named(mounter, mount, project)
         else:
-            _anonymous(mounter, mount, project)
+            _mount_anonymous(mounter, mount, project)
 
 
-def _in_memory(mounter: Mounter, mount: Mount) -> None:
+def _mount_tmpfs(mounter: Mounter, mount: Mount) -> None:
     limit = str(max(mount.size_bytes, SIZE_LIMIT_BYTES_MIN)) if mount.size_bytes else None
     kind = {"ephemeral": {"memory": True, "sizeLimit": limit, "mode": octal(mount.mode)}}
     mounter.mount(mounter.volume(f"tmpfs-{digest(mount.target)}", kind, mount.at), mount)
 
 
-def _anonymous(mounter: Mounter, mount: Mount, project: Project) -> None:
-    """Compose passes an anonymous volume to the container's replacement, so each replica has a Volume."""
+def _mount_anonymous(mounter: Mounter, mount: Mount, project: Project) -> None:
+    """Mounts an anonymous volume as a Volume per replica, because Compose keeps it for a container's replacement."""
     own = word(written(mounter.target, "metadata") or mounter.target.node, "name")
     workload = project.workloads.get(mount.owner, own)
     name = anonymous_volume_name(project=project.name, service=mount.owner, workload=workload, path=mount.target)
@@ -88,7 +88,8 @@ def _anonymous(mounter: Mounter, mount: Mount, project: Project) -> None:
     mounter.mount(name, mount)
 
 
-def _named(mounter: Mounter, mount: Mount, project: Project) -> None:
+def _mount_named(mounter: Mounter, mount: Mount, project: Project) -> None:
+    """Mounts a top-level volume as a Volume, or as a bind mount or tmpfs if its driver options ask for one."""
     definition = project.definition("volumes", mount.source, fields.VOLUME, mount.at)
     if definition is None:
         return
@@ -105,7 +106,7 @@ def _named(mounter: Mounter, mount: Mount, project: Project) -> None:
             "each replica gets a tmpfs of its own, which other services do not see",
             "to share files, use a volume without driver options",
         )
-        _in_memory(mounter, with_tmpfs_options(options, "o", mount, flags))
+        _mount_tmpfs(mounter, with_tmpfs_options(options, "o", mount, flags))
     elif (kind or device) and kind not in shares.TYPES and not external:
         what = "not supported: of devices and file systems, nodes mount only nfs and cifs for a volume"
         definition.refuse("driver_opts", what, "mount it on the node, and make a directory volume of it")
@@ -114,14 +115,14 @@ def _named(mounter: Mounter, mount: Mount, project: Project) -> None:
             what = f"it would be the Volume {name}, as {project.volumes[name][:60]!r} is"
             definition.translation.report(definition.at, definition.path, what, "give one of the two another name")
         if external:
-            if all(each.metadata.name != name for each in deployed(project, "Volume")):
+            if all(existing.metadata.name != name for existing in deployed(project, "Volume")):
                 what = f"the services that mount it wait until the Volume {name} exists"
                 together = "the services wait until the external volumes {} exist"
                 joint = Joint(name, together, "create each with `cloudlessctl volume create NAME`")
                 definition.warn("external", what, f"if it does not: cloudlessctl volume create {name}", joint=joint)
         else:
             volume = project.declare("Volume", name, definition.at, shared=bool(stated))
-            _describe(volume, definition, options, "" if kind else flags)
+            _write_volume_settings(volume, definition, options, "" if kind else flags)
             if kind:
                 put(volume, "spec.share", _share(project, mount.source, options, kind, device, flags), options.at)
         source = {"persistent": {"name": name, "startEmpty": mount.no_copy or None}}
@@ -140,13 +141,13 @@ def _named(mounter: Mounter, mount: Mount, project: Project) -> None:
 
 
 def _share(project: Project, key: str, options: Reader, kind: str, device: str, flags: str) -> dict[str, object]:
-    """Reads the options as Docker's local driver does. A login goes into a Secret of the project."""
+    """Returns the spec of a share from the options of Docker's local driver. A login goes into a Secret."""
     if "@" in device.lstrip("/").partition("/")[0]:
         options.refuse("device", "it has a login", "write username= and password= in o")
         return {}
     share = shares.at_address(shares.TYPES[kind], device)
     shares.add_options(share, [flags], options, "o")
-    if kind == "nfs4" and not any("vers" in each for each in share.options):
+    if kind == "nfs4" and not any("vers" in option for option in share.options):
         share.options.append("vers=4")
     if share.login:
         share.secret = dns_label(project.scoped(f"{key}-login"), unique_by=f"{project.name} share {key}")
@@ -156,7 +157,7 @@ def _share(project: Project, key: str, options: Reader, kind: str, device: str, 
     return share.spec()
 
 
-def _describe(volume: Writer, definition: Reader, options: Reader, flags: str) -> None:
+def _write_volume_settings(volume: Writer, definition: Reader, options: Reader, flags: str) -> None:
     at: At = options.place("size")
     stated = options.word("size") or flags.partition("size=")[2].partition(",")[0]
     if flags and (not flags.startswith("size=") or "," in flags):

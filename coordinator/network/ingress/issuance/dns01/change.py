@@ -1,4 +1,4 @@
-"""The request that `solver` sends to `updater`."""
+"""Defines the request that `solver` sends to `updater`."""
 
 from __future__ import annotations
 
@@ -17,6 +17,6 @@ class Change:
     options: dict[str, str] = field(repr=False)  # the contents of the secret
 
     def check_options(self, known: Collection[str]) -> None:
-        """Raises ValueError."""
+        """Raises ValueError if the secret has a key that the provider does not take."""
         if unknown := sorted(self.options.keys() - {"provider", "zone", "ttl", *known}):
             raise ValueError(f"the secret has the unknown key {unknown[0]}; this provider takes {', '.join(known)}")

@@ -1,4 +1,4 @@
-"""The APIs of DNS providers, through dns-lexicon."""
+"""Changes DNS records through the APIs of providers, with dns-lexicon."""
 
 from __future__ import annotations
 
@@ -17,7 +17,8 @@ _DEFAULTS: Final = {"route53": {"private_zone": "false"}}  # a private zone may 
 
 
 def apply(change: Change, zone: str) -> None:
-    """Blocks. Raises any exception, and its text may contain credentials."""
+    """Adds or removes the TXT value at the provider. Blocks. It may raise any exception, whose text may contain
+    credentials."""
     name = change.options.get("provider", "")
     create = provider_class(name)
     defaults = options_of(create)
@@ -37,8 +38,10 @@ def apply(change: Change, zone: str) -> None:
 
 
 def provider_class(name: str) -> Any:
-    """Raises ValueError."""
-    usable = [each for each in find_providers() if each not in _EXCLUDED and not find_missing_extras(each)]
+    """Returns Lexicon's class for a provider. Raises ValueError if it is not supported."""
+    usable = [
+        provider for provider in find_providers() if provider not in _EXCLUDED and not find_missing_extras(provider)
+    ]
     if name not in usable:
         similar = difflib.get_close_matches(name, [*usable, "rfc2136"]) or ["cloudflare", "route53", "rfc2136"]
         raise ValueError(f"the secret's key provider must name a supported provider, such as {', '.join(similar)}")
@@ -46,7 +49,7 @@ def provider_class(name: str) -> Any:
 
 
 def options_of(provider: Any) -> dict[str, Any]:
-    """The provider's options, with their defaults."""
+    """Returns the provider's options, with their defaults."""
     parser = argparse.ArgumentParser(add_help=False)
     provider.configure_parser(parser)
     return {action.dest: action.default for action in parser._actions}
@@ -58,5 +61,6 @@ def _remove(provider: Any, change: Change) -> None:
 
 
 def _exists(provider: Any, change: Change) -> bool:
-    """Providers differ in what they return for a change that has no effect."""
+    """Returns whether the provider lists the TXT value. Providers differ in what they return for a change that has no
+    effect."""
     return bool(provider.list_records("TXT", change.name, change.value))

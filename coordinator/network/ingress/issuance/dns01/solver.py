@@ -32,7 +32,8 @@ log = structlog.get_logger(__name__)
 
 
 class DnsSolver:
-    """Each step stores its result with `put`. It returns False if it must be repeated after a delay."""
+    """Runs the steps of DNS-01 challenges. Each stores its result with `put`, and returns False if it must be repeated
+    after a delay."""
 
     def __init__(self, backend: Backend, put: Callable[[HostCertificate], Awaitable[None]]) -> None:
         self._backend, self._put, self._config = backend, put, backend.config.acme
@@ -41,7 +42,7 @@ class DnsSolver:
         self._locks: defaultdict[str, asyncio.Lock] = defaultdict(asyncio.Lock)
 
     async def publish(self, certificate: HostCertificate) -> bool:
-        """Raises AcmeFailure."""
+        """Stores the order's TXT record, and then creates it at the provider. Raises AcmeFailure."""
         assert certificate.order is not None
         secret = self._config.dns_domains[records.domain_of(certificate.host, self._config.dns_domains)]
         record = ChallengeRecord(await self._lookup.record_name(certificate.host), certificate.order.dns_value, secret)
@@ -55,6 +56,7 @@ class DnsSolver:
         return True
 
     async def check(self, certificate: HostCertificate) -> bool:
+        """Returns whether the TXT record is visible in the DNS, and if so schedules its validation."""
         record = records.current(certificate)
         assert record is not None
         if not await self._lookup.is_visible(record.name, record.value):
@@ -78,7 +80,7 @@ class DnsSolver:
 
     def _is_in_use(self, secret: str) -> bool:
         hosts = self._backend.state.table(HostCertificate).values()
-        return any(each.secret == secret and each.validate_at_ms for host in hosts for each in host.dns_records)
+        return any(record.secret == secret and record.validate_at_ms for host in hosts for record in host.dns_records)
 
     def _options(self, secret: str) -> dict[str, str]:
         found = self._backend.state.table(SecretRecord).get((NAMESPACE, secret))
@@ -88,8 +90,8 @@ class DnsSolver:
         return {name.replace("-", "_"): value.decode(errors="replace").strip() for name, value in data.items()}
 
     async def _zones(self, name: str) -> list[str]:
-        """With split DNS, the resolver's zone may not be the provider's, so the configured domain and its parents
-        follow."""
+        """Returns the zones that may contain the name, the likeliest first. With split DNS, the resolver's zone may not
+        be the provider's, so the configured domain and its parents follow."""
         domain = records.domain_of(name, self._config.dns_domains) or name.partition(".")[2]
         return list(dict.fromkeys(filter(None, (await self._lookup.zone(name), *records.suffixes(domain)))))
 
@@ -105,7 +107,7 @@ class DnsSolver:
 
 
 async def run_updater(change: Change) -> str:
-    """The cause of the failure; empty on success."""
+    """Applies the change in a child process. Returns the cause of a failure, or ""."""
     environment = {name: value for name, value in os.environ.items() if name.upper().endswith(_INHERITED)}
     environment["AWS_EC2_METADATA_DISABLED"] = "true"  # only the secret's credentials, not the machine's
     pipe, discard = asyncio.subprocess.PIPE, asyncio.subprocess.DEVNULL

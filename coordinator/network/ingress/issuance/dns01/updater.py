@@ -1,4 +1,4 @@
-"""A program that reads a `Change` as JSON from its input, and applies it. On a failure it prints the cause.
+"""Runs as a program that reads a `Change` as JSON from its input and applies it. On a failure it prints the cause.
 
 It is a process because the providers' code sets no timeouts and logs credentials, and a deposed leader must stop it.
 """
@@ -22,7 +22,8 @@ _PUBLIC: Final = ("provider", "zone", "ttl", "tsig_algorithm", "tsig_key")
 
 
 def apply(change: Change) -> str:
-    """The cause of the failure in the likeliest zone; empty if one of the zones accepted the change."""
+    """Tries the change in each zone. Returns "" once one accepts it, or else the cause of the failure in the likeliest
+    zone."""
     name = "rfc2136" if change.options.get("provider") == "rfc2136" else "lexicon_providers"
     causes = []
     for zone in change.zones:
@@ -36,10 +37,10 @@ def apply(change: Change) -> str:
 
 
 def redacted(text: str, options: Mapping[str, str]) -> str:
-    """Tenants read the text in the status of their ingresses. URLs and long words go too, because they may hold
-    something derived from a credential, such as a session."""
+    """Returns the text without credentials, because tenants read it in the status of their ingresses. URLs and long
+    words are hidden too: they may hold something derived from a credential, such as a session."""
     values = [value for name, value in options.items() if name not in _PUBLIC]
-    forms = {form for each in values for form in (each, quote(each), quote_plus(each), repr(each)[1:-1]) if form}
+    forms = {form for value in values for form in (value, quote(value), quote_plus(value), repr(value)[1:-1]) if form}
     text = re.sub(r"(?:\w+://|(?<=url: ))\S+", "[URL]", text)
     for form in sorted(forms, key=len, reverse=True):
         text = text.replace(form, "[hidden]")

@@ -52,7 +52,7 @@ def obstacles(counts: Mapping[str, int]) -> str:
 
 
 def compact(decision: PlacementDecision) -> PlacementDecision:
-    """The decision in its stored form: each reason keeps its first node ids and the total count."""
+    """Returns the decision in its stored form: each reason keeps its first node ids and the total count."""
     if all(len(r.node_ids) <= NODE_IDS_STORED for r in decision.rejections):
         return decision
     kept = tuple(replace(r, node_ids=r.node_ids[:NODE_IDS_STORED]) for r in decision.rejections)
@@ -67,7 +67,7 @@ class DecisionCompactor:
         self._brief: tuple[FilterRejection, ...] = ()
 
     def brief(self, decision: PlacementDecision) -> PlacementDecision:
-        """The decision with the chosen node's score alone, and fewer ids for each reason."""
+        """Returns the decision with the chosen node's score alone, and fewer ids for each reason."""
         if decision.rejections != self._full:
             self._full = decision.rejections
             self._brief = tuple(replace(r, node_ids=r.node_ids[:NODE_IDS_BRIEF]) for r in decision.rejections)

@@ -17,7 +17,7 @@ _NOTHING: Final[Ints] = np.empty(0, np.int64)
 
 
 class Verdict:
-    """One filter's result for all nodes: 0 if a node passes, else the number of its reason, from 1."""
+    """Holds one filter's result for all nodes: 0 if a node passes, else the number of its reason, from 1."""
 
     __slots__ = ("codes", "free", "limited", "name", "reasons", "room", "rows")
 
@@ -43,21 +43,22 @@ class Verdict:
 
 
 def judge(table: NodeTable, filters: Iterable[Filter]) -> list[Verdict]:
-    """The verdicts of the filters that reject any node."""
+    """Runs the filters on all nodes, and returns the verdicts of those that reject any."""
     found = []
-    for each in filters:
+    for node_filter in filters:
         reasons: list[str] = []
         codes = None
-        for part in each.parts:
+        for part in node_filter.parts:
             said = _judge_part(table, part, reasons)
             if said is not None:
                 codes = said if codes is None else np.where(codes == 0, said, codes)
         if codes is not None:
-            found.append(Verdict(each.name, codes, reasons))
+            found.append(Verdict(node_filter.name, codes, reasons))
     return found
 
 
 def _judge_part(table: NodeTable, part: FacetCheck, reasons: list[str]) -> Codes | None:
+    """Returns each node's reason number for one check, appending to `reasons`; None if it rejects nothing."""
     facet = table.facet(part.facet)
     if part.equals is not None:
         against = part.check(None)
@@ -95,7 +96,7 @@ def judge_capacity(table: NodeTable, room: CapacityFilter) -> Verdict:
 
 
 class Verdicts:
-    """All verdicts, in the filters' order."""
+    """Holds all verdicts, in the filters' order."""
 
     def __init__(self, table: NodeTable, verdicts: Sequence[Verdict], *, ids_max: int | None) -> None:
         self._table = table
@@ -107,21 +108,21 @@ class Verdicts:
         return iter(self._all)
 
     def blocked(self) -> Bools:
-        """The nodes that any filter rejects."""
+        """Returns a mask of the nodes that any filter rejects."""
         found = np.zeros(len(self._table), np.bool_)
         for verdict in self._all:
             found |= verdict.codes != 0
         return found
 
     def only(self, *names: str) -> Ints:
-        """The rows of the nodes that are rejected only by filters among `names`."""
+        """Returns the rows of the nodes that are rejected only by filters among `names`."""
         by_these, by_others = np.zeros(len(self._table), np.bool_), np.zeros(len(self._table), np.bool_)
         for verdict in self._all:
             (by_these if verdict.name in names else by_others)[verdict.codes != 0] = True
         return np.flatnonzero(by_these & ~by_others)
 
     def at(self, row: int) -> list[Verdict]:
-        """The verdicts that reject the node."""
+        """Returns the verdicts that reject the node."""
         return [verdict for verdict in self._all if verdict.codes[row]]
 
     def take(self, row: int) -> bool:
@@ -139,7 +140,7 @@ class Verdicts:
         return not fell
 
     def fell(self, row: int) -> None:
-        """Called when a node becomes infeasible."""
+        """Counts a node that has just become infeasible under its first obstacle."""
         if self._obstacles is not None:
             name = self.at(row)[0].name
             self._obstacles[name] = self._obstacles.get(name, 0) + 1
@@ -151,7 +152,7 @@ class Verdicts:
         self._obstacles = None
 
     def obstacles(self) -> str:
-        """Counts each rejected node once, under its first obstacle."""
+        """Returns a one-line summary that counts each rejected node once, under its first obstacle."""
         if self._obstacles is None:
             self._obstacles = {}
             open_still = np.ones(len(self._table), np.bool_)
@@ -164,7 +165,7 @@ class Verdicts:
         return explain.obstacles(self._obstacles)
 
     def rejections(self) -> tuple[FilterRejection, ...]:
-        """Every reason against every node: by filter and reason, in the order of the filters."""
+        """Returns every reason against every node: by filter and reason, in the order of the filters."""
         found: list[FilterRejection] = []
         for verdict in self._all:
             if verdict.rows is None:
@@ -173,15 +174,16 @@ class Verdicts:
         return tuple(found)
 
     def _rows(self, verdict: Verdict) -> list[FilterRejection]:
+        """Builds a verdict's rejections, one for each reason."""
         found = []
         for reason, rows in sorted(self._groups(verdict).items(), key=lambda group: group[0]):
             ids = tuple(self._table.ids[row] for row in rows[: self._ids_max].tolist())
-            words = self._room_words(verdict, rows) or reason
+            words = self._capacity_reason(verdict, rows) or reason
             found.append(FilterRejection(verdict.name, words, ids, len(rows)))
         return found
 
     def _groups(self, verdict: Verdict) -> dict[str, Ints]:
-        """The rejected rows, by reason."""
+        """Returns the rejected rows, by reason."""
         if len(verdict.reasons) <= _FEW_REASONS:
             by_code = [(code, np.flatnonzero(verdict.codes == code)) for code in range(1, len(verdict.reasons) + 1)]
         else:
@@ -196,14 +198,15 @@ class Verdicts:
                 merged[reason] = np.union1d(merged[reason], rows) if reason in merged else rows
         return merged
 
-    def _room_words(self, verdict: Verdict, rows: Ints) -> str:
+    def _capacity_reason(self, verdict: Verdict, rows: Ints) -> str:
         if verdict.room is None:
             return ""
         return verdict.room.reason(free=int(verdict.free[rows].max()), nodes=len(rows))
 
     def rejections_at(self, row: int) -> tuple[FilterRejection, ...]:
-        """Every reason against one node."""
+        """Returns every reason against one node."""
         ids, rows = (self._table.ids[row],), np.array([row])
         return tuple(
-            FilterRejection(v.name, self._room_words(v, rows) or v.reason_at(row) or "", ids, 1) for v in self.at(row)
+            FilterRejection(v.name, self._capacity_reason(v, rows) or v.reason_at(row) or "", ids, 1)
+            for v in self.at(row)
         )

@@ -46,8 +46,8 @@ T = TypeVar("T")
 
 @dataclass(frozen=True, slots=True)
 class Suggestion:
-    """A human-readable `change` after which a replica would be placed on the node. `path` is the manifest field to
-    change; empty if the change is not in the manifest."""
+    """Holds a human-readable `change` after which a replica would be placed on the node. `path` is the manifest field
+    to change, or empty if the change is not in the manifest."""
 
     change: str
     node_id: str
@@ -72,9 +72,9 @@ def would_fit_if(
     now_ms: int,
     ordinal: int | None = None,
 ) -> tuple[Suggestion, ...]:
-    """Single changes after which one more replica of the current spec would fit, cheapest first: changes to a node,
-    relaxations of the manifest, preemption, then waiting. Empty if it already fits, or if no known change helps. The
-    work is bounded to about thirty placements."""
+    """Returns single changes after which one more replica of the current spec would fit, cheapest first: changes to a
+    node, relaxations of the manifest, preemption, then waiting. It returns none if the replica already fits, or if no
+    known change helps. The work is bounded to about thirty placements."""
     plan = partial(Planner, weights=weights, now_ms=now_ms, ordinal=ordinal)
     namespace, name = record.metadata.namespace, record.metadata.name
     if remedy := volume_demand(state, namespace=namespace, workload=name, spec=record.spec, ordinal=ordinal).remedy:
@@ -84,6 +84,7 @@ def would_fit_if(
         return ()
 
     def verified(trials: Iterator[_Trial]) -> Iterator[Suggestion]:
+        """Yields a suggestion for each trial under which the scheduler finds a node."""
         for trial in trials:
             eased = trial.without_pressure
             decision = plan(
@@ -105,44 +106,45 @@ def would_fit_if(
 
 def _trials(state: State, record: WorkloadRecord, planner: Planner) -> Iterator[_Trial]:
     spec = record.spec
-    yield from _uncordoned(planner)
-    yield from _upgraded(planner)
+    yield from _try_uncordon(planner)
+    yield from _try_agent_upgrade(planner)
     yield from _listed(spec, planner)
-    yield from _lending(planner)
+    yield from _try_more_disk_space(planner)
     yield from _unsandboxed(spec, planner)
-    yield from _tolerating(spec, planner)
+    yield from _try_tolerations(spec, planner)
     yield from _elsewhere(spec, planner)
-    yield from _selecting(spec, planner)
+    yield from _try_node_selectors(spec, planner)
     yield from _less_node_affinity(spec, planner)
     yield from _other_ports(state, spec, planner)
     yield from _relaxed_terms(spec, planner)
-    yield from _smaller(spec, planner)
+    yield from _try_lower_request(spec, planner)
     yield from _other_gpus(spec, planner)
 
 
 def _nodes(planner: Planner, filter_name: str) -> Iterator[Node]:
-    """The nodes that only this filter rejects."""
+    """Yields the nodes that only this filter rejects."""
     return (planner.table.nodes[row] for row in planner.verdicts.only(filter_name).tolist())
 
 
 def _most_frequent(items: Iterator[T]) -> list[T]:
-    """The items, most frequent first. Ties keep their original order."""
+    """Returns the `ALTERNATIVES_MAX` most frequent items, most frequent first. Ties keep their original order."""
     return [item for item, _ in Counter(items).most_common(ALTERNATIVES_MAX)]
 
 
-def _uncordoned(planner: Planner) -> Iterator[_Trial]:
+def _try_uncordon(planner: Planner) -> Iterator[_Trial]:
     for node in islice(_nodes(planner, "cordoned"), ALTERNATIVES_MAX):
         change = f"uncordon {node.id}" + (", which ends its drain" if node.draining else "")
         yield _Trial(change, node=replace(node, cordoned=False, draining=False))
 
 
-def _upgraded(planner: Planner) -> Iterator[_Trial]:
+def _try_agent_upgrade(planner: Planner) -> Iterator[_Trial]:
     for node in islice(_nodes(planner, "agent"), ALTERNATIVES_MAX):
         device = replace(node.device, spec_schema=SPEC_SCHEMA)
         yield _Trial(f"upgrade the agent of {node.id}", node=replace(node, device=device))
 
 
 def _listed(spec: WorkloadSpec, planner: Planner) -> Iterator[_Trial]:
+    """Yields trials in which a node's owner lists the spec's host paths and devices."""
     paths = tuple(
         volume.host_path.path + ("" if is_written(spec, volume) else READ_ONLY_SUFFIX)
         for volume in spec.volumes
@@ -155,7 +157,7 @@ def _listed(spec: WorkloadSpec, planner: Planner) -> Iterator[_Trial]:
         yield _Trial(change, node=replace(node, device=replace(node.device, owner=terms)))
 
 
-def _lending(planner: Planner) -> Iterator[_Trial]:
+def _try_more_disk_space(planner: Planner) -> Iterator[_Trial]:
     for node in islice(_nodes(planner, SPACE), ALTERNATIVES_MAX):
         terms = replace(node.device.owner or OwnerTerms(accepting=True), volume_bytes=_PLENTY_BYTES)
         change = f"ask the owner of {node.id} to lend more disk space for volumes"
@@ -163,6 +165,7 @@ def _lending(planner: Planner) -> Iterator[_Trial]:
 
 
 def _unsandboxed(spec: WorkloadSpec, planner: Planner) -> Iterator[_Trial]:
+    """Yields the trial that allows proot, if some node lacks only a runtime."""
     context = spec.security_context or SecurityContext()
     if context.allow_unsandboxed is None and len(planner.verdicts.only("runtime")):
         allowing = replace(spec, security_context=replace(context, allow_unsandboxed=True))
@@ -183,13 +186,15 @@ def _by_waiting(planner: Planner) -> Iterator[_Trial]:
 
 
 def _placed(spec: WorkloadSpec, **changes: object) -> WorkloadSpec:
+    """Returns the spec with these fields of its placement replaced."""
     return replace(spec, placement=replace(spec.placement, **changes))
 
 
-def _tolerating(spec: WorkloadSpec, planner: Planner) -> Iterator[_Trial]:
+def _try_tolerations(spec: WorkloadSpec, planner: Planner) -> Iterator[_Trial]:
     placement = spec.placement
 
     def lone_taints() -> Iterator[Taint]:
+        """Yields the taint of each node that a single taint alone keeps the replica from."""
         for node in _nodes(planner, "taints"):
             taints = untolerated(placement.tolerations, node.taints)
             if len(taints) == 1:
@@ -205,10 +210,11 @@ def _tolerating(spec: WorkloadSpec, planner: Planner) -> Iterator[_Trial]:
         )
 
 
-def _selecting(spec: WorkloadSpec, planner: Planner) -> Iterator[_Trial]:
+def _try_node_selectors(spec: WorkloadSpec, planner: Planner) -> Iterator[_Trial]:
     wanted = spec.placement.node_selector
 
     def lone_mismatches() -> Iterator[tuple[str, str | None]]:
+        """Yields the key and the node's value, for each node that fails only one label of the selector."""
         for node in _nodes(planner, "selector"):
             there = [(key, topology.value_of(node, key)) for key in sorted(wanted)]
             differing = [(key, value) for key, value in there if value != wanted[key]]
@@ -236,6 +242,7 @@ def _less_node_affinity(spec: WorkloadSpec, planner: Planner) -> Iterator[_Trial
 
 
 def _elsewhere(spec: WorkloadSpec, planner: Planner) -> Iterator[_Trial]:
+    """Yields the trial that prefers the regions and zones instead of requiring them."""
     if len(planner.verdicts.only("locality")):
         change = "prefer the regions and zones instead of requiring them"
         yield _Trial(change, "spec.placement.required", _placed(spec, required=False))
@@ -258,6 +265,7 @@ def _relaxed_terms(spec: WorkloadSpec, planner: Planner) -> Iterator[_Trial]:
 
 
 def _at(items: tuple[T, ...], index: int, item: T) -> tuple[T, ...]:
+    """Returns the tuple with the item at `index` replaced."""
     return (*items[:index], item, *items[index + 1 :])
 
 
@@ -287,7 +295,12 @@ def _other_ports(state: State, spec: WorkloadSpec, planner: Planner) -> Iterator
 def _other_gpus(spec: WorkloadSpec, planner: Planner) -> Iterator[_Trial]:
     if not len(planner.verdicts.only(GPUS, LENT_GPUS)):
         return
-    requests = ((c, d) for c, each in enumerate(spec.containers) for d, it in enumerate(each.devices) if is_counted(it))
+    requests = (
+        (c, d)
+        for c, member in enumerate(spec.containers)
+        for d, device in enumerate(member.devices)
+        if is_counted(device)
+    )
     for at, number in islice(requests, ALTERNATIVES_MAX):
         container = spec.containers[at]
         asked = container.devices[number]
@@ -305,7 +318,7 @@ def _other_gpus(spec: WorkloadSpec, planner: Planner) -> Iterator[_Trial]:
                 )
 
 
-def _smaller(spec: WorkloadSpec, planner: Planner) -> Iterator[_Trial]:
+def _try_lower_request(spec: WorkloadSpec, planner: Planner) -> Iterator[_Trial]:
     for room in capacity_filters(amounts.fragment_of(spec)):
         rows = planner.verdicts.only(room.name)
         if len(rows):
@@ -314,12 +327,14 @@ def _smaller(spec: WorkloadSpec, planner: Planner) -> Iterator[_Trial]:
 
 
 def _smaller_in_all(spec: WorkloadSpec, planner: Planner) -> Iterator[_Trial]:
-    """Lowers all requests at once, to the free capacity of the node that comes closest to fitting."""
+    """Yields a trial that lowers all requests at once, to the free capacity of the node that comes closest to
+    fitting."""
     asked = capacity_filters(amounts.fragment_of(spec))
     rows = planner.verdicts.only(*(room.name for room in asked)).tolist()
     said = {verdict.name: verdict for verdict in planner.verdicts}
 
     def share(row: int) -> float:
+        """Returns the smallest fraction of any request that the node has free."""
         return min(min(1.0, int(said[room.name].free[row]) / room.ask) for room in asked)
 
     for row in sorted(rows, key=share, reverse=True)[:1]:
@@ -334,7 +349,7 @@ def _smaller_in_all(spec: WorkloadSpec, planner: Planner) -> Iterator[_Trial]:
 
 
 def _lowered(spec: WorkloadSpec, room: CapacityFilter, free: int) -> Iterator[_Trial]:
-    """Lowers the largest container request so that a replica requests at most `free`."""
+    """Yields a trial that lowers the largest container request so that a replica requests at most `free`."""
     if room.resource == "memory_bytes" and free >= _MIB:
         free -= free % _MIB
     everyone = (*spec.containers, *spec.init_containers)
@@ -366,6 +381,7 @@ def _by_priority(
     higher = sorted(priority for priority in here if record.spec.priority < priority <= PRIORITY_MAX)
 
     def tried(priority: int) -> Suggestion | None:
+        """Returns the suggestion to use this priority if preemption then makes the replica fit, or None."""
         found = preempt(replace(record, spec=replace(record.spec, priority=priority)))
         if found is None:
             return None
