@@ -14,7 +14,7 @@ from cloudless.api.v1.ingress_table_pb2 import IngressReport, IngressTable
 from cloudless.api.v1.session_pb2 import AccessLogOpen
 from cloudless.api.v1.sleep_pb2 import RecentClient, TrafficOpen
 from cloudless.config import AgentConfig
-from cloudless.findings import PROBLEM, Finding
+from cloudless.findings import PROBLEM, Diagnosis
 
 if TYPE_CHECKING:
     from cloudless.agent.access.devices import Devices
@@ -98,13 +98,13 @@ class IngressRole:
             await self._reported.wait()
         return self._report
 
-    def findings(self, node_id: str) -> list[Finding]:
+    def findings(self, node_id: str) -> list[Diagnosis]:
         """Returns a finding for each closed port of the ingress, for `network doctor`."""
         from cloudless.resources.ingress.closed_ports import IngressClosedPort
 
         closed = [] if self._report is None else self._report.closed
         ports = (IngressClosedPort(port.scheme, port.port, port.reason, port.cause, port.remedy) for port in closed)
-        return [Finding(PROBLEM, "ingress", port.on(node_id), port.remedy) for port in ports]
+        return [Diagnosis(PROBLEM, "ingress", port.on(node_id), port.remedy) for port in ports]
 
     async def refresh_metrics(self) -> None:
         if self._node is not None:

@@ -10,13 +10,16 @@ OK, WARNING, PROBLEM = "ok", "warning", "problem"
 
 
 @dataclass(frozen=True)
-class Finding:
+class Diagnosis:
     """Describes a check's result. `level` is ok, warning or problem; `remedy` is the next step, if any."""
 
     level: str
     check: str
     text: str
     remedy: str = ""
+
+
+Finding = Diagnosis  # its released name
 
 
 class Ability(Protocol):
@@ -98,7 +101,7 @@ _WITHOUT_ROOT: Final = {
 }
 
 
-def missed(abilities: Iterable[Ability]) -> list[Finding]:
+def missed(abilities: Iterable[Ability]) -> list[Diagnosis]:
     """Returns a finding for each missing ability in `_MISSED`, and for each subsystem that is off. Abilities that few
     users need are not reported."""
     every = {ability.name: ability for ability in abilities}
@@ -113,7 +116,7 @@ def missed(abilities: Iterable[Ability]) -> list[Finding]:
             remedy = _WITHOUT_ROOT.get(name, remedy)
         elif NO_ROOT in ability.detail:
             remedy = "run `cloudless-agent doctor` there: it says what containers need without root"
-        found.append(Finding(WARNING, name, f"{meaning}: {ability.detail or 'missing'}", remedy))
+        found.append(Diagnosis(WARNING, name, f"{meaning}: {ability.detail or 'missing'}", remedy))
     for name, ability in every.items():
         if name.startswith(SUBSYSTEM_PREFIX) and not ability.available:
             subsystem = name.removeprefix(SUBSYSTEM_PREFIX)
@@ -121,11 +124,11 @@ def missed(abilities: Iterable[Ability]) -> list[Finding]:
             if ability.detail.startswith(ANDROID):
                 remedy = "no phone can change that, so give its workloads memory limits"
             level = PROBLEM if name == AWAITED_RUNTIME else WARNING
-            found.append(Finding(level, name, f"{meaning}: {ability.detail}", remedy))
+            found.append(Diagnosis(level, name, f"{meaning}: {ability.detail}", remedy))
     return found
 
 
-def in_words(findings: Iterable[Finding]) -> Iterator[str]:
+def in_words(findings: Iterable[Diagnosis]) -> Iterator[str]:
     """Yields the output lines for the findings and their remedies."""
     for finding in findings:
         yield f"{finding.level + ':':<9} {finding.check}: {finding.text}"
@@ -133,6 +136,6 @@ def in_words(findings: Iterable[Finding]) -> Iterator[str]:
             yield f"{'':<9} {finding.remedy}"
 
 
-def exit_code(findings: Iterable[Finding]) -> int:
+def exit_code(findings: Iterable[Diagnosis]) -> int:
     """Returns 1 if there is a problem, else 0: warnings alone are no failure."""
     return int(any(finding.level == PROBLEM for finding in findings))

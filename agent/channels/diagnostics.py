@@ -14,7 +14,7 @@ from cloudless.api.v1 import session_pb2 as pb
 from cloudless.api.v1.convert import to_proto
 from cloudless.core.overlay import diagnosis
 from cloudless.errors import FailedPrecondition, InvalidArgument
-from cloudless.findings import OK, Finding
+from cloudless.findings import OK, Diagnosis
 
 if TYPE_CHECKING:
     from cloudless.agent.overlay.mesh import Mesh
@@ -53,14 +53,14 @@ async def ping(overlay: Overlay | None, asked: pb.PingOpen, stream: Stream) -> N
 
 
 async def diagnose(
-    overlay: Overlay | None, asked: pb.DiagnoseOpen, stream: Stream, *, more: Sequence[Finding] = ()
+    overlay: Overlay | None, asked: pb.DiagnoseOpen, stream: Stream, *, more: Sequence[Diagnosis] = ()
 ) -> None:
     """Examines the overlay network and sends the findings, followed by `more`."""
 
     async def work() -> None:
         if overlay is None:
             text = "not needed: this node runs no containers, and its replicas have no addresses of their own"
-            findings = [Finding(OK, "overlay", text)]
+            findings = [Diagnosis(OK, "overlay", text)]
         else:
             findings = diagnosis.examine(await overlay.facts(asked.away))
         for finding in (*findings, *more):

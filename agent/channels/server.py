@@ -54,7 +54,7 @@ from cloudless.errors import (
     ResourceExhausted,
     Unavailable,
 )
-from cloudless.findings import Finding
+from cloudless.findings import Diagnosis
 
 log = structlog.get_logger(__name__)
 
@@ -95,7 +95,7 @@ class ChannelServer:
     access_log: Callable[[pb.AccessLogOpen], AsyncGenerator[bytes, None]] | None = None
     item_output: Callable[[Assignment, pb.ItemOutputOpen], AsyncGenerator[bytes, None]] | None = None
     last_clients: Callable[[TrafficOpen], Awaitable[list[RecentClient]]] | None = None
-    ingress_findings: Callable[[], list[Finding]] = list
+    ingress_findings: Callable[[], list[Diagnosis]] = list
     receive_release: Callable[[pb.ReleaseOpen, Stream], Awaitable[None]] | None = None
     ask_held: holds.AskHeld | None = None
     chunk_call: Callable[[bytes], Awaitable[bytes]] | None = None

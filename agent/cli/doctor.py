@@ -39,7 +39,7 @@ from cloudless.agent.supervisor.eviction import volumes
 from cloudless.config import AgentConfig, load
 from cloudless.core.model import Feature, RuntimeInfo
 from cloudless.errors import CloudlessError, NotFound
-from cloudless.findings import OK, PROBLEM, WARNING, Finding, exit_code, in_words, missed
+from cloudless.findings import OK, PROBLEM, WARNING, Diagnosis, exit_code, in_words, missed
 from cloudless.identity import credentials as stored
 from cloudless.identity.channel import error_from_rpc, open_channel
 from cloudless.identity.credentials import Credentials
@@ -73,7 +73,7 @@ def main(argv: Sequence[str]) -> int:
     return exit_code(findings)
 
 
-def examine(config: AgentConfig) -> Iterator[Finding]:
+def examine(config: AgentConfig) -> Iterator[Diagnosis]:
     """Runs every check, in a fixed order. May block for a few seconds."""
     agent = _check_agent(config)
     yield agent
@@ -90,7 +90,7 @@ def examine(config: AgentConfig) -> Iterator[Finding]:
     yield from upgrade_findings(config)
 
 
-def _check_agent(config: AgentConfig) -> Finding:
+def _check_agent(config: AgentConfig) -> Diagnosis:
     """Reports whether an agent is running, judged by the lock of its data directory."""
     user = "" if os.geteuid() == 0 else " --user"
     remedy = (
@@ -102,22 +102,22 @@ def _check_agent(config: AgentConfig) -> Finding:
         with open(config.data_dir / "lock") as lock:
             fcntl.flock(lock, fcntl.LOCK_SH | fcntl.LOCK_NB)
     except BlockingIOError:
-        return Finding(OK, "agent", f"running, with data directory {config.data_dir}")
+        return Diagnosis(OK, "agent", f"running, with data directory {config.data_dir}")
     except PermissionError:
-        return Finding(
+        return Diagnosis(
             PROBLEM, "agent", f"this user cannot access {config.data_dir}", "run this as the agent's user, or with sudo"
         )
     except OSError:
-        return Finding(
+        return Diagnosis(
             PROBLEM,
             "agent",
             f"no agent has run in {config.data_dir}",
             "start the agent, or pass its --config to this command",
         )
-    return Finding(PROBLEM, "agent", "not running", remedy)
+    return Diagnosis(PROBLEM, "agent", "not running", remedy)
 
 
-def _port(config: AgentConfig) -> Iterator[Finding]:
+def _port(config: AgentConfig) -> Iterator[Diagnosis]:
     """Checks the only port that must be free for an agent to start."""
     host, _, port = config.metrics.listen.rpartition(":")
     if not port:
@@ -127,22 +127,22 @@ def _port(config: AgentConfig) -> Iterator[Finding]:
         socket.create_server((host.strip("[]"), int(port)), family=family).close()
     except OSError as error:
         text = f"metrics.listen, {config.metrics.listen}: {error.strerror}"
-        yield Finding(PROBLEM, "port", text, "stop the program that uses the address, or change metrics.listen")
+        yield Diagnosis(PROBLEM, "port", text, "stop the program that uses the address, or change metrics.listen")
 
 
-def _clock() -> Finding:
+def _clock() -> Diagnosis:
     """Reports whether the kernel's clock is synchronized. Coordinators check the actual skew (`cloudlessctl
     doctor`)."""
     state = ctypes.CDLL(None).adjtimex(ctypes.create_string_buffer(512))  # a struct timex without modes only queries
     if state == _TIME_ERROR:
         text = "not synchronised; an offset of a few minutes makes certificate validation fail"
-        return Finding(WARNING, "clock", text, "timedatectl set-ntp true")
-    return Finding(
+        return Diagnosis(WARNING, "clock", text, "timedatectl set-ntp true")
+    return Diagnosis(
         OK, "clock", "synchronised" if state >= 0 else "the system does not report whether it is synchronised"
     )
 
 
-def _fabric(config: AgentConfig) -> Iterator[Finding]:
+def _fabric(config: AgentConfig) -> Iterator[Diagnosis]:
     """Yields findings on this node's identity, and on whether the coordinators answer it."""
     try:
         known = stored.load(enrollment.identity_directory(config))
@@ -150,10 +150,10 @@ def _fabric(config: AgentConfig) -> Iterator[Finding]:
         remedy = "run the command that `cloudlessctl join` prints"
         if enrollment.has_token(config):
             remedy = f"check the agent's log: journalctl -u cloudless-agent. For a new token, {remedy}"
-        yield Finding(PROBLEM, "identity", "this device is not enrolled", remedy)
+        yield Diagnosis(PROBLEM, "identity", "this device is not enrolled", remedy)
         return
     except (CloudlessError, OSError) as error:
-        yield Finding(PROBLEM, "identity", str(error))
+        yield Diagnosis(PROBLEM, "identity", str(error))
         return
     left_ms = known.expires_at_ms - int(time.time() * 1000)
     if left_ms <= 0:
@@ -162,27 +162,27 @@ def _fabric(config: AgentConfig) -> Iterator[Finding]:
             "administrator to run: cloudlessctl node approve "
             f"{known.spiffe_id.name}"
         )
-        yield Finding(PROBLEM, "identity", f"the certificate of {known.spiffe_id.name} has expired", remedy)
+        yield Diagnosis(PROBLEM, "identity", f"the certificate of {known.spiffe_id.name} has expired", remedy)
     else:
         text = (
             f"{known.spiffe_id.name} of {known.trust_domain}, certificate valid for another {left_ms / 3_600_000:.1f} h"
         )
-        yield Finding(OK, "identity", text)
+        yield Diagnosis(OK, "identity", text)
     addresses = known_addresses(config)
     if not addresses:
-        yield Finding(PROBLEM, "coordinators", "no address is known", "set coordinators to a coordinator's address")
+        yield Diagnosis(PROBLEM, "coordinators", "no address is known", "set coordinators to a coordinator's address")
         return
     refusals = asyncio.run(ask_all(addresses, known))
     answered = [address for address, refusal in refusals.items() if refusal is None]
     if answered:
-        yield Finding(OK, "coordinators", f"{', '.join(answered)} respond{'s' if len(answered) == 1 else ''}")
+        yield Diagnosis(OK, "coordinators", f"{', '.join(answered)} respond{'s' if len(answered) == 1 else ''}")
     for address, refusal in refusals.items():
         if refusal is not None:
             level = WARNING if answered else PROBLEM
             remedy = (
                 refusal.remedy or "check that the coordinator is running and that this device can connect to its port"
             )
-            yield Finding(level, "coordinators", f"{address}: {refusal.message}", remedy)
+            yield Diagnosis(level, "coordinators", f"{address}: {refusal.message}", remedy)
 
 
 def known_addresses(config: AgentConfig) -> tuple[str, ...]:
@@ -213,7 +213,7 @@ async def _check_health(address: str, known: Credentials) -> CloudlessError | No
     return None
 
 
-def _abilities(config: AgentConfig) -> Iterator[Finding]:
+def _abilities(config: AgentConfig) -> Iterator[Diagnosis]:
     """Reports missing kernel features and programs that workloads need."""
     system = System.here(config.power_supply_dir)
     found: list[Feature | RuntimeInfo] = [*device_features(system)]
@@ -227,7 +227,7 @@ def _abilities(config: AgentConfig) -> Iterator[Finding]:
         if not why_not:
             found += containerd_features(config)
     warnings = missed(found)
-    yield from warnings or [Finding(OK, "kernel", f"{system.kernel} has the features that workloads need")]
+    yield from warnings or [Diagnosis(OK, "kernel", f"{system.kernel} has the features that workloads need")]
 
 
 def _uses_system_containerd(config: AgentConfig) -> bool:
@@ -246,14 +246,16 @@ def _why_no_containerd(address: str) -> str:
     return ""
 
 
-def _disk(config: AgentConfig) -> Finding:
+def _disk(config: AgentConfig) -> Diagnosis:
     """Reports whether the agent would evict replicas for lack of disk space."""
     folders = [config.data_dir, *map(Path, config.pressure.folders)]
     file_systems = volumes(folders, System.here())
     limits = Limits(disk_bytes=config.pressure.disk_bytes, inodes_percent=config.pressure.inodes_percent)
     measure = disk(Reading(0, 0, volumes=file_systems), limits)
     if measure.low:
-        return Finding(
+        return Diagnosis(
             PROBLEM, "disk", f"{measure.detail}: replicas are evicted", "free disk space, or lower pressure.disk"
         )
-    return Finding(OK, "disk", ", ".join(f"{fs.free_bytes / 2**30:.1f} GiB free for {fs.where}" for fs in file_systems))
+    return Diagnosis(
+        OK, "disk", ", ".join(f"{fs.free_bytes / 2**30:.1f} GiB free for {fs.where}" for fs in file_systems)
+    )

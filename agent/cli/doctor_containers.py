@@ -20,7 +20,7 @@ from cloudless.agent.rootless import mode, prerequisites
 from cloudless.agent.rootless.namespaces import Namespaces
 from cloudless.config import AgentConfig, RuntimeConfig
 from cloudless.core.model import Feature
-from cloudless.findings import OK, PROBLEM, WARNING, Finding
+from cloudless.findings import OK, PROBLEM, WARNING, Diagnosis
 
 _TIMEOUT_S: Final = 60
 
@@ -45,7 +45,7 @@ def containerd_features(config: AgentConfig) -> Sequence[Feature]:
     return [feature for feature in found if feature.name != "containerd.egress-names"]  # only a running agent can tell
 
 
-def rootless_findings(config: AgentConfig) -> Generator[Finding, None, Sequence[Feature]]:
+def rootless_findings(config: AgentConfig) -> Generator[Diagnosis, None, Sequence[Feature]]:
     """Yields findings on containers for an agent without root. Returns the features of its containerd, if that runs."""
     chosen, holder = mode.is_chosen(config), Namespaces(config.data_dir).holder()
     if chosen and holder is not None:
@@ -56,19 +56,19 @@ def rootless_findings(config: AgentConfig) -> Generator[Finding, None, Sequence[
             done = subprocess.run(command, capture_output=True, text=True, timeout=_TIMEOUT_S, check=True)
         except subprocess.SubprocessError as error:
             said = str(getattr(error, "stderr", "") or error).strip().rpartition("\n")[2]
-            yield Finding(PROBLEM, "rootless", f"cannot examine the namespaces of the containers: {said}")
+            yield Diagnosis(PROBLEM, "rootless", f"cannot examine the namespaces of the containers: {said}")
             return ()
-        yield Finding(OK, "rootless", "containers run without root, in RootlessKit")
+        yield Diagnosis(OK, "rootless", "containers run without root, in RootlessKit")
         return [Feature(**fields) for fields in json.loads(done.stdout)]
     lacks = prerequisites.missing()
     for lack in lacks:
         text = f"containers cannot run without root: {lack.cause}"
-        yield Finding(PROBLEM if chosen else WARNING, "rootless", text, lack.remedy)
+        yield Diagnosis(PROBLEM if chosen else WARNING, "rootless", text, lack.remedy)
     if not lacks and (chosen or mode.would_choose(config)):
-        yield Finding(OK, "rootless", "the agent starts containerd in RootlessKit")
+        yield Diagnosis(OK, "rootless", "the agent starts containerd in RootlessKit")
     elif not lacks:
         remedy = "drain the node, set runtime.rootless to always, and restart the agent"
-        yield Finding(WARNING, "rootless", "this device could run containers without root, but does not", remedy)
+        yield Diagnosis(WARNING, "rootless", "this device could run containers without root, but does not", remedy)
     return ()
 
 

@@ -10,22 +10,22 @@ from typing import Final
 from cloudless.agent.logs.push import Pusher, pushers
 from cloudless.config import AgentConfig
 from cloudless.errors import CloudlessError, InvalidArgument
-from cloudless.findings import OK, PROBLEM, Finding
+from cloudless.findings import OK, PROBLEM, Diagnosis
 
 _CHECK: Final = "log push"
 _TIMEOUT_S: Final = 10.0
 
 
-def log_push_findings(config: AgentConfig) -> Iterator[Finding]:
+def log_push_findings(config: AgentConfig) -> Iterator[Diagnosis]:
     return (asyncio.run(_try_push(pusher)) for pusher in pushers(config.log_shipping, config.node_name))
 
 
-async def _try_push(pusher: Pusher) -> Finding:
+async def _try_push(pusher: Pusher) -> Diagnosis:
     try:
         with contextlib.suppress(InvalidArgument):  # some servers refuse a batch without lines
             await pusher.send([], timeout_s=_TIMEOUT_S)
     except CloudlessError as error:
-        return Finding(PROBLEM, _CHECK, error.message, error.remedy)
+        return Diagnosis(PROBLEM, _CHECK, error.message, error.remedy)
     finally:
         await pusher.close()
-    return Finding(OK, _CHECK, f"{pusher.url} is reachable")
+    return Diagnosis(OK, _CHECK, f"{pusher.url} is reachable")

@@ -13,36 +13,36 @@ from cloudless.agent.storage.holder import layout
 from cloudless.agent.storage.launcher import reserve_bytes
 from cloudless.config import AgentConfig
 from cloudless.errors import CloudlessError
-from cloudless.findings import OK, PROBLEM, WARNING, Finding
+from cloudless.findings import OK, PROBLEM, WARNING, Diagnosis
 
 _CHECK = "objects"
 
 
-def storage_findings(config: AgentConfig) -> Iterator[Finding]:
+def storage_findings(config: AgentConfig) -> Iterator[Diagnosis]:
     """Yields findings on the object store; none if the device supports it but has never taken part in it."""
     if why_not := support.missing():
         text = f"this device can neither hold nor serve objects: {why_not}"
-        yield Finding(WARNING, _CHECK, text, "to store objects here, reinstall the agent on x86-64 or arm64 Linux")
+        yield Diagnosis(WARNING, _CHECK, text, "to store objects here, reinstall the agent on x86-64 or arm64 Linux")
         return
     yield from _check_certificate(config)
     yield from _check_ports(config)
     try:
         yield from _check_chunks(config)
     except (CloudlessError, OSError) as error:
-        yield Finding(PROBLEM, _CHECK, getattr(error, "message", str(error)), getattr(error, "remedy", ""))
+        yield Diagnosis(PROBLEM, _CHECK, getattr(error, "message", str(error)), getattr(error, "remedy", ""))
 
 
-def _check_certificate(config: AgentConfig) -> Iterator[Finding]:
+def _check_certificate(config: AgentConfig) -> Iterator[Diagnosis]:
     certificate, key = config.storage.s3_certificate_file, config.storage.s3_key_file
     if certificate.name:
         try:
             ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER).load_cert_chain(certificate, key if key.name else None, b"")
         except OSError as error:
             remedy = "storage.s3_certificate_file and storage.s3_key_file must be PEM files without a passphrase"
-            yield Finding(PROBLEM, _CHECK, f"cannot use {certificate}: {error.strerror}", remedy)
+            yield Diagnosis(PROBLEM, _CHECK, f"cannot use {certificate}: {error.strerror}", remedy)
 
 
-def _check_ports(config: AgentConfig) -> Iterator[Finding]:
+def _check_ports(config: AgentConfig) -> Iterator[Diagnosis]:
     used = listeners.remembered_ports(config.data_dir)
     for role, setting in (
         (listeners.CHUNKS, "storage.listen"),
@@ -51,21 +51,21 @@ def _check_ports(config: AgentConfig) -> Iterator[Finding]:
     ):
         if role in used and (port := used.get(role + listeners.TAKEN)):
             text = f"port {port} of {setting} was taken, so {used[role]} is used, which a firewall may block"
-            yield Finding(WARNING, _CHECK, text, f"set {setting} to a free port")
+            yield Diagnosis(WARNING, _CHECK, text, f"set {setting} to a free port")
 
 
-def _check_chunks(config: AgentConfig) -> Iterator[Finding]:
+def _check_chunks(config: AgentConfig) -> Iterator[Diagnosis]:
     root = config.data_dir / layout.DIRECTORY
     if not layout.read_disk_id(root):
         return
     if damaged := len(os.listdir(root / "damaged")):
         text = f"{damaged} chunk(s) in {root} failed verification, and the coordinators do not know yet"
-        yield Finding(WARNING, _CHECK, text, "check the disk (dmesg, smartctl); repair replaces the copies")
+        yield Diagnosis(WARNING, _CHECK, text, "check the disk (dmesg, smartctl); repair replaces the copies")
     stat = os.statvfs(root)
     if stat.f_bavail * stat.f_frsize <= reserve_bytes(config):
-        yield Finding(WARNING, _CHECK, f"the disk of {root} is too full for new chunks", "free disk space")
+        yield Diagnosis(WARNING, _CHECK, f"the disk of {root} is too full for new chunks", "free disk space")
     used = 0
     with contextlib.suppress(OSError, ValueError, TypeError):
         used = sum(json.loads((root / "usage.json").read_bytes()))
     size = f"{used / 2**30:.1f} GiB" if used >= 2**30 else f"{used / 2**20:.0f} MiB"
-    yield Finding(OK, _CHECK, f"about {size} of chunks in {root}")
+    yield Diagnosis(OK, _CHECK, f"about {size} of chunks in {root}")

@@ -9,12 +9,12 @@ from cloudless.agent.owner import terms_file
 from cloudless.config import AgentConfig
 from cloudless.core.model import ReleaseStatus
 from cloudless.errors import InvalidArgument
-from cloudless.findings import OK, WARNING, Finding
+from cloudless.findings import OK, WARNING, Diagnosis
 from cloudless.release.installation import AGENT, INSTALLED, Installation
 from cloudless.release.staging import Staging
 
 
-def upgrade_findings(config: AgentConfig) -> Iterator[Finding]:
+def upgrade_findings(config: AgentConfig) -> Iterator[Diagnosis]:
     try:
         allowed = terms_file.read_terms(config.owner, terms_file.terms_file(config)).allow_upgrades
     except (InvalidArgument, OSError):
@@ -23,22 +23,22 @@ def upgrade_findings(config: AgentConfig) -> Iterator[Finding]:
     try:
         status = Staging(AGENT, environment=as_service).status(owner_allows=allowed)
     except OSError as error:
-        yield Finding(WARNING, "upgrades", f"cannot read {error.filename}: {error.strerror}", "run this with sudo")
+        yield Diagnosis(WARNING, "upgrades", f"cannot read {error.filename}: {error.strerror}", "run this with sudo")
     else:
         yield from described(status)
 
 
-def described(status: ReleaseStatus) -> Iterator[Finding]:
+def described(status: ReleaseStatus) -> Iterator[Diagnosis]:
     """Yields findings on the release status. Only a failed upgrade is a warning, as the owner may refuse upgrades."""
     release = f"release {status.version} (serial {status.serial}); " if status.version else ""
     if status.installing:
-        yield Finding(OK, "upgrades", f"{release}an upgrade is in progress")
+        yield Diagnosis(OK, "upgrades", f"{release}an upgrade is in progress")
     elif status.unable_reason:
-        yield Finding(OK, "upgrades", f"{release}{status.unable_message}")
+        yield Diagnosis(OK, "upgrades", f"{release}{status.unable_message}")
     else:
-        yield Finding(OK, "upgrades", f"{release}accepts releases that are signed by the key {status.root_id}")
+        yield Diagnosis(OK, "upgrades", f"{release}accepts releases that are signed by the key {status.root_id}")
     result = status.result
     if result is not None and result.outcome != INSTALLED and result.version != status.version:
         cause = result.message.partition("\n")[0].removesuffix(". Its last log lines:")
         text = f"the last upgrade ended as {result.outcome} ({result.reason}): {cause}"
-        yield Finding(WARNING, "upgrades", text, "for details, run: journalctl -u cloudless-updater")
+        yield Diagnosis(WARNING, "upgrades", text, "for details, run: journalctl -u cloudless-updater")

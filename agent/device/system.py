@@ -12,7 +12,7 @@ from pathlib import Path
 
 from cloudless.agent.rootless import host as host_network
 from cloudless.agent.runtime.process import findings
-from cloudless.agent.runtime.process.findings import Finding
+from cloudless.agent.runtime.process.findings import ProbeResult
 
 _ARCHITECTURES = {
     "x86_64": "amd64",
@@ -34,7 +34,7 @@ class System:
     hostname: str
     affinity_cpus: int  # CPUs that this process may use
     statvfs: Callable[[Path], _StatvfsResult]
-    probe: Callable[[], Mapping[str, Finding]]
+    probe: Callable[[], Mapping[str, ProbeResult]]
     supplies: str = "/sys/class/power_supply"
     elsewhere: Mapping[str, str] = field(default_factory=dict)  # the directories that stand for others
 

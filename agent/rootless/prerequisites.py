@@ -30,7 +30,7 @@ _TIMEOUT_S: Final = 20
 
 
 @dataclass(frozen=True, slots=True)
-class Lack:
+class Unmet:
     cause: str
     remedy: str
 
@@ -41,17 +41,17 @@ def search_path() -> str:
     return os.pathsep.join(dict.fromkeys([*directories, "/usr/local/sbin", "/usr/sbin", "/sbin"]))
 
 
-def missing() -> list[Lack]:
+def missing() -> list[Unmet]:
     """Returns the prerequisites of rootless containers that this user lacks. Call it outside the namespaces."""
     found = [lack for lack in (_check_programs(), _check_subordinate_ids(), _check_tun_device()) if lack is not None]
     return found or _check_user_namespaces()
 
 
-def _check_programs() -> Lack | None:
+def _check_programs() -> Unmet | None:
     absent = [name for name in _PACKAGES if shutil.which(name, path=search_path()) is None]
     if not absent:
         return None
-    return Lack(f"not installed: {', '.join(absent)}", install_command([_PACKAGES[name] for name in absent]))
+    return Unmet(f"not installed: {', '.join(absent)}", install_command([_PACKAGES[name] for name in absent]))
 
 
 def install_command(packages: Sequence[str]) -> str:
@@ -60,18 +60,18 @@ def install_command(packages: Sequence[str]) -> str:
     return f"sudo {_INSTALLERS[tool]} {' '.join(_OTHER_NAMES.get(tool, {}).get(name, name) for name in packages)}"
 
 
-def _check_subordinate_ids() -> Lack | None:
+def _check_subordinate_ids() -> Unmet | None:
     try:
         user = pwd.getpwuid(os.geteuid()).pw_name
     except KeyError:
-        return Lack(f"the user {os.geteuid()} has no account", "run the agent as a user of /etc/passwd")
+        return Unmet(f"the user {os.geteuid()} has no account", "run the agent as a user of /etc/passwd")
     tables = [_read_id_ranges(Path("/etc", name)) for name in ("subuid", "subgid")]
     owners = (user, str(os.geteuid()))
     if all(sum(count for owner, _, count in table if owner in owners) >= IDS_MIN for table in tables):
         return None
     first = max([_FIRST_SUBORDINATE, *(start + count for table in tables for _, start, count in table)])
     free = f"{first}-{first + IDS_MIN - 1}"
-    return Lack(
+    return Unmet(
         f"{user} has fewer than {IDS_MIN} subordinate ids in /etc/subuid and /etc/subgid",
         f"sudo usermod --add-subuids {free} --add-subgids {free} {shlex.quote(user)}",
     )
@@ -85,13 +85,13 @@ def _read_id_ranges(file: Path) -> list[tuple[str, int, int]]:
     return [(row[0], int(row[1]), int(row[2])) for row in rows if len(row) == 3 and (row[1] + row[2]).isdecimal()]
 
 
-def _check_tun_device() -> Lack | None:
+def _check_tun_device() -> Unmet | None:
     if os.access(_TUN, os.R_OK | os.W_OK):
         return None
-    return Lack(f"this user cannot open {_TUN}", f"sudo modprobe tun && sudo chmod 666 {_TUN}")
+    return Unmet(f"this user cannot open {_TUN}", f"sudo modprobe tun && sudo chmod 666 {_TUN}")
 
 
-def _check_user_namespaces() -> list[Lack]:
+def _check_user_namespaces() -> list[Unmet]:
     """Tries to create a user namespace with RootlessKit, the only program that Ubuntu's AppArmor allows to."""
     remedy = "allow user namespaces: sudo sysctl user.max_user_namespaces=28633 kernel.unprivileged_userns_clone=1"
     try:
@@ -105,6 +105,6 @@ def _check_user_namespaces() -> list[Lack]:
             check=False,
         )
     except (OSError, subprocess.TimeoutExpired) as error:
-        return [Lack(f"RootlessKit does not run: {error}", remedy)]
+        return [Unmet(f"RootlessKit does not run: {error}", remedy)]
     said = done.stderr.strip().rpartition("\n")[2]
-    return [Lack(f"RootlessKit cannot create a user namespace: {said}", remedy)] if done.returncode else []
+    return [Unmet(f"RootlessKit cannot create a user namespace: {said}", remedy)] if done.returncode else []

@@ -23,7 +23,7 @@ _REMEDIES: Final = {
 }
 
 
-class Lack(NamedTuple):
+class MissingDependency(NamedTuple):
     """Describes why a new replica would wait."""
 
     key: Key
@@ -34,7 +34,7 @@ class Lack(NamedTuple):
         return f"{self.key[0].lower()}/{self.key[2]} {self.text}"
 
 
-def lacks(get: Callable[[Key], Resource | None], workload: Resource, *, now_ms: int) -> Iterator[Lack]:
+def lacks(get: Callable[[Key], Resource | None], workload: Resource, *, now_ms: int) -> Iterator[MissingDependency]:
     """Yields each secret, config map or volume that a new replica of the workload would miss. Running replicas keep
     their copies, so a lack shows only at the next start."""
     spec, (_, namespace, name) = workload.spec, workload.key
@@ -44,16 +44,16 @@ def lacks(get: Callable[[Key], Resource | None], workload: Resource, *, now_ms: 
     ]
     for kind, use in uses:
         if (found := get(key := (kind, namespace, use.name))) is None:
-            yield from () if use.optional else [Lack(key, _MISSING, "does not exist")]
+            yield from () if use.optional else [MissingDependency(key, _MISSING, "does not exist")]
         elif kind == "Secret" and found.spec and name not in found.spec:
-            yield Lack(key, "WrongAudience", "has other audiences")
+            yield MissingDependency(key, "WrongAudience", "has other audiences")
         elif 0 < found.expires_at_ms <= now_ms:
-            yield Lack(key, "Expired", "has expired")
+            yield MissingDependency(key, "Expired", "has expired")
         elif not use.optional and (absent := _keys_used(use) - _keys_of(found)):
-            yield Lack(key, "KeyMissing", f"has no key {min(absent)}")
+            yield MissingDependency(key, "KeyMissing", f"has no key {min(absent)}")
     for volume in (source.persistent.name for source in spec.volumes if source.persistent and source.persistent.name):
         if get(key := ("Volume", namespace, volume)) is None:
-            yield Lack(key, _MISSING, "does not exist")
+            yield MissingDependency(key, _MISSING, "does not exist")
 
 
 def _keys_used(use: object) -> set[str]:

@@ -30,7 +30,7 @@ M = TypeVar("M", bound=Message)
 
 
 class Client(Connection):
-    """A client of one fabric. Several threads may share it. Methods raise CloudlessError."""
+    """Is a client of one fabric. Several threads may share it. Methods raise CloudlessError."""
 
     def __init__(self, context: Context, *, namespace: str = "", timeout_s: float = TIMEOUT_S) -> None:
         super().__init__(context, namespace=namespace, timeout_s=timeout_s)
@@ -52,12 +52,12 @@ class Client(Connection):
         self.close()
 
     def close(self) -> None:
-        """Calls and streams that are in progress, and later ones, raise FailedPrecondition (ClientClosed)."""
+        """Closes the client. Calls and streams in progress, and later ones, raise FailedPrecondition (ClientClosed)."""
         self._transport.closed = True
         self._transport.close()
 
     def resources(self, cls: type[T]) -> Resources[T]:
-        """The resources of any registered kind, by its domain class."""
+        """Returns the accessor for the resources of any registered kind, by its domain class."""
         return Resources(self._transport, Collection(kind_of(cls), cls, self.namespace))
 
     def apply(
@@ -115,20 +115,20 @@ class Client(Connection):
 
 
 class Resources(Generic[T]):
-    """The resources of one kind. Without `namespace`, a method uses the client's."""
+    """Reads and writes the resources of one kind. Without `namespace`, a method uses the client's."""
 
     def __init__(self, transport: Transport, collection: Collection[T]) -> None:
         self._transport = transport
         self._collection = collection
 
     def get(self, name: str, *, namespace: str | None = None) -> T:
-        """Raises NotFound."""
+        """Returns the resource of this name. Raises NotFound."""
         return run(self._transport, self._collection.get(name, namespace))
 
     def list(
         self, *, namespace: str | None = None, all_namespaces: bool = False, selector: str = ""
     ) -> builtins.list[T]:
-        """All pages. `selector` is a label selector, such as `app=web,tier!=db`."""
+        """Returns the resources of all pages. `selector` is a label selector, such as `app=web,tier!=db`."""
         return run(self._transport, self._collection.items(namespace, all_namespaces, selector))
 
     def watch(
@@ -139,8 +139,8 @@ class Resources(Generic[T]):
         selector: str = "",
         timeout_s: float | None = None,
     ) -> Stream[Change[T]]:
-        """Each existing resource as `added`, then every change. It resumes after a break, and raises DeadlineExceeded
-        after `timeout_s`."""
+        """Streams each existing resource as `added`, then every change. It resumes after a break, and raises
+        DeadlineExceeded after `timeout_s`."""
         return Stream(self._transport, self._collection.watch(namespace, all_namespaces, selector, timeout_s))
 
     def put(self, resource: T, *, allow_wider: bool = False) -> T:
@@ -149,7 +149,7 @@ class Resources(Generic[T]):
         return run(self._transport, _writes.put(self._collection, resource, allow_wider=allow_wider))
 
     def delete(self, name: str, *, namespace: str | None = None) -> None:
-        """Raises NotFound."""
+        """Deletes the resource of this name. Raises NotFound."""
         run(self._transport, self._collection.delete(name, namespace))
 
 
@@ -175,7 +175,8 @@ class Workloads(Resources[Workload]):
         namespace: str | None = None,
         timeout_s: float = 300,
     ) -> Workload:
-        """Raises FailedPrecondition as soon as its rollout or run fails, NotFound, and DeadlineExceeded."""
+        """Waits until the workload is available or complete, and returns it. Raises FailedPrecondition as soon as its
+        rollout or run fails, NotFound, and DeadlineExceeded."""
         return run(self._transport, _workloads.wait(self._collection, name, namespace, until, timeout_s))
 
     def wait_deleted(self, name: str, *, namespace: str | None = None, timeout_s: float = 300) -> None:
@@ -185,8 +186,8 @@ class Workloads(Resources[Workload]):
 
 class Ingresses(Resources[Ingress]):
     def wait(self, name: str, *, namespace: str | None = None, timeout_s: float = 300) -> Ingress:
-        """Returns when it has no problem and its backends have answered. Raises NotFound, and DeadlineExceeded with
-        the cause."""
+        """Waits until the ingress has no problem and its backends have answered, and returns it. Raises NotFound, and
+        DeadlineExceeded with the cause."""
         return run(self._transport, _ingresses.wait(self._collection, name, namespace, timeout_s))
 
 
@@ -196,7 +197,7 @@ class Replicas:
         self._collection = collection
 
     def get(self, id: str, *, namespace: str | None = None) -> Replica:
-        """By ID or unique prefix. Raises NotFound."""
+        """Returns the replica with this ID or unique prefix. Raises NotFound."""
         return run(self._transport, self._collection.get(id, namespace))
 
     def list(
@@ -208,7 +209,7 @@ class Replicas:
         all_namespaces: bool = False,
         selector: str = "",
     ) -> builtins.list[Replica]:
-        """`selector` matches the labels of the replica's workload."""
+        """Returns the matching replicas. `selector` matches the labels of the replica's workload."""
         steps = self._collection.items(namespace, all_namespaces, selector, workload=workload, node_id=node)
         return run(self._transport, steps)
 
@@ -222,7 +223,7 @@ class Replicas:
         selector: str = "",
         timeout_s: float | None = None,
     ) -> Stream[Change[Replica]]:
-        """As `Resources.watch`."""
+        """Streams each existing replica and then every change, like `Resources.watch`."""
         steps = self._collection.watch(namespace, all_namespaces, selector, timeout_s, workload=workload, node_id=node)
         return Stream(self._transport, steps)
 
@@ -240,7 +241,8 @@ class Replicas:
         tail_lines: int | None = None,
         previous: bool = False,
     ) -> Stream[bytes]:
-        """Chunks of output, which need not end with a line. After a break, it resumes at the same byte."""
+        """Streams chunks of a replica's output, which need not end with a line. After a break, it resumes at the same
+        byte."""
         namespace = self._collection.namespace_of(namespace)
         steps = _replicas.logs(
             id, namespace, container=container, follow=follow, tail_lines=tail_lines, previous=previous
@@ -270,19 +272,19 @@ class Nodes:
         self._collection = collection
 
     def get(self, id: str) -> Node:
-        """By ID or unique prefix. Raises NotFound."""
+        """Returns the node with this ID or unique prefix. Raises NotFound."""
         return run(self._transport, self._collection.get(id))
 
     def list(self, *, selector: str = "") -> builtins.list[Node]:
         return run(self._transport, self._collection.items(None, False, selector))
 
     def watch(self, *, selector: str = "", timeout_s: float | None = None) -> Stream[Change[Node]]:
-        """As `Resources.watch`."""
+        """Streams each existing node and then every change, like `Resources.watch`."""
         return Stream(self._transport, self._collection.watch(None, False, selector, timeout_s))
 
 
 class Secrets:
-    """A `Secret` object has the keys, but not the values: only `read` returns those."""
+    """Manages secrets. A `Secret` object has the keys, but not the values: only `read` returns those."""
 
     def __init__(self, client: Client, collection: Collection[Secret]) -> None:
         self._client = client
@@ -290,7 +292,7 @@ class Secrets:
         self._collection = collection
 
     def get(self, name: str, *, namespace: str | None = None) -> Secret:
-        """Raises NotFound."""
+        """Returns a secret, without its values. Raises NotFound."""
         return run(self._transport, self._collection.get(name, namespace))
 
     def list(
@@ -305,19 +307,20 @@ class Secrets:
         return run(self._transport, _secrets.put(self._collection, name, namespace, data, audiences))
 
     def delete(self, name: str, *, namespace: str | None = None) -> None:
-        """Raises NotFound."""
+        """Deletes a secret. Raises NotFound."""
         run(self._transport, self._collection.delete(name, namespace))
 
     def create_token(
         self, name: str, *, audience: str, ttl_s: float = 3600, max_uses: int = 0, namespace: str | None = None
     ) -> str:
-        """An access token for `read`. `max_uses` 0 means no limit."""
+        """Returns a new access token for `read`. `max_uses` 0 means no limit."""
         namespace = self._collection.namespace_of(namespace)
         return run(self._transport, _secrets.create_token(name, namespace, audience, ttl_s, max_uses))
 
     def read(self, name: str, *, token: str | None = None) -> dict[str, bytes]:
-        """The values, by key. `token` is an access token; without it, the client's own credential must be one. Each
-        call counts one use, so a call whose response is lost raises Unavailable (OutcomeUnknown) and is not retried."""
+        """Returns a secret's values, by key. `token` is an access token; without it, the client's own credential must
+        be one. Each call counts one use, so a call whose response is lost raises Unavailable (OutcomeUnknown) and is
+        not retried."""
         if token is None:
             return run(self._transport, _secrets.read(name))
         with self._client._with_token(token, self._transport) as reader:
@@ -325,7 +328,8 @@ class Secrets:
 
 
 class Events:
-    """`type_prefix` matches the event's type. `resource` is as in `workload/shop/web`, or ends in `/` as a prefix."""
+    """Reads events. `type_prefix` matches the event's type. `resource` is as in `workload/shop/web`, or ends in `/` as
+    a prefix."""
 
     def __init__(self, transport: Transport, namespace: str) -> None:
         self._transport = transport
@@ -340,7 +344,7 @@ class Events:
         resource: str = "",
         limit: int = 500,
     ) -> builtins.list[Event]:
-        """The newest `limit` events, from 1 to 5000, oldest first."""
+        """Returns the newest `limit` events, from 1 to 5000, oldest first."""
         asked = _events.query(self._namespace, namespace, all_namespaces, type_prefix, resource)
         return run(self._transport, _events.items(asked, limit))
 
@@ -354,7 +358,7 @@ class Events:
         limit: int = 500,
         timeout_s: float | None = None,
     ) -> Stream[Event]:
-        """The newest `limit` events, which may be 0, then each new one once. It resumes after a break, and raises
-        Compacted if events may have been dropped meanwhile."""
+        """Streams the newest `limit` events, which may be 0, then each new one once. It resumes after a break, and
+        raises Compacted if events may have been dropped meanwhile."""
         asked = _events.query(self._namespace, namespace, all_namespaces, type_prefix, resource)
         return Stream(self._transport, _events.watch(asked, limit, timeout_s))

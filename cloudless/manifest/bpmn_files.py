@@ -7,23 +7,23 @@ from contextlib import suppress
 
 from cloudless.core.spec import Metadata
 from cloudless.resources.workflow.bpmn import document, files, links
-from cloudless.resources.workflow.bpmn.document import Finding, Unreadable
+from cloudless.resources.workflow.bpmn.document import Remark, Unreadable
 from cloudless.resources.workflow.bpmn.process import compile_process
 from cloudless.resources.workflow.manifest import WorkflowManifest
-from cloudless.yamlfile.problem import Problem
+from cloudless.yamlfile.problem import FileProblem
 
 
 def read_bpmn(
     sources: Iterable[tuple[str, bytes | str]], namespace: str
-) -> tuple[list[WorkflowManifest], list[Problem]]:
+) -> tuple[list[WorkflowManifest], list[FileProblem]]:
     """Returns the workflows and problems of BPMN files. `sources` has their names and contents, and those of the forms
     and DMN files that they link to."""
     manifests: dict[str, WorkflowManifest] = {}
-    problems: list[Problem] = []
+    problems: list[FileProblem] = []
     resources: dict[links.Link, links.Resource] = {}
     linked: set[links.Link] = set()
     for file, data in sorted(sources, key=lambda source: not links.is_resource(*source)):
-        findings: list[Finding] = []
+        findings: list[Remark] = []
         try:
             if links.is_resource(file, data):
                 others = {link: resource for link, resource in resources.items() if resource.file != file}
@@ -37,12 +37,12 @@ def read_bpmn(
                 findings += compile_process(bpmn.xml, bpmn.process_id, bpmn.forms, decisions=bpmn.decisions).refusals
                 if name in manifests:
                     what = f"workflow/{name} is already defined in {manifests[name].file}"
-                    findings.append(Finding(0, "", what, "change the id of one of the two processes"))
+                    findings.append(Remark(0, "", what, "change the id of one of the two processes"))
                 manifests[name] = WorkflowManifest(file, 1, Metadata(name, namespace), spec)
         except Unreadable as error:
             findings.append(error.finding)
         problems += [
-            Problem(file, finding.line, 0, finding.element, finding.message, finding.remedy) for finding in findings
+            FileProblem(file, finding.line, 0, finding.element, finding.message, finding.remedy) for finding in findings
         ]
     return list(manifests.values()), problems or _unused(resources, linked)
 
@@ -66,13 +66,13 @@ def idle_files(sources: Mapping[str, bytes]) -> set[str]:
     return idle
 
 
-def _unused(resources: dict[links.Link, links.Resource], linked: set[links.Link]) -> list[Problem]:
+def _unused(resources: dict[links.Link, links.Resource], linked: set[links.Link]) -> list[FileProblem]:
     """Returns a problem for each form or DMN file that no process links to."""
     used = {resource.file for link, resource in resources.items() if link in linked}
-    problems: dict[str, Problem] = {}
+    problems: dict[str, FileProblem] = {}
     for link, (file, _) in resources.items():
         if file not in used:
             task = "user task" if link.kind == "form" else "business rule task"
             what = f"no {task} of these files links to the {link.kind} {link.id[:100]}"
-            problems.setdefault(file, Problem(file, 0, 0, "", what, "apply it together with its process"))
+            problems.setdefault(file, FileProblem(file, 0, 0, "", what, "apply it together with its process"))
     return list(problems.values())

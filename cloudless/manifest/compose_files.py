@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from cloudless.yamlfile.loader import Mapping, Node, load
-from cloudless.yamlfile.problem import Problem
+from cloudless.yamlfile.problem import FileProblem
 
 # In Compose's order of preference.
 DEFAULT_NAMES: Final = ("compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml")
@@ -25,6 +25,6 @@ def is_compose(root: Node) -> bool:
     return "services" in keys or "include" in keys or (bool(keys) and keys <= _SECTIONS)
 
 
-def load_compose(data: bytes | str, file: str) -> tuple[list[Node], list[Problem]]:
+def load_compose(data: bytes | str, file: str) -> tuple[list[Node], list[FileProblem]]:
     """Loads YAML like `load`, with the tags that Compose accepts."""
     return load(data, file, standard_tags=True, own_tags=(RESET, OVERRIDE))

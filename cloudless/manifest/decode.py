@@ -1,4 +1,4 @@
-"""Decodes a YAML tree into domain objects according to the schema. Each mismatch becomes a `Problem`.
+"""Decodes a YAML tree into domain objects according to the schema. Each mismatch becomes a `FileProblem`.
 
 A field that cannot be decoded keeps its default, so that decoding continues. `Decoder.positions` maps each field path
 to its line and column, for the problems that validation finds later.
@@ -22,7 +22,7 @@ from cloudless.manifest.schema import Field, Type
 from cloudless.yamlfile.loader import Mapping as MappingNode
 from cloudless.yamlfile.loader import Node, Scalar
 from cloudless.yamlfile.loader import Sequence as SequenceNode
-from cloudless.yamlfile.problem import Problem
+from cloudless.yamlfile.problem import FileProblem
 
 D = TypeVar("D")
 N = TypeVar("N")
@@ -86,14 +86,14 @@ class Decoder:
 
     def __init__(self, file: str) -> None:
         self.file = file
-        self.problems: list[Problem] = []
+        self.problems: list[FileProblem] = []
         self.positions: dict[str, tuple[int, int]] = {}
         self.suggested: set[str] = set()  # paths that a misspelt key was probably meant for
         self.empty_values: list[EmptyValue] = []
 
     def report(self, path: str, message: str, remedy: str = "", *, at: tuple[int, int] | None = None) -> None:
         line, column = at or self.locate(path)
-        self.problems.append(Problem(self.file, line, column, path, message, remedy))
+        self.problems.append(FileProblem(self.file, line, column, path, message, remedy))
 
     def locate(self, path: str) -> tuple[int, int]:
         """Returns the line and column of a path, or of its nearest ancestor in the file."""

@@ -19,7 +19,7 @@ from cloudless.manifest.compose_model import ComposeModel
 from cloudless.manifest.local_work import DagImage, ImageBuild, VolumeUpload
 from cloudless.resources import KINDS, NAMESPACE, NODE, WORKLOAD
 from cloudless.resources.document import Document, document_class
-from cloudless.yamlfile.problem import Problem
+from cloudless.yamlfile.problem import FileProblem
 
 if TYPE_CHECKING:
     from cloudless.resources.policy.manifest import PolicyManifest as PolicyManifest
@@ -125,21 +125,21 @@ class Parsed:
     """
 
     manifests: tuple[Manifest, ...]
-    problems: tuple[Problem, ...]
+    problems: tuple[FileProblem, ...]
     policies: tuple[PolicyManifest, ...] = ()
     secrets: tuple[SecretManifest, ...] = ()
     services: tuple[ServiceManifest, ...] = ()
     nodes: tuple[NodeManifest, ...] = ()
     namespaces: tuple[NamespaceManifest, ...] = ()
     rest: tuple[Document, ...] = ()  # of kinds without a field above
-    warnings: tuple[Problem, ...] = ()  # fields that were accepted but are ignored or changed, with the consequence
+    warnings: tuple[FileProblem, ...] = ()  # fields that were accepted but are ignored or changed, with the consequence
     builds: tuple[ImageBuild, ...] = ()
     uploads: tuple[VolumeUpload, ...] = ()
     projects: tuple[ComposeModel, ...] = field(default=(), compare=False)  # only with a workstation
     dags: tuple[DagImage, ...] = ()
 
     @classmethod
-    def from_documents(cls, documents: Iterable[Document], problems: Iterable[Problem]) -> Parsed:
+    def from_documents(cls, documents: Iterable[Document], problems: Iterable[FileProblem]) -> Parsed:
         fields: dict[str, list[Any]] = {"manifests": [], "problems": list(problems)}
         for document in documents:
             fields.setdefault(_FIELD_OF.get(document.kind.name, "rest"), []).append(document)

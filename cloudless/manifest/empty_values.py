@@ -15,7 +15,7 @@ from cloudless.core.spec import NO_RETRIES, ResourceAmounts, WorkloadSpec, Workl
 from cloudless.core.syntax import quantity
 from cloudless.manifest.decode import Attributes, Decoder, EmptyValue
 from cloudless.resources.document import Document
-from cloudless.yamlfile.problem import Problem
+from cloudless.yamlfile.problem import FileProblem
 
 # In these fields 0 is an amount. In the other fields of the same class it removes a bound.
 _REQUESTS: Final = frozenset({"requests", "min_requests", "min_limits"})
@@ -41,7 +41,7 @@ def refuse_zeros(decoder: Decoder, filled: WorkloadSpec) -> None:
             decoder.report(empty.path, "0 is not allowed here", remedy)
 
 
-def warnings(decoder: Decoder, document: Document, *, only_numbers: bool = False) -> Iterator[Problem]:
+def warnings(decoder: Decoder, document: Document, *, only_numbers: bool = False) -> Iterator[FileProblem]:
     """Yields a warning for each empty value that counts as not set, unless its field has an error. They are no errors,
     because earlier releases accepted such files."""
     refused = {problem.path for problem in decoder.problems}
@@ -51,7 +51,7 @@ def warnings(decoder: Decoder, document: Document, *, only_numbers: bool = False
             continue
         if outcome := _outcome(empty, document, filled):
             what = f"{'0' if empty.is_number else 'an empty value'} counts as not set, so {outcome}"
-            yield Problem(decoder.file, *decoder.locate(empty.path), empty.path, what, "leave it out, or change it")
+            yield FileProblem(decoder.file, *decoder.locate(empty.path), empty.path, what, "leave it out, or change it")
 
 
 def _outcome(empty: EmptyValue, document: Document, filled: dict[Attributes, WorkloadSpec]) -> str:

@@ -18,7 +18,7 @@ from cloudless.manifest.reader import DocumentReader, read_document
 from cloudless.manifest.workstation import Workstation
 from cloudless.resources.document import Document
 from cloudless.yamlfile.loader import Mapping, Node, Scalar, load
-from cloudless.yamlfile.problem import Problem
+from cloudless.yamlfile.problem import FileProblem
 
 _XML: Final = re.compile(rb"(\xef\xbb\xbf|\xff\xfe|\xfe\xff)?\s*<[?!A-Za-z]")
 _PROBLEMS_MAX: Final = 1000  # per file: aliases can repeat a mistake so often that explaining each takes minutes
@@ -72,14 +72,14 @@ def parse(
         for workflow in workflows:
             if (first := written.get((workflow.kind, workflow.key))) is not None:
                 what = f"workflow/{workflow.metadata.name} is already defined in {first.file}:{first.line}"
-                problems.append(Problem(workflow.file, 0, 0, "", what, "rename one of the two"))
+                problems.append(FileProblem(workflow.file, 0, 0, "", what, "rename one of the two"))
         return replace(parsed, rest=(*parsed.rest, *workflows), problems=(*parsed.problems, *problems))
     files = [(source.name, *_load(source)) for source in sources]
     if not any(_is_foreign(document) for _, documents, _ in files for document in documents):
         return _decoded(files, namespace)
     from cloudless.manifest import foreign  # imported on demand: it adds milliseconds to a command's start
 
-    warnings: list[Problem] = []
+    warnings: list[FileProblem] = []
     work, projects = foreign.LocalWork(), [source.project for source in sources]
     files = foreign.translated(files, namespace, warnings, workstation=workstation, projects=projects, work=work)
     parsed = _decoded(files, namespace, foreign.file_of, foreign.as_written, foreign.is_translated)
@@ -93,7 +93,7 @@ def _is_bpmn(source: Source) -> bool:
     return source.name.endswith((".bpmn", ".dmn", ".form")) or _XML.match(start.replace(b"\0", b"")) is not None
 
 
-def _load(source: Source) -> tuple[list[Node], list[Problem]]:
+def _load(source: Source) -> tuple[list[Node], list[FileProblem]]:
     documents, problems = load(source.data, source.name)
     if problems and documents and all(map(is_compose, documents)):
         return load_compose(source.data, source.name)
@@ -101,17 +101,17 @@ def _load(source: Source) -> tuple[list[Node], list[Problem]]:
 
 
 def _decoded(
-    files: list[tuple[str, list[Node], list[Problem]]],
+    files: list[tuple[str, list[Node], list[FileProblem]]],
     namespace: str,
     file_of: Callable[[Node], str] = lambda _: "",
-    as_written: Callable[[Node, list[Problem]], list[Problem]] = lambda _, problems: problems,
+    as_written: Callable[[Node, list[FileProblem]], list[FileProblem]] = lambda _, problems: problems,
     is_translated: Callable[[Node], bool] = lambda _: False,
 ) -> Parsed:
     """Decodes and validates all documents, and reports duplicates. The callbacks map a translated document back to the
     user's file and fields."""
     parsed: list[Document] = []
-    problems: list[Problem] = []
-    warnings: list[Problem] = []
+    problems: list[FileProblem] = []
+    warnings: list[FileProblem] = []
     seen: dict[tuple[type, str, str], Document] = {}
     for file, documents, found in files:
         for document in documents:
@@ -120,7 +120,10 @@ def _decoded(
                 manifest = _decode_document(decoder, document, namespace)
             except _TooManyProblems:
                 what = f"the file has more than {_PROBLEMS_MAX} problems, and the rest of it was not read"
-                found += [*as_written(document, decoder.problems), Problem(file, 0, 0, "", what, "correct these first")]
+                found += [
+                    *as_written(document, decoder.problems),
+                    FileProblem(file, 0, 0, "", what, "correct these first"),
+                ]
                 break
             found += as_written(document, decoder.problems)
             if manifest is None:
@@ -136,7 +139,7 @@ def _decoded(
                 what = (
                     f"{manifest.kind.singular}/{manifest.metadata.name} is already defined in {first.file}:{first.line}"
                 )
-                twice = Problem(file, manifest.line, 1, "metadata.name", what, "rename one of the two")
+                twice = FileProblem(file, manifest.line, 1, "metadata.name", what, "rename one of the two")
                 found += as_written(document, [twice])
         problems += sorted(set(found))
     return replace(Parsed.from_documents(parsed, problems), warnings=tuple(warnings))

@@ -24,7 +24,7 @@ ALONE: Final = "there is no other node, so nothing protects it from the loss of 
 BUCKET_STEP: Final = "add a node that lends disk space (`cloudlessctl join`), or set the bucket's spec.snapshots"
 
 
-class Gap(NamedTuple):
+class ProtectionGap(NamedTuple):
     cause: str
     next_step: str
 
@@ -49,7 +49,7 @@ def machines_by_node(views: Iterable[control_pb2.NodeView] | None) -> dict[str, 
     return {view.node.id: view.machine_id or f"node/{view.node.id}" for view in views or ()}
 
 
-def gap_of(volume: volume_pb2.PersistentVolume, machines: Mapping[str, str]) -> Gap | None:
+def gap_of(volume: volume_pb2.PersistentVolume, machines: Mapping[str, str]) -> ProtectionGap | None:
     """Returns why the volume has no copy on another machine, or None if it has or is getting one. `machines` is empty
     if they are unknown."""
     own = machines.get(volume.status.node_id)
@@ -58,25 +58,25 @@ def gap_of(volume: volume_pb2.PersistentVolume, machines: Mapping[str, str]) -> 
         return None
     if keepers and not volume.status.standby.node_id:
         step = f"keep {keepers[0].node_id} online, on an unmetered link and with free disk space, until it has one"
-        return Gap("no other machine has a whole snapshot yet", step)
+        return ProtectionGap("no other machine has a whole snapshot yet", step)
     return _without_copy(volume, alone=len(machines) == 1) or _on_one_machine(volume, machines)
 
 
-def _on_one_machine(volume: volume_pb2.PersistentVolume, machines: Mapping[str, str]) -> Gap | None:
+def _on_one_machine(volume: volume_pb2.PersistentVolume, machines: Mapping[str, str]) -> ProtectionGap | None:
     status, policy = volume.status, snapshot_policy(volume)
     own = machines.get(status.node_id)
     if own is None or volume.spec.share.server or (policy.schedule and policy.destination.endpoint):
         return None
     if all(machine == own for machine in machines.values()):
-        return Gap("all nodes are on one machine, so its copies would be lost with it", _ADD_MACHINE)
+        return ProtectionGap("all nodes are on one machine, so its copies would be lost with it", _ADD_MACHINE)
     if machines.get(status.standby.node_id) == own and (status.snapshot_obstacle or not policy.schedule):
         edit = f"`cloudlessctl edit volume {volume.metadata.name} -n {volume.metadata.namespace}`"
         cause = f"its node and that of its standby, {status.standby.node_id}, are on one machine"
-        return Gap(cause, f"set `standby.node` to a node of another machine with {edit}, or {_OFF_SITE}")
+        return ProtectionGap(cause, f"set `standby.node` to a node of another machine with {edit}, or {_OFF_SITE}")
     return None
 
 
-def _without_copy(volume: volume_pb2.PersistentVolume, *, alone: bool) -> Gap | None:
+def _without_copy(volume: volume_pb2.PersistentVolume, *, alone: bool) -> ProtectionGap | None:
     spec, status, policy = volume.spec, volume.status, snapshot_policy(volume)
     standby, namespace = status.standby, volume.metadata.namespace
     edit = f"`cloudlessctl edit volume {volume.metadata.name} -n {namespace}`"
@@ -84,24 +84,24 @@ def _without_copy(volume: volume_pb2.PersistentVolume, *, alone: bool) -> Gap | 
     if standby.node_id or (policy.schedule and policy.destination.endpoint):
         return None
     if policy.schedule and status.schedule != DEFAULT:
-        return Gap(ALONE, ADD_NODE) if alone and not spec.share.server else None
+        return ProtectionGap(ALONE, ADD_NODE) if alone and not spec.share.server else None
     if location := external_location(spec):
         step = f"run `{_schedule_command(volume.metadata.name, namespace)}`, or set `protection: none` with {edit}"
-        return Gap(f"its files are in {location}, which gets no default copies", step)
+        return ProtectionGap(f"its files are in {location}, which gets no default copies", step)
     if spec.protection == NO_PROTECTION and not spec.HasField("standby"):
-        return Gap("its protection is none", f"remove `protection` with {edit}")
+        return ProtectionGap("its protection is none", f"remove `protection` with {edit}")
     is_wanted = standby.by_default or spec.HasField("standby")
     if alone:
-        return Gap(ALONE, ADD_NODE if is_wanted else f"{TURN_ON}, and {ADD_NODE}")
+        return ProtectionGap(ALONE, ADD_NODE if is_wanted else f"{TURN_ON}, and {ADD_NODE}")
     if is_wanted and not standby.message:
         return None
     why = standby.message.removeprefix(NO_STANDBY) or "default protection is off"
     if not spec.HasField("standby") and (spec.node or why.startswith("no workload")):
-        return Gap(why, f"add `standby: {{}}` with {edit}")
+        return ProtectionGap(why, f"add `standby: {{}}` with {edit}")
     if not is_wanted:
-        return Gap(why, TURN_ON)
+        return ProtectionGap(why, TURN_ON)
     hint = f"; `standby: {{}}` in {edit} accepts any permitted node" if standby.by_default else ""
-    return Gap(why, ADD_NODE + hint)
+    return ProtectionGap(why, ADD_NODE + hint)
 
 
 def _schedule_command(volume: str, namespace: str) -> str:

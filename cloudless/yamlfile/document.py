@@ -6,7 +6,7 @@ import re
 from typing import Final
 
 from cloudless.yamlfile.loader import Node, load
-from cloudless.yamlfile.problem import Problem
+from cloudless.yamlfile.problem import FileProblem
 
 _RADIX: Final = re.compile(r"[-+]?0(?:x[0-9a-fA-F][0-9a-fA-F_]*|b[01][01_]*)")
 _DECIMAL: Final = re.compile(r"[-+]?[0-9][0-9_]*")
@@ -19,7 +19,7 @@ def load_document(data: bytes, file: str) -> Node | None:
     if len(documents) > 1:
         second = documents[1]
         remedy = "remove the --- before it"
-        problems.append(Problem(file, second.line, second.column, "", "a second document begins here", remedy))
+        problems.append(FileProblem(file, second.line, second.column, "", "a second document begins here", remedy))
     if problems:
         raise ValueError(str(problems[0]))
     return documents[0] if documents else None

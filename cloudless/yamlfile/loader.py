@@ -13,7 +13,7 @@ from typing import Any, Final
 
 import yaml
 
-from cloudless.yamlfile.problem import Problem
+from cloudless.yamlfile.problem import FileProblem
 
 BYTES_MAX: Final = 16 * 2**20
 DEPTH_MAX: Final = 64
@@ -93,7 +93,7 @@ def utf8_length(text: str) -> int:
 
 def load(
     data: bytes | str, file: str, *, standard_tags: bool = False, own_tags: tuple[str, ...] = ()
-) -> tuple[list[Node], list[Problem]]:
+) -> tuple[list[Node], list[FileProblem]]:
     """Returns a file's non-empty documents and its problems. After a syntax error, only the documents before it.
 
     With `standard_tags`, !!bool, !!int, !!float, !!seq and !!map are ignored instead of refused. `own_tags` are
@@ -116,16 +116,16 @@ def load(
         before = text.encode()[: max(0, getattr(error, "position", 0))]
         line, column = before.count(b"\n") + 1, len(before) - before.rfind(b"\n")
         composer.problems.append(
-            Problem(file, line, column, "", f"this is not YAML: {message}", "remove the character")
+            FileProblem(file, line, column, "", f"this is not YAML: {message}", "remove the character")
         )
     return composer.documents, composer.problems
 
 
-def _text(data: bytes | str, file: str) -> tuple[str, Problem | None]:
+def _text(data: bytes | str, file: str) -> tuple[str, FileProblem | None]:
     """Decodes a file and adapts JSON's escapes for the YAML parser. Returns the text, or a problem."""
     if len(data) > BYTES_MAX:
         remedy = "split it into several files"
-        return "", Problem(file, 0, 0, "", f"the file is larger than {BYTES_MAX // 2**20} MiB", remedy)
+        return "", FileProblem(file, 0, 0, "", f"the file is larger than {BYTES_MAX // 2**20} MiB", remedy)
     try:
         text = data.decode("utf-8") if isinstance(data, bytes) else data
         text.encode("utf-8")
@@ -134,9 +134,9 @@ def _text(data: bytes | str, file: str) -> tuple[str, Problem | None]:
         assert isinstance(before, bytes)
         line = before.count(b"\n") + 1
         column = error.start - before.rfind(b"\n")
-        return "", Problem(file, line, column, "", "the file is not UTF-8 text", "save it as UTF-8")
+        return "", FileProblem(file, line, column, "", "the file is not UTF-8 text", "save it as UTF-8")
     except UnicodeEncodeError:
-        return "", Problem(file, 0, 0, "", "the text contains an unpaired surrogate", "save it as UTF-8")
+        return "", FileProblem(file, 0, 0, "", "the text contains an unpaired surrogate", "save it as UTF-8")
     # JSON writes characters beyond the basic plane as surrogate pairs, which YAML does not know.
     text = _SURROGATES.sub(_join_surrogates, text.removeprefix("\ufeff"))
     if text.lstrip()[:1] == "{":
@@ -149,11 +149,11 @@ def _join_surrogates(found: re.Match[str]) -> str:
     return found[1] + chr(0x10000 + (high << 10) + low)
 
 
-def _syntax_problem(error: yaml.MarkedYAMLError, file: str) -> Problem:
+def _syntax_problem(error: yaml.MarkedYAMLError, file: str) -> FileProblem:
     mark = error.problem_mark or error.context_mark
     line, column = (mark.line + 1, mark.column + 1) if mark else (0, 0)
     if error.problem == "exceeded maximum nesting depth":  # libyaml looks ahead, and may reach its own limit first
-        return Problem(file, line, column, "", *_TOO_DEEP)
+        return FileProblem(file, line, column, "", *_TOO_DEEP)
     message = error.problem or error.context or "unreadable"
     if error.context and error.problem:
         message = f"{error.problem} {error.context}"
@@ -162,7 +162,7 @@ def _syntax_problem(error: yaml.MarkedYAMLError, file: str) -> Problem:
         remedy = "indent with spaces, not tabs, and quote text that starts with a special character"
     elif "could not find expected ':'" in message or "mapping values are not allowed" in message:
         remedy = "write key: value, and quote text that contains ': '"
-    return Problem(file, line, column, "", f"this is not YAML: {message}", remedy)
+    return FileProblem(file, line, column, "", f"this is not YAML: {message}", remedy)
 
 
 def _unquoted(character: str) -> tuple[str, str]:
@@ -171,7 +171,7 @@ def _unquoted(character: str) -> tuple[str, str]:
 
 
 class _Refused(Exception):
-    def __init__(self, problem: Problem) -> None:
+    def __init__(self, problem: FileProblem) -> None:
         self.problem = problem
 
 
@@ -192,7 +192,7 @@ class _Composer:
         self.file = file
         self._ignored_tags = ignored_tags
         self.documents: list[Node] = []
-        self.problems: list[Problem] = []
+        self.problems: list[FileProblem] = []
         self._stack: list[_Open] = []
         self._anchors: dict[str, tuple[Node, int]] = {}  # each with its expanded bytes
         self._root: Node | None = None
@@ -217,11 +217,11 @@ class _Composer:
 
     def _refuse(self, line: int, column: int, message: str, remedy: str) -> _Refused:
         """Returns the exception that stops parsing with this problem."""
-        return _Refused(Problem(self.file, line, column, "", message, remedy))
+        return _Refused(FileProblem(self.file, line, column, "", message, remedy))
 
     def _report(self, line: int, column: int, message: str, remedy: str) -> None:
         if len(self.problems) < PROBLEMS_MAX:
-            self.problems.append(Problem(self.file, line, column, "", message, remedy))
+            self.problems.append(FileProblem(self.file, line, column, "", message, remedy))
 
     def _report_tag(self, tag: str, line: int, column: int) -> None:
         if tag in self._ignored_tags:

@@ -24,7 +24,7 @@ class Joint(NamedTuple):
 
 
 @dataclass(frozen=True, slots=True, order=True)
-class Problem:
+class FileProblem:
     """Describes a problem in a file. `line` and `column` count from 1; line 0 is the whole file. `path` may be
     empty."""
 
@@ -42,3 +42,6 @@ class Problem:
         where = f"{self.file}:{self.line}" if self.line else self.file
         text = f"{where}: {self.path}: {self.message}" if self.path else f"{where}: {self.message}"
         return f"{text}; {self.remedy}" if self.remedy else text
+
+
+Problem = FileProblem  # its released name

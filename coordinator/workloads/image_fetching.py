@@ -16,7 +16,7 @@ from cloudless.coordinator.core.state import State
 from cloudless.coordinator.rpc.services.channels import frames
 from cloudless.coordinator.workloads.core.image_digests import digests_of
 from cloudless.coordinator.workloads.core.preparation import stops_first
-from cloudless.coordinator.workloads.core.start_obstacles import Fetched, Obstacle, pulling_nodes
+from cloudless.coordinator.workloads.core.start_obstacles import Fetched, StartObstacle, pulling_nodes
 from cloudless.core.model import WorkloadRecord
 from cloudless.core.rules import security
 from cloudless.core.rules.image import DIGESTS_SCHEMA, pull_policy
@@ -80,7 +80,7 @@ class _Node:
                     return Fetched(unanswered=f"waits for node {self._id} to get {name}: {error.message}")
                 action = "run" if error.reason in _OF_USERS else "get"
                 why = f"node {self._id} cannot {action} {name}: {error.message}"
-                return Fetched(Obstacle(error.reason or "ImagePullFailed", why))
+                return Fetched(StartObstacle(error.reason or "ImagePullFailed", why))
         return Fetched(digests=frozenset(digests - {""}))
 
     def _source(self, container: Container) -> Container | None:

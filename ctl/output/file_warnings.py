@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Hashable, Iterable, Iterator, Sequence
 
-from cloudless.yamlfile.problem import Level, Problem
+from cloudless.yamlfile.problem import FileProblem, Level
 
 
-def lines(problems: Iterable[Problem], *, verbose: bool) -> Iterator[str]:
+def lines(problems: Iterable[FileProblem], *, verbose: bool) -> Iterator[str]:
     """Yields a line for each group of similar problems. With `verbose`, each problem has its own line, including those
     that change nothing for the user."""
-    kinds: dict[Hashable, list[Problem]] = defaultdict(list)
+    kinds: dict[Hashable, list[FileProblem]] = defaultdict(list)
     for problem in problems:
         if verbose or problem.level is not Level.DETAIL:
             kinds[problem if verbose else _kind(problem)].append(problem)
@@ -19,18 +19,18 @@ def lines(problems: Iterable[Problem], *, verbose: bool) -> Iterator[str]:
         yield f"{'warning' if same[0].level is Level.WARNING else 'note'}: {_merged(same)}"
 
 
-def _kind(problem: Problem) -> Hashable:
+def _kind(problem: FileProblem) -> Hashable:
     """Returns the key that groups similar problems. Without a joint wording, a message calls its field `it`, so the key
     includes the field's name."""
     text = problem.joint[1:] if problem.joint else (_field_name(problem), problem.message, problem.remedy)
     return problem.file, problem.level, text
 
 
-def _field_name(problem: Problem) -> str:
+def _field_name(problem: FileProblem) -> str:
     return problem.path.rpartition(".")[2].partition("[")[0]
 
 
-def _merged(same: Sequence[Problem]) -> str:
+def _merged(same: Sequence[FileProblem]) -> str:
     """Returns one line for a group of similar problems, with all their line numbers and paths."""
     first = same[0]
     if len(same) == 1:

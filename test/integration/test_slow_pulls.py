@@ -12,7 +12,7 @@ from cloudless.api.v1 import app_pb2, app_pb2_grpc
 from cloudless.client import Client
 from cloudless.coordinator.apps.definitions import preflight
 from cloudless.coordinator.workloads.core import preparation
-from cloudless.coordinator.workloads.core.start_obstacles import Fetched, Obstacle, start_obstacle
+from cloudless.coordinator.workloads.core.start_obstacles import Fetched, StartObstacle, start_obstacle
 from cloudless.core.model import Role
 from cloudless.ctl.commands.compose.front_end import Terminal
 from cloudless.errors import CloudlessError
@@ -27,7 +27,7 @@ OTHER_PORT = IMAGE_ONLY.replace(":80'", ":81'")
 RENAMED = IMAGE_ONLY.replace("  web:", "  site:")
 BEHIND_PROXY = FIRST.replace("ports", "expose: [80]}\n  www: {image: 'web:2', ports")
 PROGRESS = "node n1 pulls web:2: 40 %"
-BROKEN = Fetched(Obstacle("ImagePullFailed", "node n1 cannot get web:2: a layer is missing"))
+BROKEN = Fetched(StartObstacle("ImagePullFailed", "node n1 cannot get web:2: a layer is missing"))
 
 
 class Shop:

@@ -16,7 +16,7 @@ from cloudless.coordinator.fsm import log_entry, snapshot
 from cloudless.coordinator.fsm.registry import COMMANDS, TABLES
 from cloudless.core import model, service, spec
 from cloudless.core.access import audit
-from cloudless.findings import Finding
+from cloudless.findings import Diagnosis
 from cloudless.testing.missing import missing
 from cloudless.testing.strategies import instances
 
@@ -246,8 +246,8 @@ def test_everything_works_without_the_c_extension(monkeypatch):
 
 
 def test_class_without_slots_falls_back_to_protobuf_messages():
-    finding = Finding("warning", "network", "n2 is silent")
-    assert convert.codec_of(Finding, session_pb2.NetworkFinding) is None
+    finding = Diagnosis("warning", "network", "n2 is silent")
+    assert convert.codec_of(Diagnosis, session_pb2.NetworkFinding) is None
     message = convert.to_proto(finding, session_pb2.NetworkFinding)
     assert message.text == finding.text
-    assert convert.from_proto(message, Finding) == finding
+    assert convert.from_proto(message, Diagnosis) == finding

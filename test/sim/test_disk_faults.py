@@ -30,9 +30,9 @@ pytestmark = pytest.mark.timeout(1800)
 
 # Each takes out a part of the protection: a function, a text in it, and its replacement.
 MUTANTS = {
-    "a move trusts its copy": ("agent.snapshots.scrub:Scrub.verify", "checksums = self.checksums", "return"),
+    "a move trusts its copy": ("agent.snapshots.integrity.scrub:Scrub.verify", "checksums = self.checksums", "return"),
     "a round copies damage": ("agent.snapshots.sync.sender:Sender._send_file", "if finding is not None:", "if False:"),
-    "a chown hides a flipped bit": ("agent.snapshots.inspection:_is_flipped", "return True", "return False"),
+    "a chown hides a flipped bit": ("agent.snapshots.integrity.inspection:_is_flipped", "return True", "return False"),
     "a point gets later data": ("backups.repository.points:data_of", "[] if is_exact else later", "later"),
     "a time gets later data": (
         "backups.repository.points:as_of",

@@ -25,7 +25,7 @@ def test_mutant_is_caught(mutant: Mutant) -> None:
     assert not run_seed(outcome.seed, profile=mutant.profile).violation
 
 
-@pytest.mark.parametrize("simulator", ["sim", "sim_raft", "sim_storage", "sim_workflow"])
+@pytest.mark.parametrize("simulator", ["changes", "sim", "sim_raft", "sim_recovery", "sim_storage", "sim_workflow"])
 def test_every_mutant_fits_the_code(simulator: str) -> None:
     """Most mutants run only in the soak. The change that outdates one must still fail the gate."""
     module = importlib.import_module(f"cloudless.testing.{simulator}.mutants")

@@ -16,7 +16,7 @@ from cloudless.agent.runtime import batch_shell, ids, variables
 from cloudless.agent.runtime.parent_cgroup import OOM_SCORE_ADJ_MAX, PIDS_WITHOUT_PARENT
 from cloudless.agent.runtime.process import consent, landlock, memory, seccomp
 from cloudless.agent.runtime.process.cgroups import Cgroups
-from cloudless.agent.runtime.process.findings import Finding, confines_reads
+from cloudless.agent.runtime.process.findings import ProbeResult, confines_reads
 from cloudless.agent.runtime.process.processes import tasks_of_user
 from cloudless.agent.runtime.process.state import ReplicaDirectory
 from cloudless.agent.runtime.process.users import SHARED
@@ -42,7 +42,7 @@ class Confinement:
 
     root: bool
     arch: str
-    probes: Mapping[str, Finding]
+    probes: Mapping[str, ProbeResult]
     cgroups: Cgroups
     own_users: bool  # one user per replica; otherwise a root agent's replicas share one
 

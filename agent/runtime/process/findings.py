@@ -28,12 +28,12 @@ NAMES = (
 
 
 @dataclass(frozen=True, slots=True)
-class Finding:
+class ProbeResult:
     available: bool
     detail: str
 
 
-def confines_reads(found: Mapping[str, Finding]) -> bool:
+def confines_reads(found: Mapping[str, ProbeResult]) -> bool:
     """Returns whether reads can be confined. Under proot every program starts through proot's loader. If no Landlock
     rule can name that file, reading and executing stay unrestricted."""
     has_loader = found["loader-by-path"].available or found["loader-by-exe"].available
@@ -41,14 +41,14 @@ def confines_reads(found: Mapping[str, Finding]) -> bool:
 
 
 @functools.cache
-def run() -> Mapping[str, Finding]:
+def run() -> Mapping[str, ProbeResult]:
     """Returns a finding for each of NAMES. The first call takes about 30 ms, to run one small interpreter.
 
     Raises Unavailable (KernelNotProbed) if the probe did not answer, as on a device that is out of memory; the next
     call retries. Treating that as a kernel without features would run processes without their sandbox.
     """
     why = ""
-    found: dict[str, Finding] = {}
+    found: dict[str, ProbeResult] = {}
     try:
         done = subprocess.run(
             [sys.executable, "-I", "-S", str(_SCRIPT)], capture_output=True, text=True, timeout=_TIMEOUT_S, check=False
@@ -56,7 +56,7 @@ def run() -> Mapping[str, Finding]:
         why = (done.stderr.strip().splitlines() or [""])[-1]
         lines = [line.split(" ", 2) for line in done.stdout.splitlines()]
         # skips a truncated line
-        found = {line[0]: Finding(line[1] == "1", line[2]) for line in lines if len(line) == 3}
+        found = {line[0]: ProbeResult(line[1] == "1", line[2]) for line in lines if len(line) == 3}
     except (OSError, subprocess.TimeoutExpired) as error:
         why = str(error)
     if missing := [name for name in NAMES if name not in found]:

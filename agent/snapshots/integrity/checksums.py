@@ -55,7 +55,7 @@ class BadBlock(NamedTuple):
     bad: bytes  # the one that it has; empty: it is unreadable
 
 
-class Finding(NamedTuple):
+class FileDamage(NamedTuple):
     """Describes a damaged file, with the size and mtime at which it was found."""
 
     path: Parents
@@ -158,7 +158,7 @@ class Checksums:
         """Returns the missing entries that `lost_files` has named."""
         return list(json.loads(self.note("lost") or "[]")) if self.note("missing") else []
 
-    def set_finding(self, inode: int, finding: Finding | None) -> None:
+    def set_finding(self, inode: int, finding: FileDamage | None) -> None:
         """Stores a file's damage, or clears it for None. It takes effect at once, and is reported after `publish` or
         `close`."""
         if self.findings.get(inode) == finding:
@@ -205,12 +205,12 @@ class Checksums:
         if len(self._buffered) >= _BUFFERED_MAX:
             self.flush()
 
-    def _findings(self) -> dict[int, Finding]:
+    def _findings(self) -> dict[int, FileDamage]:
         found = {}
         for inode, path, size, mtime, certain in self.read("SELECT * FROM damaged"):
             rows = self.read("SELECT offset, good, bad FROM blocks WHERE inode = ? ORDER BY offset", inode)
             blocks = [BadBlock(*row) for row in rows]
-            found[inode % 2**64] = Finding(tuple(path.split(b"/")), size, int(mtime), bool(certain), blocks)
+            found[inode % 2**64] = FileDamage(tuple(path.split(b"/")), size, int(mtime), bool(certain), blocks)
         return found
 
     def _fail(self, error: sqlite3.Error) -> None:

@@ -31,7 +31,7 @@ from cloudless.agent.snapshots.integrity.blocks import (
     digests,
     merged,
 )
-from cloudless.agent.snapshots.integrity.checksums import BadBlock, Checksums, Finding, Recorded, Recording
+from cloudless.agent.snapshots.integrity.checksums import BadBlock, Checksums, FileDamage, Recorded, Recording
 from cloudless.agent.snapshots.listing import Listing
 from cloudless.agent.snapshots.tree import Range, Tree, data_ranges, unless_changed
 from cloudless.backups.repository.manifest import Parents
@@ -100,7 +100,7 @@ def read_from_disk(file: int, size: int) -> Iterator[tuple[int, bytes | None]]:
                 yield from zip(range(start, end, BLOCK_BYTES), disk.blocks(start, end - start), strict=True)
 
 
-def is_unmodified(status: os.stat_result, known: Recorded | Finding) -> bool:
+def is_unmodified(status: os.stat_result, known: Recorded | FileDamage) -> bool:
     return stamp(status) == (known.size, known.mtime_ns)
 
 
@@ -167,7 +167,7 @@ def judge(
         blocks = {block.offset: block for block in (*(earlier.blocks if earlier else ()), *found)}
         certain = not readable or (not touched and known.boot == checksums.boot) or bool(earlier and earlier.certain)
         checksums.set_finding(
-            status.st_ino, Finding(path, known.size, known.mtime_ns, certain, sorted(blocks.values()))
+            status.st_ino, FileDamage(path, known.size, known.mtime_ns, certain, sorted(blocks.values()))
         )
     return True
 
@@ -190,12 +190,12 @@ def blame(checksums: Checksums, file: int, path: Parents, status: os.stat_result
                     bad = b"" if live is None else xxh3_64_digest(live, checksums.seed)
                     blocks.append(BadBlock(at, xxh3_64_digest(expected, checksums.seed), bad))
         if blocks and has_same_stamp(os.fstat(file), status):
-            checksums.set_finding(status.st_ino, Finding(path, *stamp(status), True, blocks))
+            checksums.set_finding(status.st_ino, FileDamage(path, *stamp(status), True, blocks))
         return True
     return status.st_ino in checksums.findings or not has_same_stamp(os.fstat(file), status)
 
 
-def review(checksums: Checksums, file: int, path: Parents, status: os.stat_result) -> Finding | None:
+def review(checksums: Checksums, file: int, path: Parents, status: os.stat_result) -> FileDamage | None:
     """Brings the file's finding up to date: the application may have rewritten the blocks, or renamed the file."""
     if (finding := checksums.findings.get(status.st_ino)) is None:
         return None
@@ -233,7 +233,7 @@ class Inspector:
         self._seen: dict[int, os.stat_result] = {}
         self._is_empty = not checksums.count() and not checksums.findings
 
-    def examine(self, path: Parents, status: os.stat_result) -> Finding | None:
+    def examine(self, path: Parents, status: os.stat_result) -> FileDamage | None:
         """Returns the file's damage, or None. It reads the file only if that is known as damaged or looks unmodified,
         which is rare for one that is about to be copied."""
         checksums, inode = self.checksums, status.st_ino
@@ -264,7 +264,7 @@ class Inspector:
             recording.end(keep=complete)
 
 
-def refusal(checksums: Checksums, finding: Finding) -> FailedPrecondition:
+def refusal(checksums: Checksums, finding: FileDamage) -> FailedPrecondition:
     """Returns the error that refuses to copy a damaged file, because the copy could displace the good version."""
     space = "free space on the node's disk, and run `cloudlessctl volume scrub`"
     cause = (
@@ -281,7 +281,7 @@ def ranges_of(blocks: Iterable[BadBlock]) -> list[Range]:
     return merged([(block.offset, block.offset + BLOCK_BYTES) for block in blocks])
 
 
-def unreadable(finding: Finding | None) -> list[Range]:
+def unreadable(finding: FileDamage | None) -> list[Range]:
     return ranges_of(block for block in finding.blocks if not block.bad) if finding else []
 
 

@@ -17,7 +17,7 @@ from typing import Final
 from cloudless.agent.snapshots import damage
 from cloudless.agent.snapshots.integrity import inspection
 from cloudless.agent.snapshots.integrity.blocks import BLOCK_BYTES, by_group
-from cloudless.agent.snapshots.integrity.checksums import Checksums, Finding
+from cloudless.agent.snapshots.integrity.checksums import Checksums, FileDamage
 from cloudless.agent.snapshots.listing import Listing
 from cloudless.agent.snapshots.tree import Range, Tree, unless_changed, write_all
 from cloudless.backups.repository.manifest import Entry, Parents
@@ -28,7 +28,7 @@ from cloudless.host import linux
 _CAPABILITIES: Final = "security.capability"  # every write removes it
 _UNSHARE_RANGE: Final = 0x41  # FALLOC_FL_UNSHARE_RANGE | FALLOC_FL_KEEP_SIZE
 
-Source = Callable[[int, Finding, Range], Iterable[bytes]]
+Source = Callable[[int, FileDamage, Range], Iterable[bytes]]
 """The versions that another copy has of a range of the damaged file with this inode. A range is within one group."""
 
 
@@ -84,7 +84,7 @@ def from_snapshot(repository: Repository, snapshot: Reference) -> Source:
         (entry.size, entry.mtime_ns): entry for entry in entries if entry.pieces
     }  # finds a file that was renamed
 
-    def read(inode: int, finding: Finding, wanted: Range) -> Iterator[bytes]:
+    def read(inode: int, finding: FileDamage, wanted: Range) -> Iterator[bytes]:
         """Yields the snapshot's versions of a damaged file's range, found by size and mtime and by path."""
         start, end = wanted
         for entry in filter(None, (by_stamp.get((finding.size, finding.mtime_ns)), by_path.get(finding.path))):
@@ -99,7 +99,7 @@ def from_snapshot(repository: Repository, snapshot: Reference) -> Source:
     return read
 
 
-def _damaged_files(checksums: Checksums, tree: Tree) -> Iterator[tuple[int, Finding, int]]:
+def _damaged_files(checksums: Checksums, tree: Tree) -> Iterator[tuple[int, FileDamage, int]]:
     """Yields each damaged inode with its present finding, and a descriptor for reading."""
     with contextlib.closing(Listing(tree, watch=False)) as listing:
         listing.refresh()
@@ -123,7 +123,7 @@ def _has_writer(file: int) -> bool:
 
 
 def _write(
-    checksums: Checksums, finding: Finding, file: int, blocks: dict[int, bytes], *, unshare: bool = False
+    checksums: Checksums, finding: FileDamage, file: int, blocks: dict[int, bytes], *, unshare: bool = False
 ) -> None:
     """Writes these blocks into a damaged file, where they are still damaged. The file keeps its mtime. Its ctime
     changes, so the other copies compare it again. `unshare`: also moves the other damaged blocks, because a round skips

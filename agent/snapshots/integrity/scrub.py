@@ -17,7 +17,7 @@ from typing import Final, NamedTuple
 from cloudless.agent.snapshots.file_cache import file_clock_ns, is_before
 from cloudless.agent.snapshots.integrity import inspection, lost_files
 from cloudless.agent.snapshots.integrity.blocks import GROUP_BYTES, UNKNOWN
-from cloudless.agent.snapshots.integrity.checksums import BadBlock, Checksums, Finding, Recorded, Recording
+from cloudless.agent.snapshots.integrity.checksums import BadBlock, Checksums, FileDamage, Recorded, Recording
 from cloudless.agent.snapshots.integrity.inspection import Disk, has_same_stamp, is_unmodified
 from cloudless.agent.snapshots.listing import Listing
 from cloudless.agent.snapshots.tree import Tree, allocated, unless_changed
@@ -197,7 +197,9 @@ class Scrub:
                 earlier = self.checksums.findings.get(status.st_ino)
                 merged = sorted({*blocks, *(earlier.blocks if earlier else ())})
                 unique = list({block.offset: block for block in merged}.values())
-                self.checksums.set_finding(status.st_ino, Finding(path, known.size, status.st_mtime_ns, True, unique))
+                self.checksums.set_finding(
+                    status.st_ino, FileDamage(path, known.size, status.st_mtime_ns, True, unique)
+                )
         return True
 
     def _differing(self, file: int, known: Recorded, parts: Iterable[int]) -> list[BadBlock]:
@@ -226,4 +228,4 @@ class Scrub:
         unchanged = has_same_stamp(os.fstat(file), status)
         recording.end(keep=unchanged and not unreadable)
         if unreadable and unchanged:
-            self.checksums.set_finding(status.st_ino, Finding(path, *inspection.stamp(status), True, unreadable))
+            self.checksums.set_finding(status.st_ino, FileDamage(path, *inspection.stamp(status), True, unreadable))

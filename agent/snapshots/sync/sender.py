@@ -21,7 +21,7 @@ from cloudless.agent.snapshots import damage, moment, notes, reflinks, staging
 from cloudless.agent.snapshots.file_cache import file_clock_ns, is_before
 from cloudless.agent.snapshots.freezer import PAUSE_MS_MAX, Freezer
 from cloudless.agent.snapshots.integrity import blocks, inspection, repair
-from cloudless.agent.snapshots.integrity.checksums import BadBlock, Finding
+from cloudless.agent.snapshots.integrity.checksums import BadBlock, FileDamage
 from cloudless.agent.snapshots.integrity.inspection import Inspector
 from cloudless.agent.snapshots.listing import Listing
 from cloudless.agent.snapshots.staging import ROUNDS_MAX, SMALL_BYTES, Segment
@@ -225,7 +225,7 @@ class Sender:
     def _copy_has(self, inode: int, block: BadBlock) -> bool:
         return self.index.digest(inode, block.offset) == block.good
 
-    def _read_copy(self, inode: int, finding: Finding, wanted: Range) -> Iterator[bytes]:
+    def _read_copy(self, inode: int, finding: FileDamage, wanted: Range) -> Iterator[bytes]:
         paths = [finding.path] if finding.path in self.index.listing else list(self.index.listing)
         for path in (known for known in paths if self.index.listing[known].inode == inode or known == finding.path):
             yield self._comparison.read(path, *wanted)

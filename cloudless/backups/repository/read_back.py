@@ -22,7 +22,7 @@ _LIST_BYTES_MAX: Final = 32 * 2**20  # of a file list that is read to authentica
 Stamps = Mapping[str, tuple[int, int]]  # by name: an object's size, and when it was written
 
 
-class Finding(NamedTuple):
+class ReadBackResult(NamedTuple):
     lost: str = ""  # an object that the snapshot needs; empty: it has them all
     altered: bool = False  # that object has other bytes; otherwise it is missing, or has another size
     about: About | None = None
@@ -31,7 +31,7 @@ class Finding(NamedTuple):
 class Known(NamedTuple):
     names: array[int]  # hashes of the names of its objects, because a large snapshot has 100,000s
     stamps: int  # a hash of their stamps
-    finding: Finding
+    finding: ReadBackResult
 
 
 @dataclass(eq=False)
@@ -49,11 +49,11 @@ class Reading:
         self._by_hash = {hash(name): stamp for name, stamp in self.stamps.items()}
         self._altered: set[str] = set()
 
-    def find(self, snapshot: Reference) -> Finding:
+    def find(self, snapshot: Reference) -> ReadBackResult:
         """Returns which of a snapshot's objects, if any, is missing or altered. Call it for the oldest snapshot first.
         Blocks. Raises OtherKey, and the errors of the bucket."""
         if snapshot.object_name not in self.stamps:
-            return Finding(snapshot.object_name)
+            return ReadBackResult(snapshot.object_name)
         known = self.earlier.get(snapshot)
         if known is None or known.stamps != self._digest(known.names):
             packs, finding = self._read(snapshot)
@@ -66,14 +66,14 @@ class Reading:
         """Returns a hash of the current sizes and times of the objects with these name hashes."""
         return hash(tuple(map(self._by_hash.get, names)))
 
-    def _read(self, snapshot: Reference) -> tuple[Collection[str], Finding]:
+    def _read(self, snapshot: Reference) -> tuple[Collection[str], ReadBackResult]:
         """Downloads a snapshot's root, checks its packs, and returns their names and the finding."""
         try:
             root = self.repository().root(snapshot)
         except OtherKey:
             raise
         except Corrupt:
-            return (), Finding(snapshot.object_name, altered=True)
+            return (), ReadBackResult(snapshot.object_name, altered=True)
         packs = {PACKS + pack: size for pack, size in root.packs.items()}
         missing = [name for name, size in packs.items() if self.stamps.get(name, (-1,))[0] != size]
         present, written_at_ms = packs.keys() - missing, self.stamps[snapshot.object_name][1]
@@ -81,7 +81,7 @@ class Reading:
         suspects = {name for _, name in rewritten[-_DOWNLOADS_MAX:]} | (present & {*self.suspects})
         if altered := min(present & self._altered, default="") or self._first_altered(root, suspects):
             self._altered.add(altered)
-        return packs, Finding(altered or min(missing, default=""), bool(altered), root.about)
+        return packs, ReadBackResult(altered or min(missing, default=""), bool(altered), root.about)
 
     def _first_altered(self, root: Root, suspects: Collection[str]) -> str:
         if not suspects:

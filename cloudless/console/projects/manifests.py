@@ -36,7 +36,7 @@ from cloudless.errors import (
 from cloudless.manifest import Parsed
 from cloudless.manifest.encode import to_yaml
 from cloudless.transcoding.statuses import words_of
-from cloudless.yamlfile.problem import Problem
+from cloudless.yamlfile.problem import FileProblem
 
 T = TypeVar("T")
 
@@ -53,7 +53,7 @@ class _Page(sequence.FrontEnd):
 
 
 @contextmanager
-def fabric_of(api: Api, namespace: str, warnings: list[Problem]) -> Iterator[Fabric]:
+def fabric_of(api: Api, namespace: str, warnings: list[FileProblem]) -> Iterator[Fabric]:
     """Yields a blocking client of the API for use in a thread. Its notes are appended to `warnings`."""
 
     def show(text: str) -> None:
@@ -76,7 +76,7 @@ async def apply(exchange: Exchange) -> web.Response:
 
 async def _serve(exchange: Exchange, *, dry_run: bool) -> web.Response:
     """Parses the request's files, applies them or only plans that, and answers with the result."""
-    api, warnings = exchange.api, list[Problem]()
+    api, warnings = exchange.api, list[FileProblem]()
     share = await admit(api, "ApplyWorkloads")  # every kind needs at least the role for workloads
     pasted = (await read_form(exchange.request, Pasted, BODY_BYTES_MAX)).with_text_as_file()
     namespace = pasted.namespace or exchange.host.namespace
@@ -162,7 +162,7 @@ def _resource_diffs(fabric: Fabric, parsed: Parsed, result: sequence.Result) -> 
     return diffs.differences(before, after)
 
 
-def _placement(parsed: Parsed, warnings: list[Problem]) -> control_pb2.PlanWorkloadsRequest:
+def _placement(parsed: Parsed, warnings: list[FileProblem]) -> control_pb2.PlanWorkloadsRequest:
     """Builds the PlanWorkloads request, and adds a warning for each resource that the plan ignores."""
     request = control_pb2.PlanWorkloadsRequest()
     for batch in workload_batches(parsed.manifests, dry_run=True):
@@ -192,7 +192,7 @@ def _volumes(parsed: Parsed) -> list[Any]:
     return [other for other in parsed.others if other.kind.name == "Volume"]
 
 
-def shown(problems: Sequence[Problem]) -> list[dict[str, Any]]:
+def shown(problems: Sequence[FileProblem]) -> list[dict[str, Any]]:
     """Converts problems to JSON data for the page: at most `_SHOWN_MAX`, and then a count of the rest."""
     if len(problems) > _SHOWN_MAX:
         problems = [*problems[:_SHOWN_MAX], problem(0, f"... and {len(problems) - _SHOWN_MAX} more")]

@@ -22,7 +22,7 @@ from cloudless.manifest import Parsed, Source, parse
 from cloudless.manifest.foreign.compose.files.dotenv import DotenvError, dotenv
 from cloudless.manifest.local_work import Holds
 from cloudless.wording import listed
-from cloudless.yamlfile.problem import Problem
+from cloudless.yamlfile.problem import FileProblem
 
 if TYPE_CHECKING:
     from cloudless.api.v1 import spec_pb2
@@ -61,15 +61,15 @@ class Reading:
     local: ProjectFiles
     sources: list[Source] = field(default_factory=list)
     parsed: Parsed = field(default_factory=lambda: Parsed.from_documents((), ()))
-    problems: list[Problem] = field(default_factory=list)
-    warnings: list[Problem] = field(default_factory=list)
+    problems: list[FileProblem] = field(default_factory=list)
+    warnings: list[FileProblem] = field(default_factory=list)
 
 
-def problem(line: int, message: str, remedy: str = "", file: str = "") -> Problem:
-    return Problem(file, line, 0, "", message, remedy)
+def problem(line: int, message: str, remedy: str = "", file: str = "") -> FileProblem:
+    return FileProblem(file, line, 0, "", message, remedy)
 
 
-def _at(place: str, message: str, remedy: str = "") -> Problem:
+def _at(place: str, message: str, remedy: str = "") -> FileProblem:
     """Builds a problem at `place`, which has the form FILE:LINE."""
     file, _, line = place.rpartition(":")
     return problem(int(line), message, remedy, file)
@@ -117,7 +117,7 @@ def read(pasted: Pasted, namespace: str, deployed: Fabric | None = None, base: R
     return reading
 
 
-def _obstacles(parsed: Parsed, pasted: Pasted, base: Revision) -> Iterator[Problem]:
+def _obstacles(parsed: Parsed, pasted: Pasted, base: Revision) -> Iterator[FileProblem]:
     """Yields the problems that keep the console from applying the parsed files."""
     for node in parsed.nodes:
         yield problem(node.line, "the console does not apply Node manifests", USE_THE_CLI, node.file)

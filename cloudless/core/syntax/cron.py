@@ -61,11 +61,14 @@ _FIELDS: Final = (
 
 
 @dataclass(frozen=True, slots=True)
-class Problem:
+class InvalidCron:
     """Describes why a cron expression is invalid, and what to write instead."""
 
     message: str
     remedy: str
+
+
+Problem = InvalidCron  # its released name
 
 
 @lru_cache(1)
@@ -116,25 +119,25 @@ def _first_change(zone: ZoneInfo, from_s: int, to_s: int) -> int | None:
     return None
 
 
-def problem(expression: str) -> Problem | None:
+def problem(expression: str) -> InvalidCron | None:
     """Returns the error in a cron expression, and its location; None if the expression is valid and recurs."""
     text = expanded(expression)
     if len(text) > EXPRESSION_LENGTH_MAX:
-        return Problem(f"the expression has {len(text)} characters", f"use at most {EXPRESSION_LENGTH_MAX}")
+        return InvalidCron(f"the expression has {len(text)} characters", f"use at most {EXPRESSION_LENGTH_MAX}")
     parts = text.upper().split()
     if parts and parts[0].startswith("@"):
-        return Problem(
+        return InvalidCron(
             f"{parts[0].lower()!r} is not known", "use @hourly, @daily, @weekly, @monthly, @yearly or 5 fields"
         )
     if parts and parts[0].startswith(("TZ=", "CRON_TZ=")):
-        return Problem("the expression cannot contain a time zone", "set timeZone instead")
+        return InvalidCron("the expression cannot contain a time zone", "set timeZone instead")
     if len(parts) != len(_FIELDS):
         remedy = "leave the seconds out" if len(parts) == len(_FIELDS) + 1 else FIELDS_REMEDY
-        return Problem(f"{text[:80]!r} has {len(parts)} fields, not {len(_FIELDS)}", remedy)
+        return InvalidCron(f"{text[:80]!r} has {len(parts)} fields, not {len(_FIELDS)}", remedy)
     for number, (part, (name, range_, pattern)) in enumerate(zip(parts, _FIELDS, strict=True), 1):
         for term in part.split(","):
             if not pattern.fullmatch(term) or not _accepted(term, number):
-                return Problem(
+                return InvalidCron(
                     f"{term[:40]!r} is not a valid {name} (field {number})",
                     f"use *, {range_}, an ascending range such as 1-5, a step such as */2, or a list of these",
                 )
@@ -143,7 +146,7 @@ def problem(expression: str) -> Problem | None:
     except CronSimError:
         never = True
     if never:
-        return Problem(
+        return InvalidCron(
             f"{text[:80]!r} never matches: the day does not occur in the given months", "change fields 3 to 5"
         )
     return None

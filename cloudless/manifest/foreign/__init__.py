@@ -31,9 +31,9 @@ from cloudless.manifest.foreign.reading import ExpansionExceeded, Translation, w
 from cloudless.manifest.local_work import ImageBuild, VolumeUpload
 from cloudless.manifest.workstation import Workstation
 from cloudless.yamlfile.loader import Mapping, Node
-from cloudless.yamlfile.problem import Problem
+from cloudless.yamlfile.problem import FileProblem
 
-Files = list[tuple[str, list[Node], list[Problem]]]  # file name, documents and problems
+Files = list[tuple[str, list[Node], list[FileProblem]]]  # file name, documents and problems
 
 
 @dataclass(slots=True)
@@ -55,7 +55,7 @@ class _Project:
 def translated(
     files: Files,
     namespace: str,
-    warnings: list[Problem] | None = None,
+    warnings: list[FileProblem] | None = None,
     *,
     workstation: Workstation | None = None,
     projects: Sequence[str] = (),
@@ -151,6 +151,6 @@ def is_translated(document: Node) -> bool:
     return isinstance(document, PlacedMapping)
 
 
-def as_written(document: Node, problems: Iterable[Problem]) -> list[Problem]:
+def as_written(document: Node, problems: Iterable[FileProblem]) -> list[FileProblem]:
     """Returns the problems of a native document in terms of its source document."""
     return [located(problem) for problem in in_source_terms(document, problems)]

@@ -9,7 +9,7 @@ from typing import Final, Self
 
 from cloudless.manifest.decode import child
 from cloudless.yamlfile.loader import Mapping, Node, Sequence
-from cloudless.yamlfile.problem import Problem
+from cloudless.yamlfile.problem import FileProblem
 
 _PATH: Final = re.compile(r"(?<= )spec(?:\.[A-Za-z]+|\[[0-9]+\])+")  # as in "is already used by spec.volumes[0]"
 
@@ -37,7 +37,7 @@ class PlacedMapping(Mapping):
     place: tuple[int, int] = (0, 0)
 
 
-def in_source_terms(root: Node, problems: Iterable[Problem]) -> list[Problem]:
+def in_source_terms(root: Node, problems: Iterable[FileProblem]) -> list[FileProblem]:
     """Returns the problems of the native document `root` with the paths, lines and files of its source.
 
     The problems of a document that was not translated are unchanged.
@@ -70,7 +70,7 @@ def _collect(node: Node, path: str, place: Place, origins: dict[str, Place], ite
             _collect(item, f"{path}[{index}]", at, origins, items)
 
 
-def _relocated(problem: Problem, origins: dict[str, Place], items: set[str]) -> Problem:
+def _relocated(problem: FileProblem, origins: dict[str, Place], items: set[str]) -> FileProblem:
     known = problem.path
     while known not in origins:
         known = known[: max(known.rfind("."), known.rfind("["), 0)]
@@ -84,4 +84,4 @@ def _relocated(problem: Problem, origins: dict[str, Place], items: set[str]) -> 
         return _PATH.sub(lambda found: origins[found[0]].path if found[0] in origins else found[0], text)
 
     message, remedy = renamed(problem.message), renamed(problem.remedy)
-    return Problem(place.file or problem.file, place[0], place[1], path, message, remedy)
+    return FileProblem(place.file or problem.file, place[0], place[1], path, message, remedy)

@@ -12,7 +12,7 @@ from cloudless.manifest.foreign.origins import Place, PlacedMapping, file_of
 from cloudless.yamlfile.loader import EXPANDED_BYTES_MAX, NODES_MAX, Node, Scalar, plain_kind, utf8_length
 from cloudless.yamlfile.loader import Mapping as MappingNode
 from cloudless.yamlfile.loader import Sequence as SequenceNode
-from cloudless.yamlfile.problem import Joint, Level, Problem
+from cloudless.yamlfile.problem import FileProblem, Joint, Level
 
 LEAVE_OUT: Final = "leave it out"
 REMOVE_UNLESS_NEEDED: Final = "remove it if the app works without it"
@@ -23,7 +23,7 @@ _SUGGESTIONS_MAX: Final = 200  # per file; finding a similar name is slow
 class ExpansionExceeded(Exception):
     """The translation of a file has grown beyond its limit and is abandoned."""
 
-    def __init__(self, problem: Problem) -> None:
+    def __init__(self, problem: FileProblem) -> None:
         self.problem = problem
 
 
@@ -32,8 +32,8 @@ class Translation:
 
     def __init__(self, file: str) -> None:
         self.file = file
-        self.problems: list[Problem] = []
-        self.warnings: list[Problem] = []
+        self.problems: list[FileProblem] = []
+        self.warnings: list[FileProblem] = []
         self.taken: set[tuple[Table, str]] = set()  # lets a test compare a translator with its tables
         self._values = self._bytes = 0
 
@@ -45,11 +45,11 @@ class Translation:
         if self._values > NODES_MAX or self._bytes > EXPANDED_BYTES_MAX:
             limit = f"{NODES_MAX} values" if self._values > NODES_MAX else f"{EXPANDED_BYTES_MAX // 2**20} MiB of text"
             remedy = "repeat fewer long values, or split the file"
-            raise ExpansionExceeded(Problem(self.file, *at, "", f"the file expands to more than {limit}", remedy))
+            raise ExpansionExceeded(FileProblem(self.file, *at, "", f"the file expands to more than {limit}", remedy))
 
     def report(self, at: tuple[int, int], path: str, message: str, remedy: str = LEAVE_OUT) -> None:
         self.count(at, path, message, remedy)
-        self.problems.append(Problem(file_of(at) or self.file, *at, path, message, remedy))
+        self.problems.append(FileProblem(file_of(at) or self.file, *at, path, message, remedy))
 
     def warn(
         self,
@@ -64,7 +64,7 @@ class Translation:
     ) -> None:
         """Records a warning for a field that is accepted but ignored or changed. The message states the consequence."""
         self.count(at, path, message, remedy)
-        self.warnings.append(Problem(file_of(at) or self.file, *at, path, message, remedy, reason, level, joint))
+        self.warnings.append(FileProblem(file_of(at) or self.file, *at, path, message, remedy, reason, level, joint))
 
 
 class Reader:

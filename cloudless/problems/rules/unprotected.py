@@ -9,7 +9,14 @@ from typing import Final
 from cloudless.api.v1 import volume_pb2
 from cloudless.core.storage.bucket_access import LOG_ARCHIVE
 from cloudless.problems.model import Facts, Problem, Severity
-from cloudless.problems.unprotected import BUCKET_STEP, Gap, gap_of, is_disposable, machines_by_node, unmanaged_step
+from cloudless.problems.unprotected import (
+    BUCKET_STEP,
+    ProtectionGap,
+    gap_of,
+    is_disposable,
+    machines_by_node,
+    unmanaged_step,
+)
 from cloudless.resources.bucket.model import is_internal
 from cloudless.wording import listed
 
@@ -21,7 +28,7 @@ def problems(facts: Facts) -> Iterator[Problem]:
     """Yields one warning for each namespace and kind of data without a copy."""
     is_on = facts.protection is not None and facts.protection.copies
     before_ms = facts.now_ms - UNPROTECTED_AFTER_MS if not (is_on or facts.thorough) else 2**63
-    found: dict[tuple[str, str], dict[Gap, list[str]]] = defaultdict(lambda: defaultdict(list))
+    found: dict[tuple[str, str], dict[ProtectionGap, list[str]]] = defaultdict(lambda: defaultdict(list))
     for namespace, reason, title, since_ms, gap in (*_volumes(facts), *_unmanaged(facts), *_buckets(facts)):
         if 0 < since_ms < before_ms:
             found[namespace, reason][gap].append(title)
@@ -37,7 +44,7 @@ def problems(facts: Facts) -> Iterator[Problem]:
         yield Problem(Severity.WARNING, "backup", "", reason, "; ".join([*causes[:_NAMED_MAX], *more]), step, namespace)
 
 
-_Found = tuple[str, str, str, int, Gap]  # namespace, reason, title, and since when it exists
+_Found = tuple[str, str, str, int, ProtectionGap]  # namespace, reason, title, and since when it exists
 
 
 def _volumes(facts: Facts) -> Iterator[_Found]:
@@ -61,7 +68,7 @@ def _unmanaged(facts: Facts) -> Iterator[_Found]:
         reason = "HostPathsUnprotected" if data.kind == "host path" else "DirectoriesUnprotected"
         cause = "no volume covers it" if data.kind == "host path" else "it is erased with its replica"
         title = f"{data.kind} {data.path} of workload {data.workload}"
-        yield data.namespace, reason, title, data.since_ms, Gap(cause, unmanaged_step(data))
+        yield data.namespace, reason, title, data.since_ms, ProtectionGap(cause, unmanaged_step(data))
 
 
 def _buckets(facts: Facts) -> Iterator[_Found]:
@@ -73,5 +80,5 @@ def _buckets(facts: Facts) -> Iterator[_Found]:
         # A degraded bucket has its own problem, and a factor of 1 was asked for.
         is_single = health[key].chunks and health[key].survives_with_absent == 0 and not health[key].degraded
         if is_single and bucket.spec.replication_factor != 1:
-            gap = Gap("its objects are on one node", BUCKET_STEP)
+            gap = ProtectionGap("its objects are on one node", BUCKET_STEP)
             yield key[0], "BucketsUnprotected", f"bucket {key[1]}", bucket.created_at_ms, gap

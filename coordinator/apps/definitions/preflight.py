@@ -30,7 +30,7 @@ from cloudless.coordinator.workloads.core.records.rollouts import serving_revisi
 from cloudless.coordinator.workloads.core.start_obstacles import (
     UNPLACEABLE,
     Fetched,
-    Obstacle,
+    StartObstacle,
     pulling_nodes,
     start_obstacle,
 )
@@ -144,7 +144,7 @@ def _refuse_entrances(
             raise _cannot_start(app, name, obstacle, runs=runs)
 
 
-def _cannot_start(app: Metadata, name: str, obstacle: Obstacle, *, runs: bool) -> FailedPrecondition:
+def _cannot_start(app: Metadata, name: str, obstacle: StartObstacle, *, runs: bool) -> FailedPrecondition:
     return FailedPrecondition(
         f"workload/{name} {WOULD_NOT_START}: {obstacle.message}; app {app.name} stays at its revision"
         + (", and the previous version still runs" if runs else ""),
@@ -213,7 +213,9 @@ class _Check:
         # The image is large, or its registry is silent. This caller does not stay to learn which.
         namespace = record.metadata.namespace
         _, problems = await resolve_images(stage.backend, namespace, [record.spec], fresh=False, timeout_s=_LOOKUP_S)
-        return Fetched(Obstacle("ImageNotResolved", "{}: {}".format(*min(problems.items())))) if problems else answer
+        return (
+            Fetched(StartObstacle("ImageNotResolved", "{}: {}".format(*min(problems.items())))) if problems else answer
+        )
 
     def release(self) -> None:
         self._stage.backend.pulls_ahead.release(self._key)
@@ -223,4 +225,4 @@ class _Check:
             async with asyncio.timeout(_PULL_S):
                 return await fetch_images(self._stage.backend.hub, self._stage.state, self._record, tell)
         except TimeoutError:
-            return Fetched(Obstacle("ImagePullFailed", f"its pull took more than {_PULL_S / 60:.0f} minutes"))
+            return Fetched(StartObstacle("ImagePullFailed", f"its pull took more than {_PULL_S / 60:.0f} minutes"))

@@ -82,11 +82,11 @@ class GitController(LeaderLoop):
         state, key = self._store.snapshot.state, (app.metadata.namespace, app.metadata.name)
         obstacle = next(plan.obstacles(state, app), None)
         if obstacle is None and refusal:
-            obstacle = plan.Obstacle(f"the follower is refused: {refusal}")
+            obstacle = plan.NotRunning(f"the follower is refused: {refusal}")
         if obstacle is None:
             self._troubled_ms.pop(key, None)
         elif (now_ms := self._store.now_ms()) - self._troubled_ms.setdefault(key, now_ms) < obstacle.patience_ms:
-            obstacle = plan.Obstacle(followed(app)[1].blocked)
+            obstacle = plan.NotRunning(followed(app)[1].blocked)
         command = plan.report(app, obstacle.text if obstacle else "") or plan.keep_build(state, app)
         if not isinstance(command, PutWorkload):
             await self._propose(command)

@@ -29,7 +29,7 @@ PATIENCE_MS: Final = 180_000  # a node needs some of it to assemble the image
 
 
 @dataclass(frozen=True, slots=True)
-class Obstacle:
+class NotRunning:
     """Describes why a workload does not run. It is reported once it has lasted `patience_ms`."""
 
     text: str
@@ -74,12 +74,12 @@ def build_failed(app: App, cause: str) -> RecordAppGit:
     return RecordAppGit(app.metadata.namespace, app.metadata.name, git, after)
 
 
-def obstacles(state: State, app: App) -> Iterator[Obstacle]:
+def obstacles(state: State, app: App) -> Iterator[NotRunning]:
     """Yields what keeps the app from following its repository, the most important first."""
     try:
         rights.owner_bindings(state, app)
     except FailedPrecondition as error:
-        yield Obstacle(str(error))
+        yield NotRunning(str(error))
     yield from _not_running(state, app.metadata.namespace, NAME, "the follower does not run")
     if followed(app)[1].phase == BUILDING:
         yield from _not_running(state, app.metadata.namespace, build_name(app.metadata.name), "the build cannot start")
@@ -94,20 +94,20 @@ def report(app: App, text: str) -> RecordAppGit | None:
     return RecordAppGit(app.metadata.namespace, app.metadata.name, git, replace(git, blocked=text))
 
 
-def _not_running(state: State, namespace: str, name: str, what: str) -> Iterator[Obstacle]:
+def _not_running(state: State, namespace: str, name: str, what: str) -> Iterator[NotRunning]:
     """Yields an obstacle if this follower or build job exists but does not run."""
     record = state.workloads.get((namespace, name))
     if record is None:
         return
     if not is_managed(record):
-        yield Obstacle(f"{what}: workload {name} is a user's own; delete it")
+        yield NotRunning(f"{what}: workload {name} is a user's own; delete it")
         return
     status = workload_status(state, record)
     text = f"{what}: {status.message or status.phase}; see `cloudlessctl describe workload {name} -n {namespace}`"
     if status.phase in (WorkloadPhase.PENDING, WorkloadPhase.DEGRADED, WorkloadPhase.STOPPED):
-        yield Obstacle(text, PATIENCE_MS if status.running else UNPLACED_MS)
+        yield NotRunning(text, PATIENCE_MS if status.running else UNPLACED_MS)
     elif name == NAME and not status.ready:
-        yield Obstacle(text, PATIENCE_MS)
+        yield NotRunning(text, PATIENCE_MS)
 
 
 def _placed_build(state: State, app: App) -> WorkloadSpec:

@@ -7,7 +7,7 @@ from typing import Final
 
 from cloudless.coordinator.apps.updates import health, reverting, routes, starting, volumes
 from cloudless.coordinator.apps.updates.draft import TEXT_MAX, Draft
-from cloudless.coordinator.apps.updates.health import Finding
+from cloudless.coordinator.apps.updates.health import Unhealthy
 from cloudless.coordinator.apps.updates.verdict import judge
 from cloudless.coordinator.storage.core.object_store import restored_since
 from cloudless.coordinator.volumes.core.snapshots import capture_obstacle
@@ -200,12 +200,12 @@ def _roll_out(draft: Draft) -> None:
     draft.enter(Phase.VERIFYING, revision=draft.app.current.number + 1)
 
 
-def _late_answer(draft: Draft, outage: str, *, leading_since_ms: int) -> Finding | None:
+def _late_answer(draft: Draft, outage: str, *, leading_since_ms: int) -> Unhealthy | None:
     """Returns a route's outage as a finding, but only after the timeout: a program may need long before it listens."""
     draft.wait(outage[:TEXT_MAX])
     end_ms = max(draft.phase_began_ms(), leading_since_ms) + (draft.policy.timeout_ms or TIMEOUT_MS)
     name = next((workload.name for workload in draft.update.workloads if workload.images), "")
-    return Finding(name, outage) if draft.deadlines.passed(end_ms) else None
+    return Unhealthy(name, outage) if draft.deadlines.passed(end_ms) else None
 
 
 def _verify(draft: Draft, leading_since_ms: int) -> None:
@@ -224,7 +224,7 @@ def _verify(draft: Draft, leading_since_ms: int) -> None:
         if workload.name in draft.records and _deviates(
             draft, workload.name, {tag: new[tag] for tag in workload.images}
         ):
-            failure = Finding(workload.name, "no longer has its new image, as after a rollback of its own")
+            failure = Unhealthy(workload.name, "no longer has its new image, as after a rollback of its own")
     if failure is not None and failure.final and not failure.own:
         # A stop says nothing about the images, so it must not cost the data that they have written.
         reverting.abandon(draft, f"workload {failure.workload} {failure.message}")

@@ -20,7 +20,7 @@ AVAILABLE: Final = "Available"  # running or completed
 _CRASHES: Final = 3
 
 
-class Finding(NamedTuple):
+class Unhealthy(NamedTuple):
     """Describes why a workload is not healthy. `final`: waiting does not help. `own`: its image may be the cause."""
 
     workload: str
@@ -69,7 +69,7 @@ def expected_of(record: WorkloadRecord) -> str:
     return STOPPED if record.spec.type is WorkloadType.CRON else AVAILABLE
 
 
-def finding_of(state: State, record: WorkloadRecord, condition: str) -> Finding | None:
+def finding_of(state: State, record: WorkloadRecord, condition: str) -> Unhealthy | None:
     """Returns why the workload is not healthy now, or None. A service must keep running, and a one-shot must
     succeed."""
     name, status = record.metadata.name, workload_status(state, record)
@@ -77,26 +77,28 @@ def finding_of(state: State, record: WorkloadRecord, condition: str) -> Finding 
     current = [replica for replica in replicas if replica.generation == record.generation]
     for replica in current:
         if any(container.reason in (SIGNATURE_MISSING, SIGNATURE_INVALID) for container in replica.status.containers):
-            return Finding(name, describe_failure(replica), final=True)
+            return Unhealthy(name, describe_failure(replica), final=True)
     is_placed = bool(current) and all(state.is_ready(replica.node_id) for replica in current)
     if record.spec.type is WorkloadType.JOB:
         phase = next((run.phase for run in reversed(record.runs) if run.generation == record.generation), None)
         if phase is RunPhase.SUCCEEDED:
             return None
         has_failed = phase is RunPhase.FAILED
-        return Finding(name, status.message or "has not completed", has_failed, is_placed or has_failed)
+        return Unhealthy(name, status.message or "has not completed", has_failed, is_placed or has_failed)
     if status.failed:
-        return Finding(name, status.message, final=True)
+        return Unhealthy(name, status.message, final=True)
     if condition == RUNNING and status.completed:
-        return Finding(name, "exited with status 0, and kept running before", final=True)
+        return Unhealthy(name, "exited with status 0, and kept running before", final=True)
     if status.phase is not WorkloadPhase.AVAILABLE:
-        return Finding(name, status.message or "is not ready", own=is_placed)
-    return Finding(name, "has not completed") if condition == COMPLETED and status.completed < status.desired else None
+        return Unhealthy(name, status.message or "is not ready", own=is_placed)
+    return (
+        Unhealthy(name, "has not completed") if condition == COMPLETED and status.completed < status.desired else None
+    )
 
 
 def findings(
     state: State, records: Mapping[str, WorkloadRecord], watched: Sequence[AppUpdateWorkload]
-) -> list[Finding]:
+) -> list[Unhealthy]:
     """Returns why each watched workload is not healthy, likeliest cause first: one that waits for another is not it."""
     found = []
     for workload in watched:
@@ -104,13 +106,13 @@ def findings(
         if record is None and workload.condition != RUNNING:
             continue  # a job may delete itself when it has finished
         if record is None or (record.stopped_by and not is_asleep(record)):
-            found.append(Finding(workload.name, "was stopped" if record else "was deleted", final=True, own=False))
+            found.append(Unhealthy(workload.name, "was stopped" if record else "was deleted", final=True, own=False))
         elif (finding := finding_of(state, record, workload.condition)) is not None:
             found.append(finding)
     return sorted(found, key=lambda finding: (not finding.final, not finding.own))
 
 
-def crash_loop(replicas: Sequence[Replica], *, since_ms: int, settle_ms: int) -> Finding | None:
+def crash_loop(replicas: Sequence[Replica], *, since_ms: int, settle_ms: int) -> Unhealthy | None:
     """Returns a finding for a replica that still crashes when all others have been ready for `settle_ms`. Before that,
     it may only be missing its database."""
     calm = [replica for replica in replicas if replica.node_id and not replica.status.restart_count]
@@ -124,5 +126,5 @@ def crash_loop(replicas: Sequence[Replica], *, since_ms: int, settle_ms: int) ->
                 and container.restart_count >= _CRASHES
                 and container.finished_at_ms >= after_ms
             ):
-                return Finding(replica.workload, describe_failure(replica), final=True)
+                return Unhealthy(replica.workload, describe_failure(replica), final=True)
     return None

@@ -23,7 +23,7 @@ from cloudless.coordinator.workloads.core import preparation
 from cloudless.coordinator.workloads.core.preparation import NO_SNAPSHOT, PULLING, SNAPSHOTTING, WAITING
 from cloudless.coordinator.workloads.core.reconcile.replica_groups import Deadlines
 from cloudless.coordinator.workloads.core.records.rollouts import revision_of
-from cloudless.coordinator.workloads.core.start_obstacles import UNPLACEABLE, Fetched, Obstacle, start_obstacle
+from cloudless.coordinator.workloads.core.start_obstacles import UNPLACEABLE, Fetched, StartObstacle, start_obstacle
 from cloudless.core.model import Preparation, WorkloadRecord
 from cloudless.core.replacing import replace
 from cloudless.core.spec import WorkloadType
@@ -97,7 +97,7 @@ class Preparing:
         flags = " ".join(f"--exclude-volume {name}" for name in list(step.missed)[:_NAMED_MAX])
         policy = f"cloudlessctl app update-policy {self._app.metadata.name} -n {self._namespace} {flags}"
         remedy = f"; a commit needs one: fix that or run `{policy}`, and then `app sync`; or deploy it by hand"
-        return self._fail(Obstacle(NO_SNAPSHOT, step.warning[: max(_CAUSE_MIN, TEXT_MAX - len(remedy))] + remedy))
+        return self._fail(StartObstacle(NO_SNAPSHOT, step.warning[: max(_CAUSE_MIN, TEXT_MAX - len(remedy))] + remedy))
 
     def _pulling(self, fetched: Fetched | None, progress: str) -> list[Command]:
         """Plans the step Pulling: reports its progress or failure, or moves on once the nodes have the images."""
@@ -161,7 +161,7 @@ class Preparing:
         others = ((record.metadata.name, record.preparation) for record in group if record is not self._record)
         return [(name, other) for name, other in others if other is not None and other.id == self._stored.id]
 
-    def _fail(self, obstacle: Obstacle) -> list[Command]:
+    def _fail(self, obstacle: StartObstacle) -> list[Command]:
         return self._change(reason=obstacle.reason[:63], message=obstacle.message[:TEXT_MAX])
 
     def _change(self, **fields: object) -> list[Command]:

@@ -141,16 +141,16 @@ class Trial:
         return _judged(app, FAILED, cause) if is_late else None
 
 
-def _known_failures(draft: Draft, records: Iterable[WorkloadRecord]) -> Iterator[health.Finding]:
+def _known_failures(draft: Draft, records: Iterable[WorkloadRecord]) -> Iterator[health.Unhealthy]:
     """Yields a finding for each workload that was rolled back, or whose preparation still fails after the settle
     time."""
     deadlines, settle_ms = draft.deadlines, draft.policy.settle_ms or SETTLE_MS
     for record in records:
         pending = record.preparation
         if (applied := _replaced(draft.app, record)) is not None:
-            yield health.Finding(record.metadata.name, applied.failure or "was rolled back")
+            yield health.Unhealthy(record.metadata.name, applied.failure or "was rolled back")
         elif pending and pending.reason and deadlines.passed(deadlines.since(pending.since_ms) + settle_ms):
-            yield health.Finding(record.metadata.name, pending.message)
+            yield health.Unhealthy(record.metadata.name, pending.message)
 
 
 def _is_delayed(state: State, record: WorkloadRecord) -> bool:

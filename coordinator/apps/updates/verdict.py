@@ -7,7 +7,7 @@ from typing import Final, NamedTuple
 
 from cloudless.coordinator.apps.updates import health
 from cloudless.coordinator.apps.updates.draft import Draft
-from cloudless.coordinator.apps.updates.health import Finding
+from cloudless.coordinator.apps.updates.health import Unhealthy
 from cloudless.core.model import NodeState
 from cloudless.core.syntax.quantity import format_duration
 from cloudless.resources.app.updates import SETTLE_MS, TIMEOUT_MS, AppUpdateWorkload
@@ -19,7 +19,7 @@ class Verdict(NamedTuple):
     """Holds the verdict on an update's images. Neither field is set while it is open."""
 
     healthy: bool = False
-    failure: Finding | None = None
+    failure: Unhealthy | None = None
 
 
 def judge(draft: Draft, watched: Sequence[AppUpdateWorkload], *, leading_since_ms: int) -> Verdict:
@@ -54,7 +54,7 @@ def judge(draft: Draft, watched: Sequence[AppUpdateWorkload], *, leading_since_m
         settled_ms = max(steady_ms, observed_ms) + settle_ms
         return Verdict(healthy=deadlines.passed(max(settled_ms, reported_ms)))
     unsteady = max(replicas, key=lambda replica: (replica.status.restart_count, replica.phase_since_ms), default=None)
-    finding = found[0] if found else Finding(unsteady.workload if unsteady else "", "keeps restarting")
+    finding = found[0] if found else Unhealthy(unsteady.workload if unsteady else "", "keeps restarting")
     if deadlines.passed(max(deadline_ms, reported_ms)):
         late = f"not healthy after {format_duration(timeout_ms)}: {finding.message}"
         return Verdict(failure=finding._replace(message=late))

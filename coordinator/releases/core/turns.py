@@ -101,10 +101,8 @@ def _conclude(draft: Draft, turn: UpgradeTurn, machine: Machine, result: Upgrade
     what = f"{machine.name} {'rolled back' if rolled_back else 'refused the release'}: {result.message}"
     before = draft.upgrade.setback(machine.name) or UpgradeSetback()
     # A release that breaks the network looks like a dead link, so such retries have a limit.
-    if machine.is_node:
-        tries = before.rollbacks + 1 if rolled_back else 0
-    else:
-        tries = before.failures + 1
+    rollbacks = before.rollbacks + 1 if rolled_back else 0
+    tries = rollbacks if machine.is_node else before.failures + 1
     if not result.retryable or (tries >= ATTEMPTS and not _is_excused(draft, machine)):
         draft.stop(result.reason, what, machine=machine.name)
     else:

@@ -28,7 +28,7 @@ _NOUNS: Final = {"Secret": "secret", "ConfigMap": "config map"}
 _SAMPLE: Final = 3  # nodes that pull ahead of a rollout that stops nothing before its successor is available
 
 
-class Obstacle(NamedTuple):
+class StartObstacle(NamedTuple):
     reason: str
     message: str
 
@@ -36,13 +36,13 @@ class Obstacle(NamedTuple):
 class Fetched(NamedTuple):
     """Holds the outcome of fetching images. With neither `obstacle` nor `unanswered`, the nodes have them."""
 
-    obstacle: Obstacle | None = None
+    obstacle: StartObstacle | None = None
     unanswered: str = ""  # why a node must be asked again
     digests: frozenset[str] = frozenset()  # of the manifests that the nodes would start, where known
     replaced: tuple[str, ...] = ()  # the answer to a comparison: the volumes in which uploaded files would be replaced
 
 
-def start_obstacle(state: State, record: WorkloadRecord, *, now_ms: int) -> Obstacle | None:
+def start_obstacle(state: State, record: WorkloadRecord, *, now_ms: int) -> StartObstacle | None:
     """Returns why no replica could start, even if the present ones stopped, or None."""
     return next(_missing(state, record, now_ms), None) or _no_node(state, record)
 
@@ -69,22 +69,22 @@ def pulls_ahead_with(state: State, node_id: str, *, namespace: str, names: Colle
     )
 
 
-def missing_configuration(state: State, record: WorkloadRecord, *, now_ms: int) -> Iterator[Obstacle]:
+def missing_configuration(state: State, record: WorkloadRecord, *, now_ms: int) -> Iterator[StartObstacle]:
     """Yields an obstacle for each secret, config map or key that a new replica would wait for."""
     workload = Resource("Workload", record.metadata, record.spec)
     for lack in dependencies.lacks(partial(_configuration, state), workload, now_ms=now_ms):
         if (noun := _NOUNS.get(lack.key[0])) is not None:  # the demand for volumes says more about those
-            yield Obstacle(lack.key[0] + lack.cause, f"{noun} {lack.key[2]} {lack.text}")
+            yield StartObstacle(lack.key[0] + lack.cause, f"{noun} {lack.key[2]} {lack.text}")
 
 
-def _missing(state: State, record: WorkloadRecord, now_ms: int) -> Iterator[Obstacle]:
+def _missing(state: State, record: WorkloadRecord, now_ms: int) -> Iterator[StartObstacle]:
     """Yields the obstacles from missing secrets and config maps, and from volumes that no replica could use."""
     spec = record.spec
     yield from missing_configuration(state, record, now_ms=now_ms)
     own = range(spec.ordinals.start, spec.ordinals.start + spec.replicas) if spec.ordinals else ()
     causes = (_volume_obstacle(state, record, ordinal) for ordinal in own or (None,))
     if (why := next(causes)) and all(causes):
-        yield Obstacle("VolumeUnavailable", why)
+        yield StartObstacle("VolumeUnavailable", why)
 
 
 def _volume_obstacle(state: State, record: WorkloadRecord, ordinal: int | None) -> str:
@@ -114,7 +114,7 @@ def _possible_nodes(state: State, record: WorkloadRecord) -> list[str]:
     return [node_id for node_id in eligible_nodes(state, record.metadata, record.spec) if home in ("", node_id)]
 
 
-def _no_node(state: State, record: WorkloadRecord) -> Obstacle | None:
+def _no_node(state: State, record: WorkloadRecord) -> StartObstacle | None:
     """Returns an obstacle if no node would accept a new replica or has the capacity for one, or else None."""
     if record.spec.type is WorkloadType.SYSTEM:  # a selector that matches nothing is the way to turn it off
         return None
@@ -123,13 +123,13 @@ def _no_node(state: State, record: WorkloadRecord) -> Obstacle | None:
         if not (lack := _lack(state, record, node_id)):
             return None
     if lack:
-        return Obstacle(UNPLACEABLE, f"no node that suits it has enough {' and '.join(lack)}")
+        return StartObstacle(UNPLACEABLE, f"no node that suits it has enough {' and '.join(lack)}")
     where = (
         f"node {home}, which has its volumes, does not"
         if (home := _demand(state, record).node_id)
         else "no ready node would"
     )
-    return Obstacle(UNPLACEABLE, f"{where} accept a new replica; `cloudlessctl plan` shows why")
+    return StartObstacle(UNPLACEABLE, f"{where} accept a new replica; `cloudlessctl plan` shows why")
 
 
 def _lack(state: State, record: WorkloadRecord, node_id: str) -> tuple[str, ...]:

@@ -21,7 +21,7 @@ PROBLEMS_MAX: Final = 100
 
 
 @dataclass(frozen=True, slots=True)
-class Problem:
+class ChainBreak:
     reason: str  # Changed, Missing, OutOfOrder, Rewritten, Unsigned, BadCheckpoint or AnchorMismatch
     sequence: int
     message: str
@@ -38,12 +38,12 @@ class Report:
     records: int = 0
     checkpoint: AuditCheckpoint = field(default_factory=AuditCheckpoint)
     signer: str = ""
-    problems: list[Problem] = field(default_factory=list)  # the first `PROBLEMS_MAX`
+    problems: list[ChainBreak] = field(default_factory=list)  # the first `PROBLEMS_MAX`
 
     def add(self, reason: str, sequence: int, message: str) -> None:
         """Records a problem, unless there are `PROBLEMS_MAX` already."""
         if len(self.problems) < PROBLEMS_MAX:
-            self.problems.append(Problem(reason, sequence, message))
+            self.problems.append(ChainBreak(reason, sequence, message))
 
 
 def verify(items: Iterable[Item], bundle_pem: bytes, anchors: Mapping[int, str]) -> Report:

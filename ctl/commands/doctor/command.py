@@ -26,7 +26,7 @@ from cloudless.ctl.output import formats
 from cloudless.ctl.output.times import span
 from cloudless.ctl.resources.problem.facts import is_expected, read_facts
 from cloudless.errors import CloudlessError, DeadlineExceeded
-from cloudless.findings import OK, PROBLEM, WARNING, Finding, exit_code, in_words
+from cloudless.findings import OK, PROBLEM, WARNING, Diagnosis, exit_code, in_words
 from cloudless.identity.credentials import NEW_FOR_A_PERSON
 from cloudless.problems import coordinator_checks
 from cloudless.problems.model import Facts
@@ -101,7 +101,7 @@ def of_coordinators(app: App, *, format: options.DataOutput = "table") -> int:
     return _show(app, [*_compare(asked), *own, *_versions(_statuses(asked), own), *_log_rollback(app, asked)], format)
 
 
-def _show(app: App, findings: list[Finding], format: str) -> int:
+def _show(app: App, findings: list[Diagnosis], format: str) -> int:
     """Prints the findings and returns the exit status."""
     if format == "table":
         app.print_lines(in_words(findings))
@@ -110,7 +110,7 @@ def _show(app: App, findings: list[Finding], format: str) -> int:
     return exit_code(findings)
 
 
-def _certificate(app: App) -> list[Finding]:
+def _certificate(app: App) -> list[Diagnosis]:
     """Checks the context's certificate. Other commands renew it silently before it expires; only this check reports a
     failed renewal."""
     not_renewed = renewal.renew_or_explain(app)
@@ -121,11 +121,11 @@ def _certificate(app: App) -> list[Finding]:
         return []
     if left_ms <= 0:
         remedy = f"check the clock; if it is right, {NEW_FOR_A_PERSON}"
-        return [Finding(PROBLEM, "certificate", f"{whose} has expired", remedy)]
+        return [Diagnosis(PROBLEM, "certificate", f"{whose} has expired", remedy)]
     if not_renewed:
         text = f"{whose} expires in {span(left_ms)} and was not renewed: {not_renewed}"
-        return [Finding(WARNING, "certificate", text, f"fix this before it expires; afterwards, {NEW_FOR_A_PERSON}")]
-    return [Finding(OK, "certificate", f"{whose} is valid for another {span(left_ms)}")]
+        return [Diagnosis(WARNING, "certificate", text, f"fix this before it expires; afterwards, {NEW_FOR_A_PERSON}")]
+    return [Diagnosis(OK, "certificate", f"{whose} is valid for another {span(left_ms)}")]
 
 
 def _skews_ms(asked: list[StatusReply]) -> list[int]:
@@ -136,33 +136,33 @@ def _statuses(asked: list[StatusReply]) -> list[control_pb2.GetStatusResponse]:
     return [reply.status for reply in asked if reply.status is not None]
 
 
-def _fabric(app: App, statuses: list[control_pb2.GetStatusResponse]) -> list[Finding]:
+def _fabric(app: App, statuses: list[control_pb2.GetStatusResponse]) -> list[Diagnosis]:
     """Returns the findings about nodes, workloads, data, routes, settings, logins and releases.
 
     The facts are read here, not by `ListProblems`: this works without a leader and with older coordinators.
     """
     facts, unread = read_facts(app, statuses, None)
     failures = [
-        Finding(PROBLEM if what == "nodes" else WARNING, what, f"cannot be listed: {error.message}", error.remedy)
+        Diagnosis(PROBLEM if what == "nodes" else WARNING, what, f"cannot be listed: {error.message}", error.remedy)
         for what, error in unread.items()
         if not is_expected(error)
     ]
     if (error := unread.get("nodes")) is not None and is_expected(error):
         # Having a role in only some namespaces is not an error, but the report is incomplete.
-        failures.append(Finding(WARNING, "nodes", f"not checked: {error.message}", error.remedy))
+        failures.append(Diagnosis(WARNING, "nodes", f"not checked: {error.message}", error.remedy))
     settings = shared_settings.compare(statuses, [view.node for view in facts.nodes or ()])
     routes = [*from_outside.of_ingresses(facts.ingresses), *_earlier_routes(app, facts.ingresses)]
     releases = lost_releases.findings(app, facts.nodes or ())
     return [*findings_of(facts), *settings, *routes, *password_logins.findings(app), *releases, *failures]
 
 
-def _smoke_tests(app: App, only: str) -> list[Finding]:
+def _smoke_tests(app: App, only: str) -> list[Diagnosis]:
     """Runs the smoke test on the node `only`, or on every node, and returns the findings."""
     from cloudless.ctl.commands.doctor import smoke_test
 
     app.settings.update({"stale": False})
     views = rpc.ListNodes.pages(app.client, control_pb2.ListNodesRequest())[0]
-    found: list[Finding] = []
+    found: list[Diagnosis] = []
     for name in [only] if only else [view.node.id for view in views]:
         found += (
             replace(finding, check=f"smoke test of {name}") for finding in smoke_test.run(app, name, needs_ingress=True)
@@ -170,7 +170,7 @@ def _smoke_tests(app: App, only: str) -> list[Finding]:
     return found
 
 
-def _earlier_routes(app: App, ingresses: Sequence[ingress_pb2.Ingress]) -> list[Finding]:
+def _earlier_routes(app: App, ingresses: Sequence[ingress_pb2.Ingress]) -> list[Diagnosis]:
     """Returns the findings about Compose routes that an earlier release opened too widely."""
     translated = (ingress for ingress in ingresses if COMPOSE_SERVICE in ingress.metadata.labels)
     if not (routes := [ingress for ingress in translated if not ingress.spec.HasField("proxy")]):
@@ -180,10 +180,10 @@ def _earlier_routes(app: App, ingresses: Sequence[ingress_pb2.Ingress]) -> list[
     try:
         return list(earlier_routes.findings(app, routes))
     except CloudlessError as error:
-        return [Finding(WARNING, "exposure", f"earlier routes are not checked: {error.message}", error.remedy)]
+        return [Diagnosis(WARNING, "exposure", f"earlier routes are not checked: {error.message}", error.remedy)]
 
 
-def _compare(asked: list[StatusReply]) -> list[Finding]:
+def _compare(asked: list[StatusReply]) -> list[Diagnosis]:
     """Checks the coordinators' reachability, quorum, leader, logs and clocks, and returns the findings in that
     order."""
     if statuses := _statuses(asked):
@@ -246,7 +246,7 @@ def _ask(app: App, address: str) -> StatusReply:
         client.close()
 
 
-def _check_reachable(asked: list[StatusReply]) -> list[Finding]:
+def _check_reachable(asked: list[StatusReply]) -> list[Diagnosis]:
     found = []
     views = [view.coordinator for reply in asked if reply.status is not None for view in reply.status.coordinators]
     ids = {address: known.id for known in views for address in known.api_addresses}
@@ -260,14 +260,14 @@ def _check_reachable(asked: list[StatusReply]) -> list[Finding]:
             cause = reply.error.message
             text = cause if reply.address in cause else f"{reply.address}: {cause}"
             text = f"{ids[reply.address]}: {text}" if reply.address in ids else text
-            found.append(Finding(PROBLEM, "reachable", text, remedy))
+            found.append(Diagnosis(PROBLEM, "reachable", text, remedy))
     names = sorted(reply.status.coordinator_id for reply in asked if reply.status is not None)
     if names:
-        found.insert(0, Finding(OK, "reachable", f"{', '.join(names)} answer{'s' if len(names) == 1 else ''}"))
+        found.insert(0, Diagnosis(OK, "reachable", f"{', '.join(names)} answer{'s' if len(names) == 1 else ''}"))
     return found
 
 
-def _log_rollback(app: App, asked: list[StatusReply]) -> list[Finding]:
+def _log_rollback(app: App, asked: list[StatusReply]) -> list[Diagnosis]:
     """Checks whether nodes have assignments newer than the log. They ignore the log until it passes that index."""
     led = [reply.status for reply in asked if reply.status is not None and reply.status.leader_id]
     if not led:
@@ -284,14 +284,14 @@ def _log_rollback(app: App, asked: list[StatusReply]) -> list[Finding]:
     named = ", ".join(nodes[:5]) + (", ..." if len(nodes) > 5 else "")
     text = f"the coordinators' log was rolled back: updates are ignored by {named}"
     remedy = "stop all coordinators, run `cloudlessctl backup restore-quorum --data-dir DIR` for one, and start it"
-    return [Finding(PROBLEM, "nodes' work", text, remedy)]
+    return [Diagnosis(PROBLEM, "nodes' work", text, remedy)]
 
 
-def _versions(statuses: list[control_pb2.GetStatusResponse], found: list[Finding]) -> list[Finding]:
+def _versions(statuses: list[control_pb2.GetStatusResponse], found: list[Diagnosis]) -> list[Diagnosis]:
     """Checks the CLI's version, which the fabric does not know. `found` covers skew within the fabric."""
     if not statuses:
         return []
     if advice := skew(build.version(), statuses[0].version):
-        return [Finding(WARNING, "cloudlessctl", *advice)]
+        return [Diagnosis(WARNING, "cloudlessctl", *advice)]
     agree = not any(finding.check in ("versions", "agents") for finding in found)
-    return [Finding(OK, "versions", statuses[0].version)] if agree else []
+    return [Diagnosis(OK, "versions", statuses[0].version)] if agree else []

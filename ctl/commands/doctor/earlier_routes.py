@@ -20,7 +20,7 @@ from cloudless.deploy.preview import Listed
 from cloudless.errors import CloudlessError
 from cloudless.exposure.audience import ANYONE, Audience, of_ingress
 from cloudless.exposure.proxies import effective
-from cloudless.findings import PROBLEM, WARNING, Finding
+from cloudless.findings import PROBLEM, WARNING, Diagnosis
 from cloudless.manifest import Parsed, parse
 from cloudless.resources.ingress.model import IngressSpec
 from cloudless.wording import listed
@@ -32,7 +32,7 @@ _CHECK: Final = "exposure"
 _NAMED_MAX: Final = 5
 
 
-def findings(app: App, routes: Sequence[ingress_pb2.Ingress]) -> Iterator[Finding]:
+def findings(app: App, routes: Sequence[ingress_pb2.Ingress]) -> Iterator[Diagnosis]:
     """Yields a finding for each route that is too open. `routes` are Compose ingresses that lack `spec.proxy`."""
     for namespace in sorted({route.metadata.namespace for route in routes}):
         projects: dict[str, list[Any]] = {}
@@ -76,7 +76,7 @@ def _translated(app: App, namespace: str, name: str) -> Parsed | str:
 
 def _of_project(
     namespace: str, project: str, routes: Sequence[ingress_pb2.Ingress], parsed: Parsed | str, configs: Sequence[Any]
-) -> Iterator[Finding]:
+) -> Iterator[Diagnosis]:
     """Yields a problem for each of a project's routes that is too open, and one warning for the doubtful ones."""
     step = f"run `cloudlessctl -n {namespace} compose up -d` in your proxy's project, if any, and in {project}"
     doubtful = []
@@ -97,13 +97,13 @@ def _of_project(
             closed = now[0].closed.message if now and now[0].closed else ""
             should = f"it is open only to {of_ingress(now[0].spec)}" if now else "its labels give no route"
             what = f"an earlier release opened {address} to {has}; with this release {closed or should}"
-            yield Finding(PROBLEM, _CHECK, f"{namespace}/{route.metadata.name}: {what}", step)
+            yield Diagnosis(PROBLEM, _CHECK, f"{namespace}/{route.metadata.name}: {what}", step)
         elif has.kind == ANYONE and not now[0].config and _is_on_shared_network(project, same[0].spec):
             doubtful.append(address)
     if doubtful:
         why = parsed if isinstance(parsed, str) else "a proxy in another project may have restricted that"
         what = f"an earlier release opened {listed(list(dict.fromkeys(doubtful)), _NAMED_MAX)} to anyone; {why}"
-        yield Finding(WARNING, _CHECK, f"project {project} in namespace {namespace}: {what}", step)
+        yield Diagnosis(WARNING, _CHECK, f"project {project} in namespace {namespace}: {what}", step)
 
 
 def _address(spec: IngressSpec) -> str:

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final
 
 from cloudless.ctl.commands.doctor.offline_boot import offline_findings
 from cloudless.ctl.resources.ingress.resource import hosts, some
-from cloudless.findings import OK, PROBLEM, WARNING, Finding
+from cloudless.findings import OK, PROBLEM, WARNING, Diagnosis
 from cloudless.host import dns
 from cloudless.problems.find import find_problems
 from cloudless.problems.model import Facts, Problem, Severity
@@ -35,18 +35,18 @@ _OF_COORDINATORS: Final = {
 _OF_KINDS: Final = {"backup": "backups", "storage": "object store", "bucket": "object store"}
 
 
-def findings_of(facts: Facts) -> list[Finding]:
+def findings_of(facts: Facts) -> list[Diagnosis]:
     by_check: dict[str, list[Problem]] = {}
     for problem in find_problems(replace(facts, thorough=True)):
         by_check.setdefault(_check(problem), []).append(problem)
     found = {check: _findings(check, problems) for check, problems in by_check.items()}
     for text in _misdirected(facts.ingresses):
-        found.setdefault("ingress", []).append(Finding(WARNING, "ingress", text, dns.REMEDY))
+        found.setdefault("ingress", []).append(Diagnosis(WARNING, "ingress", text, dns.REMEDY))
     if facts.protection is not None and not facts.protection.HasField("copies") and facts.volumes:
         text = "default protection is off, so a volume has only the copies that you set up"
         step = f"{TURN_ON} for a standby and snapshots of each; `cloudlessctl backup defaults off` ends this warning"
-        found.setdefault("protection", []).append(Finding(WARNING, "protection", text, step))
-    well = [Finding(OK, check, text) for check, text in _summaries(facts) if check not in found]
+        found.setdefault("protection", []).append(Diagnosis(WARNING, "protection", text, step))
+    well = [Diagnosis(OK, check, text) for check, text in _summaries(facts) if check not in found]
     return [
         *well,
         *offline_findings(facts.nodes or ()),
@@ -65,7 +65,7 @@ def _check(problem: Problem) -> str:
     return _OF_KINDS.get(problem.kind, problem.kind)
 
 
-def _findings(check: str, problems: Sequence[Problem]) -> list[Finding]:
+def _findings(check: str, problems: Sequence[Problem]) -> list[Diagnosis]:
     """Returns one finding for each cause, however many resources it affects."""
     affected: dict[tuple[str, str, str], list[str]] = {}
     for problem in problems:
@@ -78,12 +78,12 @@ def _findings(check: str, problems: Sequence[Problem]) -> list[Finding]:
                 f"bucket {problem.name}" if problem.kind == "bucket" else f"{problem.namespace}/{problem.name}"
             )
     found = [
-        Finding(level, check, f"{some(names)}: {cause}" if names else cause, step)
+        Diagnosis(level, check, f"{some(names)}: {cause}" if names else cause, step)
         for (level, cause, step), names in affected.items()
     ]
     if len(found) > FINDINGS_MAX:
         more = f"{len(found) - FINDINGS_MAX} more findings"
-        found[FINDINGS_MAX:] = [Finding(WARNING, check, more, "cloudlessctl get problems -A")]
+        found[FINDINGS_MAX:] = [Diagnosis(WARNING, check, more, "cloudlessctl get problems -A")]
     return found
 
 

@@ -8,7 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 from ipaddress import ip_address
 from typing import TYPE_CHECKING, Final
 
-from cloudless.findings import OK, WARNING, Finding
+from cloudless.findings import OK, WARNING, Diagnosis
 
 if TYPE_CHECKING:
     from cloudless.api.v1 import ingress_pb2
@@ -53,13 +53,13 @@ def how_to_open(addresses: Iterable[str]) -> str:
     return f"open {ports} in the machine's firewall and in that of its provider, or forward it in the router"
 
 
-def of_ingresses(ingresses: Sequence[ingress_pb2.Ingress]) -> Iterator[Finding]:
+def of_ingresses(ingresses: Sequence[ingress_pb2.Ingress]) -> Iterator[Diagnosis]:
     """Connects to the public ingresses' addresses from this computer, and yields the result as a finding."""
     public = [ingress.status for ingress in ingresses if not ingress.spec.private]
     listed = (address for status in public for address in (*status.addresses, *status.https_addresses))
     found = states(address for address in listed if is_for_others(address.rpartition(":")[0]))
     if closed := [address for address, state in found.items() if state != OPEN]:
         text = f"this computer cannot connect to the ingress at {', '.join(closed)}, so visitors may not either"
-        yield Finding(WARNING, "from outside", text, how_to_open(closed))
+        yield Diagnosis(WARNING, "from outside", text, how_to_open(closed))
     elif found:
-        yield Finding(OK, "from outside", f"this computer reaches the ingress at {', '.join(found)}")
+        yield Diagnosis(OK, "from outside", f"this computer reaches the ingress at {', '.join(found)}")

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final
 
 from cloudless.core.nodes import offline_boot
 from cloudless.ctl.resources.ingress.resource import some
-from cloudless.findings import OK, WARNING, Finding
+from cloudless.findings import OK, WARNING, Diagnosis
 
 if TYPE_CHECKING:
     from cloudless.api.v1 import control_pb2
@@ -16,7 +16,7 @@ _CHECK: Final = "offline boot"
 _OPT_IN: Final = "sudo cloudless-agent owner set --keep-secrets sealed"
 
 
-def offline_findings(nodes: Sequence[control_pb2.NodeView]) -> Iterator[Finding]:
+def offline_findings(nodes: Sequence[control_pb2.NodeView]) -> Iterator[Diagnosis]:
     """Yields findings on whether the nodes keep their secrets for a boot without a coordinator.
 
     A node that fails to seal is a problem of that node, and is left out.
@@ -30,9 +30,9 @@ def offline_findings(nodes: Sequence[control_pb2.NodeView]) -> Iterator[Finding]
         if detail == offline_boot.NOT_OPTED_IN:
             text = f"{some(names)}: after a reboot, apps with secrets and HTTPS wait for a coordinator"
             step = f"to keep them sealed on disk (docs/lifetimes.md), run there: {_OPT_IN}; `never` ends this warning"
-            yield Finding(WARNING, _CHECK, text, step)
+            yield Diagnosis(WARNING, _CHECK, text, step)
         elif available and offline_boot.TPM_UNUSED in detail:
             step = "install the TPM libraries (Debian: apt-get install tpm2-tools), then restart the agent"
-            yield Finding(WARNING, _CHECK, f"{some(names)}: {detail}", step)
+            yield Diagnosis(WARNING, _CHECK, f"{some(names)}: {detail}", step)
         elif available:
-            yield Finding(OK, _CHECK, f"{some(names)}: secrets and certificates are {detail}")
+            yield Diagnosis(OK, _CHECK, f"{some(names)}: secrets and certificates are {detail}")

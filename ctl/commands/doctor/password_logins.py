@@ -8,11 +8,11 @@ from cloudless.api import rpc
 from cloudless.api.v1 import people_pb2
 from cloudless.ctl.app import App
 from cloudless.errors import CloudlessError
-from cloudless.findings import WARNING, Finding
+from cloudless.findings import WARNING, Diagnosis
 from cloudless.wording import listed
 
 
-def findings(app: App) -> Iterator[Finding]:
+def findings(app: App) -> Iterator[Diagnosis]:
     try:
         answer = rpc.ListPeople(app.client, people_pb2.ListPeopleRequest())
     except CloudlessError:  # this user may not list them, or another check reports the cause
@@ -24,4 +24,4 @@ def findings(app: App) -> Iterator[Finding]:
         remedy = "each adds a second factor in the console, or with `cloudlessctl user 2fa enable`"
         if not answer.second_factor_required:
             remedy += "; `cloudlessctl user 2fa require` enforces it"
-        yield Finding(WARNING, "logins", text, remedy)
+        yield Diagnosis(WARNING, "logins", text, remedy)

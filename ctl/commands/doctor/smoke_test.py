@@ -24,7 +24,7 @@ from cloudless.ctl.output.progress import Progress
 from cloudless.ctl.resources.node.resource import exact_node
 from cloudless.ctl.resources.replica.calls import list_replicas
 from cloudless.errors import CloudlessError
-from cloudless.findings import OK, PROBLEM, WARNING, Finding
+from cloudless.findings import OK, PROBLEM, WARNING, Diagnosis
 from cloudless.resources.ingress.model import INGRESS_LABEL
 
 NAMESPACE: Final = "cloudless-check"
@@ -58,7 +58,7 @@ Server(("", 8080), Word).serve_forever()
 T = TypeVar("T")
 
 
-def run(app: App, node_id: str, *, needs_ingress: bool = False) -> list[Finding]:
+def run(app: App, node_id: str, *, needs_ingress: bool = False) -> list[Diagnosis]:
     """Runs the smoke test on a node, and returns its findings together with the node's known faults.
 
     With `needs_ingress`, it is a problem, not a warning, if this computer cannot connect to the ingress.
@@ -73,20 +73,20 @@ def run(app: App, node_id: str, *, needs_ingress: bool = False) -> list[Finding]
     except CloudlessError as error:  # such as a policy, a quota or a missing role
         if error.retryable:
             raise
-        findings = [Finding(WARNING, "container", f"not tried on {node_id}: {error.message}", error.remedy)]
+        findings = [Diagnosis(WARNING, "container", f"not tried on {node_id}: {error.message}", error.remedy)]
     finally:
         trial.remove()
     known = _known_faults(app, node_id, is_cause=any(finding.level == PROBLEM for finding in findings))
     return [*findings, *(fault for fault in known if fault.text not in {finding.text for finding in findings})]
 
 
-def _obstacle(node: Any) -> Finding | None:
+def _obstacle(node: Any) -> Diagnosis | None:
     """Returns a finding if the test cannot run on this node, or else None."""
     device = node.device
     features = {feature.name: feature for feature in (*device.runtimes, *device.features)}
     if (runtime := features.get("containerd")) is not None and not runtime.available:
         remedy = "run `sudo cloudless-agent doctor` there"
-        return Finding(PROBLEM, "container", f"{node.id} cannot run containers: {runtime.detail}", remedy)
+        return Diagnosis(PROBLEM, "container", f"{node.id} cannot run containers: {runtime.detail}", remedy)
     if (state := field_word(node, "state")) != "Ready":
         why = f"it is {state}"
     elif node.cordoned or node.draining:
@@ -97,18 +97,18 @@ def _obstacle(node: Any) -> Finding | None:
         why = (image and image.detail) or "it runs no containers, or its agent is too old for the check"
     else:
         return None
-    return Finding(WARNING, "container", f"not tried on {node.id}: {why}")
+    return Diagnosis(WARNING, "container", f"not tried on {node.id}: {why}")
 
 
-def _known_faults(app: App, node_id: str, *, is_cause: bool) -> Iterator[Finding]:
+def _known_faults(app: App, node_id: str, *, is_cause: bool) -> Iterator[Diagnosis]:
     """Yields the faults that the node's network diagnosis and its problems report; only warnings unless `is_cause`."""
     with suppress(CloudlessError):
         for answer in rpc.DiagnoseNetwork(app.client, control_pb2.DiagnoseNetworkRequest(id=node_id))[0]:
             for fault in (finding for finding in answer.findings if finding.level == PROBLEM):
-                yield Finding(PROBLEM if is_cause else WARNING, fault.check, fault.text, fault.remedy)
+                yield Diagnosis(PROBLEM if is_cause else WARNING, fault.check, fault.text, fault.remedy)
         for problem in rpc.ListProblems(app.client, problem_pb2.ListProblemsRequest(all_namespaces=True)).problems:
             if (problem.kind, problem.name) == ("node", node_id):
-                yield Finding(WARNING, "node", problem.cause, problem.next_step)
+                yield Diagnosis(WARNING, "node", problem.cause, problem.next_step)
 
 
 class _Trial:
@@ -119,7 +119,7 @@ class _Trial:
         self._name = f"check-{hashlib.sha256(node_id.encode()).hexdigest()[:10]}"
         self._host, self._word = f"{self._name}.cloudless.invalid", secrets.token_hex(8)
 
-    def findings(self, *, needs_ingress: bool) -> Iterator[Finding]:
+    def findings(self, *, needs_ingress: bool) -> Iterator[Diagnosis]:
         """Deploys the test container, and yields the results of its start and of calls from peers and the ingress."""
         from cloudless.client import _apply
 
@@ -160,30 +160,30 @@ class _Trial:
         head = {"apiVersion": "cloudless.dev/v1", "metadata": {"name": self._name, "namespace": NAMESPACE}}
         return [{**head, "kind": kind, "spec": spec} for kind, spec in specs.items()]
 
-    def _start(self) -> Finding:
+    def _start(self) -> Diagnosis:
         """Waits for the test container to become ready, and returns the outcome."""
         failing_since_ms: int | None = None
 
-        def verdict() -> Finding:
+        def verdict() -> Diagnosis:
             """Returns a finding for the replica's present state."""
             replicas = list_replicas(self._app, namespace=NAMESPACE, workload=self._name)
             replica = next((item for item in replicas if not item.stopping), None)
             if replica is None or not replica.node_id:
                 why = replica.placement.summary if replica else "it has no replica"
-                return Finding(WARNING, "container", f"not tried on {self._node}: {why}")
+                return Diagnosis(WARNING, "container", f"not tried on {self._node}: {why}")
             status = replica.status
             if field_word(status, "phase") == "Ready":
-                return Finding(OK, "container", f"a container runs on {self._node}, and finds services by name")
+                return Diagnosis(OK, "container", f"a container runs on {self._node}, and finds services by name")
             if any(_NO_DNS in (container.exit_code, container.last_exit_code) for container in status.containers):
                 remedy = f"see `cloudlessctl network doctor {self._node}`"
-                return Finding(PROBLEM, "container", f"containers on {self._node} cannot resolve names", remedy)
+                return Diagnosis(PROBLEM, "container", f"containers on {self._node} cannot resolve names", remedy)
             text = f"a container does not start on {self._node}: {status.message or field_word(status, 'phase')}"
             remedy = "run `cloudless-agent doctor` there, with sudo if root has installed it, and read its journal"
-            return Finding(
+            return Diagnosis(
                 PROBLEM, "start" if not status.restart_count and not status.reason else "container", text, remedy
             )
 
-        def is_final(found: Finding) -> bool:
+        def is_final(found: Diagnosis) -> bool:
             """Returns whether the container is ready, or has kept failing for the time to settle.
 
             That time begins at the first failure: however late a server starts, its first probe fails.
@@ -197,17 +197,17 @@ class _Trial:
 
         return self._until(verdict, is_final, _START_MS)
 
-    def _from_peers(self, peers: Sequence[str]) -> Finding:
+    def _from_peers(self, peers: Sequence[str]) -> Diagnosis:
         """Returns a finding on whether another node reaches the container, retrying for a while."""
 
-        def verdict() -> Finding:
+        def verdict() -> Diagnosis:
             causes = []
             for peer in peers[:_PEERS_MAX]:
                 if not (cause := self._ping(peer)):
-                    return Finding(OK, "network", f"{peer} reaches it")
+                    return Diagnosis(OK, "network", f"{peer} reaches it")
                 causes.append(f"{peer}: {cause}")
             text = f"no other node reaches a container on {self._node} ({'; '.join(causes)})"
-            return Finding(PROBLEM, "network", text, "see `cloudlessctl network doctor`")
+            return Diagnosis(PROBLEM, "network", text, "see `cloudlessctl network doctor`")
 
         return self._until(verdict, lambda found: found.level == OK, _SETTLE_MS)
 
@@ -219,7 +219,7 @@ class _Trial:
         except CloudlessError as error:
             return error.message
 
-    def _through_ingress(self, unreachable: str) -> Iterator[Finding]:
+    def _through_ingress(self, unreachable: str) -> Iterator[Diagnosis]:
         """Yields findings on reaching the container through the ingress. `unreachable` is the level for a closed
         port."""
 
@@ -234,17 +234,17 @@ class _Trial:
         for problem in status.problems:
             of_ports = problem.reason in ("PortTaken", "PortBlocked", "ProxyMissing", "ProxyFailed")
             level = unreachable if of_ports else WARNING if problem.warning else PROBLEM
-            yield Finding(level, "ingress", problem.message, problem.remedy)
+            yield Diagnosis(level, "ingress", problem.message, problem.remedy)
         found = from_outside.states((*status.addresses, *status.https_addresses))
         closed = [address for address, state in found.items() if state != from_outside.OPEN]
         if closed and not any(problem.reason == "PortBlocked" for problem in status.problems):
             text = f"this computer cannot connect to the ingress at {', '.join(closed)}"
             is_usual = any(address.endswith((":80", ":443")) for address in closed)  # other ports may be behind a proxy
-            yield Finding(unreachable if is_usual else WARNING, "ingress", text, from_outside.how_to_open(closed))
+            yield Diagnosis(unreachable if is_usual else WARNING, "ingress", text, from_outside.how_to_open(closed))
         for address in (address for address in status.addresses if found.get(address) == from_outside.OPEN):
             yield self._until(lambda at=address: self._call(at, unreachable), lambda f: f.level == OK, _SETTLE_MS)  # type: ignore[misc]
 
-    def _call(self, address: str, misdirected: str) -> Finding:
+    def _call(self, address: str, misdirected: str) -> Diagnosis:
         """Requests the test page through the ingress. `misdirected` is the finding's level if something else
         answers."""
         connection = http.client.HTTPConnection(address, timeout=from_outside.TIMEOUT_S)
@@ -252,7 +252,7 @@ class _Trial:
             connection.request("GET", "/", headers={"Host": self._host})
             response = connection.getresponse()
             if response.read(len(self._word)) == self._word.encode():
-                return Finding(OK, "ingress", f"this computer reaches it through the ingress at {address}")
+                return Diagnosis(OK, "ingress", f"this computer reaches it through the ingress at {address}")
             status, answer = response.status, f"status {response.status}"
         except (OSError, http.client.HTTPException) as error:
             status, answer = 0, type(error).__name__
@@ -260,10 +260,10 @@ class _Trial:
             connection.close()
         if status in (502, 503, 504):
             text = f"the ingress at {address} does not reach a container on {self._node} ({answer})"
-            return Finding(PROBLEM, "ingress", text, "see `cloudlessctl network doctor`")
+            return Diagnosis(PROBLEM, "ingress", text, "see `cloudlessctl network doctor`")
         text = f"something other than the ingress answers at {address} ({answer})"
         remedy = "remove the forwarding rule that takes this port, in the router or on the machine (Docker, k3s)"
-        return Finding(misdirected, "ingress", text, remedy)
+        return Diagnosis(misdirected, "ingress", text, remedy)
 
     def _until(self, read: Callable[[], T], is_final: Callable[[T], bool], timeout_ms: int) -> T:
         """Polls `read` until its result is final or the timeout passes, and returns the last result."""

@@ -11,7 +11,7 @@ from cloudless.ctl.commands.machine.preflight import Plan
 from cloudless.ctl.commands.machine.settings_file import SettingsFile
 from cloudless.ctl.commands.machine.ssh import Remote
 from cloudless.ctl.commands.machine.survey import Survey
-from cloudless.findings import WARNING, Finding
+from cloudless.findings import WARNING, Diagnosis
 
 
 @dataclass(frozen=True, slots=True)
@@ -81,7 +81,7 @@ def described(ports: Sequence[OpenPort]) -> str:
     return "\n".join(f"  {', '.join(group):<20}{use}" for use, group in rules.items())
 
 
-def firewalls(computer: Remote, machine: Survey, ports: Sequence[OpenPort]) -> Iterator[Finding]:
+def firewalls(computer: Remote, machine: Survey, ports: Sequence[OpenPort]) -> Iterator[Diagnosis]:
     """Yields a warning for each firewall that may block the needed ports.
 
     Root reads the rules of the packet filter. An ordinary user only learns which firewall is on.
@@ -92,13 +92,13 @@ def firewalls(computer: Remote, machine: Survey, ports: Sequence[OpenPort]) -> I
         if status == 0:
             for name, blocked, command in (line.split("\t") for line in output.splitlines()):
                 text = f"the firewall ({name}) keeps other devices from {blocked}"
-                yield Finding(WARNING, "firewall", text, f"to let them in, run as root: {command}")
+                yield Diagnosis(WARNING, "firewall", text, f"to let them in, run as root: {command}")
             return
     suspects = [line.split() for line in computer.attempt(_SUSPECTS, *rules)[1].splitlines()]
     if suspects:
         name, closed = suspects[0][0], [rule for _, rule in suspects]
         text = f"the firewall ({name}) is on. Unless it allows {', '.join(closed)}, other devices cannot join"
-        yield Finding(WARNING, "firewall", text, f"to let them in, run: {_opening(name, closed)}")
+        yield Diagnosis(WARNING, "firewall", text, f"to let them in, run: {_opening(name, closed)}")
 
 
 def _opening(firewall: str, rules: Sequence[str]) -> str:

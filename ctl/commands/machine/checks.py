@@ -10,7 +10,7 @@ from cloudless.ctl.commands.machine import ports
 from cloudless.ctl.commands.machine.preflight import Plan
 from cloudless.ctl.commands.machine.ssh import Remote
 from cloudless.errors import FailedPrecondition
-from cloudless.findings import OK, PROBLEM, WARNING, Finding
+from cloudless.findings import OK, PROBLEM, WARNING, Diagnosis
 
 
 def before(app: App, remote: Remote, plan: Plan, *, hosts: Sequence[str], lenient: bool) -> None:
@@ -40,7 +40,7 @@ def after(app: App, node: str, *, needs_ingress: bool, lenient: bool, with_warni
     _act(app, findings, f"node/{node} is installed, but does not work yet", lenient=False)
 
 
-def _act(app: App, findings: Iterable[Finding], verdict: str, *, lenient: bool) -> None:
+def _act(app: App, findings: Iterable[Diagnosis], verdict: str, *, lenient: bool) -> None:
     """Prints the findings, and raises with `verdict` if any is a problem, unless `lenient`."""
     problems = []
     for finding in findings:

@@ -10,7 +10,7 @@ from cloudless.ctl.commands.machine.preflight import Port
 from cloudless.ctl.commands.machine.ssh import Remote
 from cloudless.ctl.commands.machine.survey import Survey, bracketed
 from cloudless.errors import Unavailable
-from cloudless.findings import PROBLEM, WARNING, Finding
+from cloudless.findings import PROBLEM, WARNING, Diagnosis
 
 _TIMEOUT_S: Final = 5
 # Without these programs nothing is known, and the installer reports the failure later.
@@ -34,7 +34,7 @@ def check_from(remote: Remote, listeners: Iterable[Sequence[str]]) -> None:
     _check(listeners, lambda host, port: remote.attempt(_CONNECT, host, port)[0] == 0, remote.name, Survey())
 
 
-def filtered(hosts: Sequence[str], wanted: Sequence[Port], machine: Survey) -> Iterator[Finding]:
+def filtered(hosts: Sequence[str], wanted: Sequence[Port], machine: Survey) -> Iterator[Diagnosis]:
     """Yields a finding if a firewall blocks wanted ports, on which nothing listens yet.
 
     A port passes if one of `hosts` refuses the connection, rather than dropping it.
@@ -43,7 +43,7 @@ def filtered(hosts: Sequence[str], wanted: Sequence[Port], machine: Survey) -> I
     passed = {address.rpartition(":")[2] for address, state in found.items() if state != from_outside.FILTERED}
     if hosts and (closed := [port for port in wanted if str(port.number) not in passed]):
         named = ", ".join(f"{port.number} ({port.use})" for port in closed)
-        yield Finding(
+        yield Diagnosis(
             PROBLEM if any(port.needed for port in closed) else WARNING,
             "firewall",
             f"a firewall keeps this computer from {hosts[0]}, port {named}",

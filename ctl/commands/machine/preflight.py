@@ -10,7 +10,7 @@ from typing import Final
 from cloudless.core.overlay import ranges
 from cloudless.ctl.commands.machine.settings_file import SettingsFile
 from cloudless.ctl.commands.machine.survey import Survey
-from cloudless.findings import PROBLEM, WARNING, Finding
+from cloudless.findings import PROBLEM, WARNING, Diagnosis
 from cloudless.wording import span
 
 CONSOLE_PORT: Final = 8441
@@ -51,7 +51,7 @@ class Plan:
     machine: Survey
     coordinator: SettingsFile
     agent: SettingsFile
-    findings: list[Finding] = field(default_factory=list)
+    findings: list[Diagnosis] = field(default_factory=list)
     ports: list[Port] = field(default_factory=list)
 
     @classmethod
@@ -89,7 +89,7 @@ class Plan:
         # A node without root has its resolver in a network namespace.
         if not self.machine.layout.for_user and (program := self.machine.listener(53, everywhere=True)):
             text = f"{program} listens on port 53 of all addresses, so containers could not find services by name"
-            self.findings.append(Finding(PROBLEM, "ports", text, _DNS_REMEDY))
+            self.findings.append(Diagnosis(PROBLEM, "ports", text, _DNS_REMEDY))
 
     def add_ingress(self, *, http_port: int = 0, https_port: int = 0, is_first: bool = True) -> None:
         """Plans the ingress's ports and checks that they are free. Port 0 keeps the machine's setting."""
@@ -105,7 +105,7 @@ class Plan:
             if program := self.machine.listener(port):
                 text = f"{program} listens on port {port}, which the ingress needs for {use}"
                 remedy = _INGRESS_CHOICES if is_first else f"stop it, or set {key} in {self.agent.path}"
-                self.findings.append(Finding(PROBLEM, "ports", text, remedy))
+                self.findings.append(Diagnosis(PROBLEM, "ports", text, remedy))
             elif str(self.agent.get(key) or "[::]").startswith(("[::]", "0.0.0.0", ":")):  # noqa: S104
                 # A proxy on the machine may serve another port.
                 self.ports.append(Port(port, use, needed=is_first and port == default))
@@ -121,7 +121,7 @@ class Plan:
         """Returns whether no program listens on the port, and records a finding otherwise."""
         if program := self.machine.listener(port):
             remedy = f"stop it, or set {key} to another port in {file.path}"
-            self.findings.append(Finding(level, "ports", f"{program} listens on port {port}; {consequence}", remedy))
+            self.findings.append(Diagnosis(level, "ports", f"{program} listens on port {port}; {consequence}", remedy))
         return not program
 
     def _move_metrics(self, file: SettingsFile, default: int) -> None:
@@ -130,7 +130,7 @@ class Plan:
             free = next(port for port in range(default + 10_000, 2**16, 10) if not self.machine.listener(port))
             file.set("metrics.listen", f"127.0.0.1:{free}")
             text = f"{program} listens on port {default}, so metrics are on port {free}"
-            self.findings.append(Finding(WARNING, "ports", text))
+            self.findings.append(Diagnosis(WARNING, "ports", text))
 
 
 def ranges_for(machine: Survey) -> Mapping[str, str]:
@@ -140,17 +140,17 @@ def ranges_for(machine: Survey) -> Mapping[str, str]:
     return ranges.free_ranges(net for net in machine.networks() if net == replicas or not net.subnet_of(replicas))
 
 
-def _clock(machine: Survey, now_s: float) -> Iterator[Finding]:
+def _clock(machine: Survey, now_s: float) -> Iterator[Diagnosis]:
     """Yields a finding if the machine's clock differs too much from this computer's."""
     skew_s = int(machine.clock_s) - now_s if machine.clock_s.isdecimal() else 0
     if abs(skew_s) > _SKEW_WARNED_S:
         text = f"its clock is {span(int(abs(skew_s) * 1000))} {'ahead of' if skew_s > 0 else 'behind'} this computer's"
         wrong = "this computer" if machine.synchronised else "the machine"
         remedy = f"certificates depend on it: run `sudo timedatectl set-ntp true` on {wrong}"
-        yield Finding(PROBLEM if abs(skew_s) > _SKEW_REFUSED_S else WARNING, "clock", text, remedy)
+        yield Diagnosis(PROBLEM if abs(skew_s) > _SKEW_REFUSED_S else WARNING, "clock", text, remedy)
 
 
-def _check_disk(machine: Survey) -> Iterator[Finding]:
+def _check_disk(machine: Survey) -> Iterator[Diagnosis]:
     if machine.signed:  # a full disk must not keep its owner from mending the installation
         return
     programs, state = (path.rpartition("/")[0] for path in (machine.layout.programs, machine.layout.state))
@@ -160,8 +160,8 @@ def _check_disk(machine: Survey) -> Iterator[Finding]:
     ):
         if free.isdecimal() and int(free) < needed:
             text = f"{place} has {int(free) // _MIB} MiB free, and needs {needed // _MIB} MiB"
-            yield Finding(PROBLEM, "disk", text, "free some space, for example with `sudo apt-get clean`")
+            yield Diagnosis(PROBLEM, "disk", text, "free some space, for example with `sudo apt-get clean`")
             return
     if machine.state_free_kib.isdecimal() and int(machine.state_free_kib) < _COMFORTABLE_KIB:
         text = f"{state} has only {int(machine.state_free_kib) // _MIB} MiB free for images, volumes and logs"
-        yield Finding(WARNING, "disk", text)
+        yield Diagnosis(WARNING, "disk", text)

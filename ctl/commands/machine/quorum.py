@@ -9,12 +9,12 @@ from cloudless.api import rpc
 from cloudless.api.v1 import control_pb2, types_pb2
 from cloudless.ctl.app import App
 from cloudless.ctl.commands.machine.survey import Survey
-from cloudless.findings import PROBLEM, WARNING, Finding
+from cloudless.findings import PROBLEM, WARNING, Diagnosis
 
 _PORTABLE: Final = (types_pb2.DEVICE_CLASS_LAPTOP, types_pb2.DEVICE_CLASS_PHONE)
 
 
-def findings(app: App, status: control_pb2.GetStatusResponse, machine: Survey, *, host: str) -> Iterator[Finding]:
+def findings(app: App, status: control_pb2.GetStatusResponse, machine: Survey, *, host: str) -> Iterator[Diagnosis]:
     """Yields a finding if a coordinator is, or would be, on a laptop. `status` is a GetStatusResponse."""
     voters = [view.coordinator.id for view in status.coordinators if view.role in ("leader", "voter")]
     if machine.coordinator_roots or not voters:
@@ -27,7 +27,7 @@ def findings(app: App, status: control_pb2.GetStatusResponse, machine: Survey, *
         text = f"coordinator {status.coordinator_id} runs on the laptop {laptop}, whose sleep {effect}"
         move, remove = f"machine move {host}", f"cluster remove {status.coordinator_id}"
         remedy = f"take it off the laptop with `cloudlessctl {move if len(voters) == 1 else remove}`"
-        yield Finding(level, "quorum", text, remedy)
+        yield Diagnosis(level, "quorum", text, remedy)
     if machine.battery or machine.machine_id in laptops:
         text = f"{host} is a laptop; as a coordinator, its sleep {effect}"
-        yield Finding(level, "quorum", text, "add it as a node, and choose a machine that stays on")
+        yield Diagnosis(level, "quorum", text, "add it as a node, and choose a machine that stays on")

@@ -25,7 +25,7 @@ from cloudless.ctl.commands.machine.survey import bracketed
 from cloudless.ctl.output.progress import Progress
 from cloudless.discovery.choice import host_of, is_elsewhere
 from cloudless.errors import CloudlessError, DeadlineExceeded, FailedPrecondition, Unavailable
-from cloudless.findings import PROBLEM, Finding
+from cloudless.findings import PROBLEM, Diagnosis
 from cloudless.machine import machine_id
 
 if TYPE_CHECKING:
@@ -216,10 +216,12 @@ def plan_successor(
     for key in carried.local_settings:
         if file.get(key) is None:
             text = f"the setting {key} refers to something on the machine of coordinator {source.id}"
-            plan.findings.append(Finding(PROBLEM, "settings", text, f"provide it there, and set {key} in {file.path}"))
+            plan.findings.append(
+                Diagnosis(PROBLEM, "settings", text, f"provide it there, and set {key} in {file.path}")
+            )
     if plan.machine.state_free_kib.isdecimal() and int(plan.machine.state_free_kib) * 1024 < carried.file_bytes:
         text = f"/var/lib lacks room for {carried.file_bytes / 1e6:.0f} MB of releases and batch files"
-        plan.findings.append(Finding(PROBLEM, "disk", text, "free some space, or collect the results of batches"))
+        plan.findings.append(Diagnosis(PROBLEM, "disk", text, "free some space, or collect the results of batches"))
 
 
 def _is_global(address: str) -> bool:

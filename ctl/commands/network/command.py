@@ -14,7 +14,7 @@ from cloudless.ctl.cli import options
 from cloudless.ctl.cli.tree import command, group
 from cloudless.ctl.commands.network.ping import describe_path, run_ping, target_of
 from cloudless.ctl.output import formats
-from cloudless.findings import OK, Finding, exit_code, in_words
+from cloudless.findings import OK, Diagnosis, exit_code, in_words
 
 PINGS_MAX: Final = 1000
 
@@ -96,9 +96,9 @@ def doctor(
     cloudlessctl network doctor pi-1
     """
     answers, _ = rpc.DiagnoseNetwork(app.client, control_pb2.DiagnoseNetworkRequest(id=node))
-    every: list[tuple[str, Finding]] = []
+    every: list[tuple[str, Diagnosis]] = []
     for answer in answers:
-        findings = [Finding(item.level, item.check, item.text, item.remedy) for item in answer.findings]
+        findings = [Diagnosis(item.level, item.check, item.text, item.remedy) for item in answer.findings]
         every += [(answer.node_id, finding) for finding in findings]
         if format == "table":
             told = findings if node else [finding for finding in findings if finding.level != OK]

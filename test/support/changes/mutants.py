@@ -29,7 +29,7 @@ class Mutant(NamedTuple):
     first: int = 0
 
 
-_DECIDE: Final = "manifest.foreign.compose.contents:decide"
+_DECIDE: Final = "manifest.foreign.compose.storage.contents:decide"
 # Each takes out what keeps one property of a state. The gate runs all of them.
 OF_PROPERTIES: Final = (
     Mutant(

@@ -266,7 +266,7 @@ MUTANTS: Final = (
     Mutant(
         "nodes do not hear of the newest change of services",
         "does not know service",
-        "coordinator.sessions.catalog_log:CatalogueLog._messages",
+        "coordinator.sessions.catalog.catalog_log:CatalogueLog._messages",
         (("> version,", "> version + 1,"),),
         profile=_SERVICES,
     ),
@@ -274,7 +274,7 @@ MUTANTS: Final = (
         "a node starts a writer beside one of an older epoch",
         "two writers of one volume",
         "agent.core.volumes:older_writer",
-        (("each.epoch < attachment.epoch", "each.epoch < 0"),),
+        (("volume.epoch < attachment.epoch", "volume.epoch < 0"),),
         profile=_VOLUMES,
     ),
     Mutant(
@@ -308,15 +308,15 @@ MUTANTS: Final = (
     Mutant(
         "a move does not send what was written after its copy ahead",
         "has lost writes",
-        "coordinator.volumes.snapshots.transfers:_send",
+        "coordinator.volumes.snapshots.copies.transfers:_send",
         (("if transfer_of(volume).kind is MOVE:", "if False:"),),
         profile=MOVES,
     ),
     Mutant(
         "a move switches before the new copy is filled",
         "has lost writes",
-        "coordinator.volumes.snapshots.rules:may_switch",
-        (("all(is_filled(state, each)", "all(is_filled(state, each) or transfer_of(each).kind is MOVE"),),
+        "coordinator.volumes.snapshots.copies.rules:may_switch",
+        (("all(is_filled(state, member)", "all(is_filled(state, member) or transfer_of(member).kind is MOVE"),),
         profile=MOVES,
     ),
     Mutant(
@@ -352,7 +352,7 @@ MUTANTS: Final = (
     Mutant(
         "a failover deletes the old copy",
         "which nobody deleted",
-        "coordinator.volumes.snapshots.transfers:_retire",
+        "coordinator.volumes.snapshots.copies.transfers:_retire",
         (("status=status)", "status=status, deleting=keep)"),),
         profile=FAILOVERS,
         first=1,
@@ -367,7 +367,7 @@ MUTANTS: Final = (
     Mutant(
         "a failover prefers any snapshot to the standby",
         "older than its standby",
-        "coordinator.volumes.snapshots.starts:failover_source",
+        "coordinator.volumes.snapshots.copies.starts:failover_source",
         (("if taken.id <", "if False and taken.id <"), (" or taken.started", " and taken.started")),
         profile=STANDBYS,
         first=2,
@@ -375,7 +375,7 @@ MUTANTS: Final = (
     Mutant(
         "a failover to a standby does not wait for the end of the lease",
         "fails over while",
-        "coordinator.volumes.snapshots.starts:failover",
+        "coordinator.volumes.snapshots.copies.starts:failover",
         (("wait_ms=max(0, wait_ms)", "wait_ms=max(0, wait_ms) // (3 if nodes else 1)"),),
         profile=STANDBYS,
         first=1,
@@ -383,7 +383,7 @@ MUTANTS: Final = (
     Mutant(
         "a move to a standby sends no last round",
         "has lost writes",
-        "coordinator.volumes.snapshots.transfers:_capture",
+        "coordinator.volumes.snapshots.copies.transfers:_capture",
         (("        rounds.begin(", "        (stopped and is_standby(copy)) or rounds.begin("),),
         profile=replace(MOVES, standbys=True),
         first=2,
@@ -406,7 +406,7 @@ MUTANTS: Final = (
         "a dependency's previous generation counts",
         "did not wait for",
         "coordinator.workloads.core.reconcile.dependencies:_newest",
-        (("r.generation == record.generation and ", ""),),
+        (("replica.generation == record.generation and ", ""),),
         profile=_CHAIN,
         first=3,
     ),

@@ -203,7 +203,7 @@ MUTANTS: Final = (
     ),
     Mutant(
         "one dataset completes a partition",
-        ("coordinator.workflows.triggers.partitions:_arrive", "complete.issuperset", "complete.intersection"),
+        ("coordinator.workflows.triggers.data.partitions:_arrive", "complete.issuperset", "complete.intersection"),
         "too early or twice",
         _PIPELINES,
     ),

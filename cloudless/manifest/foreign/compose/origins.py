@@ -12,7 +12,7 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Final, Self
 
-from cloudless.yamlfile.problem import Problem
+from cloudless.yamlfile.problem import FileProblem
 
 At = tuple[int, int]
 
@@ -62,7 +62,7 @@ def scope_of(at: At) -> Scope:
     return at[0].scope if isinstance(at[0], Line) else Scope()
 
 
-def located(problem: Problem) -> Problem:
+def located(problem: FileProblem) -> FileProblem:
     """Returns the problem with the file and field in which its value was written, and without variables' values."""
     line = problem.line
     if not isinstance(line, Line):

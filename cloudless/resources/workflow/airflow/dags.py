@@ -22,7 +22,7 @@ from cloudless.resources.workflow.airflow.description import (
 from cloudless.resources.workflow.airflow.tasks import TaskCompiler
 from cloudless.resources.workflow.bpmn.names import workflow_name
 from cloudless.workflow.engine.values import templates
-from cloudless.yamlfile.problem import Problem
+from cloudless.yamlfile.problem import FileProblem
 
 
 def compile_dags(
@@ -44,7 +44,7 @@ def compile_dags(
     return found
 
 
-def _import_problem(failure: ImportFailure) -> Problem:
+def _import_problem(failure: ImportFailure) -> FileProblem:
     module, remedy = failure.missing_module, ""
     if re.fullmatch(r"airflow\.providers(\.\w+){1,2}", module):
         remedy = "add the provider's package, apache-airflow-providers-NAME, to requirements.txt"
@@ -54,7 +54,7 @@ def _import_problem(failure: ImportFailure) -> Problem:
         remedy = "add its package to requirements.txt, or the module to the directory"
     elif "VARIABLE_NOT_FOUND" in failure.message or re.search(r"Variable .* does not exist", failure.message):
         remedy = f"put it into the config map {VARIABLES} first, or set AIRFLOW_VAR_NAME for this command"
-    return Problem(*failure.at, 0, "", " ".join(failure.message.split())[:1000], remedy)
+    return FileProblem(*failure.at, 0, "", " ".join(failure.message.split())[:1000], remedy)
 
 
 def _build_manifest(dag: Dag, tasks: TaskCompiler, catalog: Catalog, findings: Findings) -> dict[str, object]:

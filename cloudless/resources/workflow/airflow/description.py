@@ -7,7 +7,7 @@ from typing import Any, Final
 
 from msgspec import Struct
 
-from cloudless.yamlfile.problem import Problem
+from cloudless.yamlfile.problem import FileProblem
 
 # The task checks a param against its whole schema. These keywords also refuse a bad value before a run starts.
 KEYWORDS: Final = ("type", "enum", "minimum", "maximum", "minLength", "maxLength", "title")
@@ -161,8 +161,8 @@ class Description(Struct, frozen=True):
 
 class Findings:
     def __init__(self) -> None:
-        self.problems: list[Problem] = []
-        self.warnings: list[Problem] = []
+        self.problems: list[FileProblem] = []
+        self.warnings: list[FileProblem] = []
 
     def refuse(self, item: Dag | Task, message: str, remedy: str = "") -> None:
         self.problems.append(_problem(item, message, remedy))
@@ -171,8 +171,8 @@ class Findings:
         self.warnings.append(_problem(item, message, remedy))
 
 
-def _problem(item: Dag | Task, message: str, remedy: str) -> Problem:
-    return Problem(*item.at, 0, f"{'DAG' if isinstance(item, Dag) else 'task'} {item.id}", message, remedy)
+def _problem(item: Dag | Task, message: str, remedy: str) -> FileProblem:
+    return FileProblem(*item.at, 0, f"{'DAG' if isinstance(item, Dag) else 'task'} {item.id}", message, remedy)
 
 
 def duration(seconds: float) -> str:

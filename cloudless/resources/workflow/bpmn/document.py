@@ -40,7 +40,7 @@ _NO_CHARSETS: Final = ("idna", "punycode", "unicode-escape", "raw-unicode-escape
 
 
 @dataclass(frozen=True, slots=True, order=True)
-class Finding:
+class Remark:
     """Is a refusal or a warning about a file. `element` is a tag with an id, or empty for the whole file."""
 
     line: int
@@ -57,11 +57,14 @@ class Finding:
         return f"{self.located}; {self.remedy}" if self.remedy else self.located
 
 
+Finding = Remark  # its released name
+
+
 class Unreadable(Exception):
     """Reports that a file is not valid BPMN or DMN, or exceeds a limit."""
 
     def __init__(self, line: int, message: str, remedy: str) -> None:
-        self.finding = Finding(line, "", message, remedy)
+        self.finding = Remark(line, "", message, remedy)
         super().__init__(str(self.finding))
 
 

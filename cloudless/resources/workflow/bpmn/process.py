@@ -12,7 +12,7 @@ import msgspec
 from msgspec.structs import replace
 
 from cloudless.resources.workflow.bpmn import compensation, document, events, mappings, tasks, webhooks
-from cloudless.resources.workflow.bpmn.document import Element, Finding, Unreadable
+from cloudless.resources.workflow.bpmn.document import Element, Remark, Unreadable
 from cloudless.resources.workflow.bpmn.source import Source
 from cloudless.resources.workflow.checker import DEPTH_MAX, GRAPH_BYTES_MAX
 from cloudless.workflow.engine import limits
@@ -54,8 +54,8 @@ class CompiledProcess:
     """Holds the result of compiling a process. `definition` is None if there are refusals."""
 
     definition: Definition | None
-    refusals: tuple[Finding, ...]
-    warnings: tuple[Finding, ...] = ()
+    refusals: tuple[Remark, ...]
+    warnings: tuple[Remark, ...] = ()
 
 
 def executable(definitions: Element) -> list[Element]:
@@ -86,7 +86,7 @@ def compile_process(
     except Unreadable as error:
         return CompiledProcess(None, (error.finding,))
     except OverBudget as error:
-        return CompiledProcess(None, (Finding(0, "", str(error), "split it into processes that call each other"),))
+        return CompiledProcess(None, (Remark(0, "", str(error), "split it into processes that call each other"),))
     refusals, warnings = (
         tuple(sorted(set(findings))[:_FINDINGS_MAX]) for findings in (source.refusals, source.warnings)
     )

@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from typing import Any, Final
 
 from cloudless.resources.workflow.bpmn.dmn import DecisionFile
-from cloudless.resources.workflow.bpmn.document import Element, Finding, Unreadable
+from cloudless.resources.workflow.bpmn.document import Element, Remark, Unreadable
 from cloudless.workflow.engine import limits
 from cloudless.workflow.engine.model.graph import Language, Value
 from cloudless.workflow.engine.payloads import evaluation
@@ -54,8 +54,8 @@ class Source:
     """
 
     def __init__(self, definitions: Element, forms: Mapping[str, str], decisions: Mapping[str, str]) -> None:
-        self.refusals: list[Finding] = []
-        self.warnings: list[Finding] = []
+        self.refusals: list[Remark] = []
+        self.warnings: list[Remark] = []
         self.forms, self.decisions = forms, decisions
         self._decision_files: dict[str, DecisionFile] = {}
         self.triggers: dict[Element, tuple[str, Element]] = {}  # a cache for `events`: each flow asks about its target
@@ -176,5 +176,5 @@ class Source:
         return None
 
 
-def _finding(owner: Element, message: str, remedy: str, at: Element | None) -> Finding:
-    return Finding((at or owner).line, f"{owner.tag[:60]} {owner.id[:100]}".strip(), message, remedy)
+def _finding(owner: Element, message: str, remedy: str, at: Element | None) -> Remark:
+    return Remark((at or owner).line, f"{owner.tag[:60]} {owner.id[:100]}".strip(), message, remedy)

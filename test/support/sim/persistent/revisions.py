@@ -14,7 +14,7 @@ from typing import Final
 from cloudless.coordinator.core import commands
 from cloudless.coordinator.core.state import State, WorkloadKey
 from cloudless.coordinator.volumes.core.snapshots import snapshots_of
-from cloudless.coordinator.workloads.core.start_obstacles import Fetched, Obstacle
+from cloudless.coordinator.workloads.core.start_obstacles import Fetched, StartObstacle
 from cloudless.core.model import Replica, ReplicaPhase, WorkloadRecord
 from cloudless.core.rules.image import references_of
 
@@ -25,7 +25,7 @@ IMAGES: Final = ("example.local/app:1", "example.local/app:2", MISTYPED)
 async def fetch_images(state: State, record: WorkloadRecord, tell: Callable[[str], None]) -> Fetched:
     """Stands in for the pulls ahead of a rollout."""
     await asyncio.sleep(0.05)
-    return Fetched(Obstacle("ImageNotFound", "no such tag") if MISTYPED in references_of(record.spec) else None)
+    return Fetched(StartObstacle("ImageNotFound", "no such tag") if MISTYPED in references_of(record.spec) else None)
 
 
 class RevisionChecks:

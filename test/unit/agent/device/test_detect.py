@@ -25,7 +25,7 @@ from cloudless.agent.device import (
     power,
 )
 from cloudless.agent.device.network import source_address
-from cloudless.agent.runtime.process.findings import Finding
+from cloudless.agent.runtime.process.findings import ProbeResult
 from cloudless.config import AgentConfig, OwnerConfig
 from cloudless.core.model import DeviceClass, Feature, RuntimeInfo
 from cloudless.errors import InvalidArgument
@@ -49,9 +49,9 @@ Local:
         /32 host LOCAL
 """
 PROBES = {
-    "seccomp": Finding(True, ""),
-    "landlock": Finding(True, "ABI 4"),
-    "userns": Finding(False, "Operation not permitted"),
+    "seccomp": ProbeResult(True, ""),
+    "landlock": ProbeResult(True, "ABI 4"),
+    "userns": ProbeResult(False, "Operation not permitted"),
 }
 
 

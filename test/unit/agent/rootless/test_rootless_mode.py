@@ -39,7 +39,7 @@ def test_only_a_new_node_chooses_by_itself(tmp_path, monkeypatch, uid, files, ru
 
 def test_a_missing_prerequisite_stops_only_a_node_that_is_rootless(tmp_path, monkeypatch) -> None:
     monkeypatch.setattr(mode.os, "geteuid", lambda: 1000)
-    monkeypatch.setattr(prerequisites, "missing", lambda: [prerequisites.Lack("no ids", "add them")])
+    monkeypatch.setattr(prerequisites, "missing", lambda: [prerequisites.Unmet("no ids", "add them")])
     new = node(tmp_path)
     assert mode.start(new) == new
     assert not mode.has_state(new)

@@ -12,7 +12,7 @@ from cloudless.coordinator.fsm.registry import Batch, Step
 from cloudless.coordinator.volumes.snapshots import key_holders
 from cloudless.coordinator.workloads.config_maps.state import DeleteConfigMap, PutConfigMap
 from cloudless.coordinator.workloads.core.scheduler.score import Weights
-from cloudless.coordinator.workloads.core.start_obstacles import Fetched, Obstacle, pulls_ahead_with
+from cloudless.coordinator.workloads.core.start_obstacles import Fetched, StartObstacle, pulls_ahead_with
 from cloudless.coordinator.workloads.core.views import workload_view
 from cloudless.core import spec as s
 from cloudless.core.model import ContainerStatus, NodeState, ReplicaPhase, ReplicaStatus, RolloutAction, RolloutPhase
@@ -46,7 +46,7 @@ class Fabric(SnapshotFabric):
     def __init__(self, spec=STATEFUL, *, schema=SCHEMA):
         super().__init__("n1", "n2")
         self.absent = {"db:typo"}
-        missing = Fetched(Obstacle("ImageNotFound", "no such tag"))
+        missing = Fetched(StartObstacle("ImageNotFound", "no such tag"))
         self.fetch = lambda record: missing if record.spec.containers[0].image in self.absent else Fetched()
         self.apply(c.AnnounceCoordinator("c1", "1", schema), actor="coordinator/c1")
         self.declare("rows", VolumeSpec(GIB, "n1"))

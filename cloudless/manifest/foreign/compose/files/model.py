@@ -13,21 +13,21 @@ from cloudless.manifest.foreign.compose.project import Project
 from cloudless.manifest.foreign.reading import ExpansionExceeded, Translation
 from cloudless.manifest.workstation import Workstation
 from cloudless.yamlfile import loader
-from cloudless.yamlfile.problem import Problem
+from cloudless.yamlfile.problem import FileProblem
 
 
 def load_model(
     sources: Sequence[tuple[str, bytes | str]], workstation: Workstation
-) -> tuple[ComposeModel | None, list[Problem]]:
+) -> tuple[ComposeModel | None, list[FileProblem]]:
     """Loads a project's model from each file's name and content. Returns it, or None, with the problems."""
     documents: list[tuple[str, loader.Mapping]] = []
-    problems: list[Problem] = []
+    problems: list[FileProblem] = []
     for name, data in sources:
         roots, found = load_compose(data, name)
         documents += [(name, root) for root in roots if isinstance(root, loader.Mapping) and is_compose(root)]
         if not found and not (all(map(is_compose, roots)) and documents):
             remedy = "write its services under `services:`; other manifests need `cloudlessctl apply -f`"
-            found = [Problem(name, 0, 0, "", "this is not a Compose file", remedy)]
+            found = [FileProblem(name, 0, 0, "", "this is not a Compose file", remedy)]
         problems += found
     if problems:
         return None, problems

@@ -20,7 +20,7 @@ OTHER = max(os.geteuid(), os.getegid()) + 1
 
 @pytest.fixture
 def confinement() -> confine.Confinement:
-    probes = {name: findings.Finding(False, "") for name in findings.NAMES}
+    probes = {name: findings.ProbeResult(False, "") for name in findings.NAMES}
     return confine.Confinement(False, "amd64", probes, Cgroups(), own_users=False)
 
 
