@@ -1,6 +1,6 @@
 # The manual as a site, built by Zensical. `make site` serves it, and scripts/lint builds it strictly.
 site_name: Cloudless
-site_description: One compute fabric from the devices that you already own
+site_description: One compute fabric from the machines that you already own
 site_dir: build/site
 
 theme:
@@ -91,7 +91,7 @@ nav:
       - batches.md
       - upgrades.md
       - Try it in Docker: demo-in-docker.md
-      - Coming from Nomad, k3s or Swarm: comparison.md
+      - Comparison with other tools: comparison.md
   - Guides:
       - Deploy applications:
           - Deploy a Compose file: compose-files.md
