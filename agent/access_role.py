@@ -111,6 +111,7 @@ class AccessRole:
             self._gateway.due.set()
 
     def _publish(self, report: AccessReport) -> None:
+        """Stores a changed report, logs a change in its problem, and wakes the waiters."""
         if report == self._report:
             return
         if self._report is None or report.problem != self._report.problem:

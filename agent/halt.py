@@ -33,6 +33,7 @@ _HALT_S_MAX: Final = 300
 
 
 async def _stop_replicas(config: AgentConfig) -> None:
+    """Runs the agent in halting mode to stop all replicas, or raises an error on a timeout."""
     try:
         await asyncio.wait_for(Agent(config, halting=True).run(), _HALT_S_MAX)
     except TimeoutError:
@@ -43,6 +44,7 @@ async def _stop_replicas(config: AgentConfig) -> None:
 
 
 def _stop_helpers(config: AgentConfig) -> None:
+    """Stops the stand-in and the ingress proxy, and removes the gateway's tunnel."""
     stand_in.remove(config.data_dir)
     proxy.stop(config.data_dir / INGRESS_DIRECTORY)
     if os.geteuid() == 0:

@@ -168,6 +168,7 @@ class IngressRole:
                 self._wanted.set()
 
     def _publish(self, report: IngressReport) -> None:
+        """Stores the ingress report, wakes the waiters, and calls the change callback."""
         self._report = report
         reported, self._reported = self._reported, asyncio.Event()
         reported.set()

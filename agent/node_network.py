@@ -139,6 +139,7 @@ class NodeNetwork:
             self.subnets.use(frozenset(self.subnets.of(replica.address) for replica in residents.values()))
 
     def _load(self) -> None:
+        """Loads the saved membership, and opens the service network on the node's subnet."""
         self.membership.load()
         if self.services is not None and self.overlaps is not None:
             self.services.open(self.subnets.own)
@@ -235,6 +236,7 @@ class NodeNetwork:
         await cut_off.evict_cut_off(self.subnets, self._addresses, supervisor.evict)
 
     def _addresses(self) -> dict[str, IPv4Address]:
+        """Returns the IP address of each local replica by its id."""
         residents = self.services.isolation.residents if self.services is not None else {}
         return {replica_id: replica.address for replica_id, replica in residents.items()}
 

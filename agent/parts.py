@@ -88,6 +88,7 @@ class Parts:
             raise Unavailable(what, reason=MISSING, remedy=remedy) from error
 
     async def _fetch(self, name: str, tell: Tell, read: Read) -> None:
+        """Downloads a part of the release in resumable ranges, and unpacks it into the release."""
         from cloudless.release.updater import unpack
 
         release = await asyncio.to_thread(metadata.load, self.directory)

@@ -228,6 +228,7 @@ class Runtimes:
         )
 
     def _node(self) -> NodeFacts:
+        """Returns the node's name, first address and capacity."""
         device = self.device()
         return NodeFacts(self.node_name, next(iter(device.addresses), "127.0.0.1"), device.capacity)
 
@@ -239,6 +240,7 @@ class Runtimes:
             return set()
 
     def _note_used(self, name: str) -> None:
+        """Adds the runtime to the file that lists the runtimes that this node has used."""
         used = self._read_used()
         if name not in used:
             # Write atomically and durably. A runtime missing from a truncated list would count as never used, and its

@@ -256,6 +256,7 @@ class _Finder:
     """Finds and loads modules by their old names."""
 
     def find_spec(self, name: str, path: object = None, target: object = None) -> ModuleSpec | None:
+        """Returns a spec that this finder loads for a moved module's old name, or None for other names."""
         if (new := new_name(name)) is None:
             return None
         from importlib import util
@@ -275,6 +276,7 @@ class _Finder:
         return None
 
     def exec_module(self, module: ModuleType) -> None:
+        """Imports the module's new name, and puts that module into `sys.modules` under the old name."""
         from importlib import import_module
 
         # The import system returns this `sys.modules` entry, not the placeholder that it made.

@@ -34,6 +34,7 @@ def check_request_size(request: Any) -> None:
 
 
 def _workloads(request: Any) -> list[Any]:
+    """Returns the workloads in a request: its list, the request itself if it has a spec, or []."""
     fields = request.DESCRIPTOR.fields_by_name
     if "workloads" in fields and fields["workloads"].message_type is not None:
         return list(request.workloads)

@@ -421,6 +421,7 @@ class Coordinator:
         return {name: address for name, address in addresses.items() if address or name == "metrics"}
 
     async def _on_ready(self, ready: bool) -> None:
+        """Sets the RPC server's readiness, and logs when the coordinator has become ready."""
         await self.rpc.ready(ready and self._serving)
         if ready:
             snapshot = self.store.snapshot
@@ -440,6 +441,7 @@ class Coordinator:
         await self._until_ready()
 
     async def _until_ready(self) -> None:
+        """Waits until the coordinator is ready, and raises if a background task ends first."""
         ready = asyncio.create_task(self.presence.wait_ready())
         try:
             done, _ = await asyncio.wait((ready, *self._tasks), return_when=asyncio.FIRST_COMPLETED)
@@ -526,6 +528,7 @@ class Coordinator:
         self._tasks.append(asyncio.create_task(work, name=name))
 
     async def _fail_with_store(self) -> None:
+        """Waits until the store fails, and raises its error."""
         raise await self.store.wait_failed()
 
     async def _stop_rpc(self) -> None:

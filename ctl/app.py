@@ -211,9 +211,11 @@ class App:
         return bool(self.settings.flags.get("stale"))
 
     def _learn(self, addresses: tuple[str, ...]) -> None:
+        """Stores the coordinator addresses that the client has learned."""
         self.learnt = addresses
 
     def _rotated(self, credentials: Credentials) -> None:
+        """Stores the credentials that the client obtained in a rotation."""
         self.rotated = credentials
 
     def client_at(
@@ -265,6 +267,7 @@ class App:
         return bool(self.environment.get(COMPLETION_VARIABLE))
 
     def close(self, exit_code: int = 0) -> None:
+        """Closes the API client if it was used, and ends the trace with the exit code."""
         if self.has_called:
             self.client.close()
         if (trace := self.__dict__.get("trace")) is not None:

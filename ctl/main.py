@@ -97,6 +97,7 @@ def _answer(arguments: list[str], app: App) -> object:
 
 
 def _interrupted() -> int:
+    """Ends the terminal's `^C` line, and returns the exit code for an interruption."""
     if not signals.is_termination():
         print(file=sys.stderr)  # the terminal shows ^C
     return INTERRUPTED

@@ -42,6 +42,7 @@ script, is an error. Output to files and pipes is UTF-8 in every locale.
 
 
 def lines() -> Iterator[str]:
+    """Yields the Markdown of the whole reference: global flags, commands and aliases."""
     yield _INTRO
     yield "\n## Global flags\n"
     with Context(root, info_name="cloudlessctl", obj=App(environment={})) as context:

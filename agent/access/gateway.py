@@ -111,6 +111,7 @@ class Gateway:
         return handshakes
 
     def _fabric(self) -> rules.Fabric:
+        """Returns the services, policies and networks that the rules need; raises without a subnet."""
         catalogue = self.services.catalogue
         here = catalogue.nodes.get(self.node_id)
         if here is None or not here.subnets:
@@ -125,6 +126,7 @@ class Gateway:
         )
 
     def _endpoint(self) -> str:
+        """Returns the gateway's public endpoint: the advertised one, or else the mapped port."""
         settings = self.config.access
         host, port = self._mapper.endpoint or ("", settings.port)
         if settings.advertise:

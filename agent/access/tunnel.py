@@ -55,6 +55,7 @@ class Tunnel:
             raise
 
     def shut(self) -> None:
+        """Deletes the WireGuard link, and forgets the rules and peers that were written."""
         self._tables, self._compiled, self._admitted = {}, None, None
         wireguard.remove_link(self._link)
 
@@ -87,6 +88,7 @@ class Tunnel:
         self._tables, self._compiled = {table.name: table for table in wanted}, (devices, fabric)
 
     def _admit(self, devices: Devices) -> None:
+        """Ensures that the WireGuard link exists, and sets its peers to these devices."""
         key = wireguard.private_key(self._key_file)
         self.public_key = keys.public_of(key)
         self.implementation = wireguard.ensure_link(self._link, gateway(devices.network), port=self._port)

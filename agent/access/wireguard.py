@@ -59,6 +59,7 @@ def ensure_link(name: str, address: IPv4Interface, *, port: int) -> str:
 
 
 def _check_port(port: int) -> None:
+    """Raises FailedPrecondition if the node is rootless or cannot bind the UDP port."""
     if host_network.is_rootless():
         raise FailedPrecondition("a rootless node cannot be a gateway", remedy="label a node that runs as root")
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as probe:

@@ -160,6 +160,7 @@ class ContentCache:
         return True
 
     def _evict_until(self, is_enough: Callable[[], bool]) -> None:
+        """Deletes cache entries, queue by queue and in order, until `is_enough` returns true."""
         for kept in self._kept:
             while kept and not is_enough():
                 self._remove(next(iter(kept)))
@@ -196,6 +197,7 @@ class Download:
         self._file, self._has_failed = self.partial.open("xb", buffering=0), False
 
     def write(self, data: bytes) -> None:
+        """Writes data to the file, and records an error or a short write instead of raising."""
         try:
             self._has_failed = self._has_failed or self._file.write(data) != len(data)
         except OSError:

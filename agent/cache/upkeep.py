@@ -73,6 +73,7 @@ class CacheUpkeep:
                 await self.trim()
 
     def _allowance(self) -> Allowance:
+        """Returns the cache size and the namespaces that the owner's terms allow, or 0 without terms."""
         from cloudless.agent.cache.contents import Allowance
 
         if (terms := self._terms()) is None:

@@ -21,6 +21,7 @@ async def serve(call: Callable[[bytes], Awaitable[bytes]], stream: Stream) -> No
             raise InvalidArgument("the chunk is too large", reason="BadMessage")
 
     async def answer() -> None:
+        """Makes the call to the storage process, and sends its answer in frames."""
         data = await call(request)
         for start in range(0, len(data), _FRAME_BYTES):
             await send(stream, pb.ChannelRequest(data=data[start : start + _FRAME_BYTES]))

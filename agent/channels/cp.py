@@ -101,6 +101,7 @@ async def copy_volume(open_volume: OpenVolume, asked: pb.CopyOpen, stream: Strea
 
 
 async def _send_comparison(root: Path, asked: pb.FileComparison, stream: Stream) -> None:
+    """Compares the volume's files with the requested digests, and sends the report."""
     check_paths(asked.digests)
     check_paths(asked.deleted)
     try:
@@ -179,6 +180,7 @@ async def _watched(pid: int, ended: asyncio.Event) -> AsyncIterator[None]:
     process = Process(pid, start_time(pid))
 
     async def watch() -> None:
+        """Waits for the process to end, and then sets the `ended` event."""
         await process.ended()
         ended.set()
 
@@ -190,6 +192,7 @@ async def _watched(pid: int, ended: asyncio.Event) -> AsyncIterator[None]:
 
 
 async def _start(plan: Plan) -> asyncio.subprocess.Process:
+    """Starts the copier subprocess for the plan, with its standard streams piped."""
     return await asyncio.create_subprocess_exec(
         sys.executable,
         "-I",
@@ -234,6 +237,7 @@ async def _until_opened(process: asyncio.subprocess.Process) -> None:
 
 
 async def _upload(process: asyncio.subprocess.Process, stream: Stream) -> pb.CopyReport:
+    """Signals readiness, feeds the channel's archive to the copier, and returns its report."""
     assert process.stdin
     await send(stream, pb.ChannelRequest(ready=pb.ChannelReady()))
     report = asyncio.ensure_future(_report(process))
@@ -267,6 +271,7 @@ async def _to_copier(stdin: asyncio.StreamWriter, stream: Stream) -> None:
 
 
 async def _download(process: asyncio.subprocess.Process, stream: Stream) -> pb.CopyReport:
+    """Streams the copier's archive to the channel, and returns its report."""
     window = Window()
     await until_disconnected(_from_copier(process, stream, window), stream, window)
     report = await _report(process)  # raises first, so that an incomplete archive gets no `data_end`

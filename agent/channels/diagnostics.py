@@ -58,6 +58,7 @@ async def diagnose(
     """Examines the overlay network and sends the findings, followed by `more`."""
 
     async def work() -> None:
+        """Examines the overlay network, and sends each finding over the channel."""
         if overlay is None:
             text = "not needed: this node runs no containers, and its replicas have no addresses of their own"
             findings = [Diagnosis(OK, "overlay", text)]

@@ -49,6 +49,7 @@ class ChannelDispatcher:
         await cancel_all(self._tasks)
 
     async def _serve(self, order: pb.OpenChannel, session: SessionStream) -> None:
+        """Dials the channel, runs the requested operation, and sends how it ended."""
         kind = order.WhichOneof("open") or "unknown"
         try:
             stream = await self.dial(session)

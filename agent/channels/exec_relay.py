@@ -30,6 +30,7 @@ class ExecRelay:
         self._sent_bytes = 0
 
     async def run(self) -> int:
+        """Relays input and output until the process exits, and returns its exit code."""
         output = asyncio.ensure_future(self._send_output())
         code = asyncio.ensure_future(self._session.wait())
         incoming = asyncio.ensure_future(self._take_input())

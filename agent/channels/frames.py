@@ -65,6 +65,7 @@ class Window:
         self._sent += count
 
     def acknowledge(self, total: int) -> None:
+        """Records the total bytes that the peer has received, and wakes the sender."""
         self._acknowledged = max(self._acknowledged, min(total, self._sent))
         self._changed.set()
 

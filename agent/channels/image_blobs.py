@@ -66,6 +66,7 @@ class BlobServer:
             self._serving -= 1
 
     async def _send(self, blob: ImageBlob, asked: pb.ServeBlobOpen, stream: Stream, window: Window) -> None:
+        """Sends the blob's size, and then its data from the offset under flow control."""
         await send(stream, pb.ChannelRequest(ready=pb.ChannelReady(blob_bytes=blob.size_bytes)))
         sent = 0
         if asked.offset < blob.size_bytes:

@@ -76,6 +76,7 @@ async def join(
 
 
 async def _await_both_ends(upward: asyncio.Future[None], other_ended: asyncio.Event) -> None:
+    """Waits until both directions of the connection have ended."""
     await upward
     await other_ended.wait()
 

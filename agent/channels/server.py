@@ -115,6 +115,7 @@ class ChannelServer:
             return await self._operate(kind, order, stream)
 
     async def _operate(self, kind: str, order: pb.OpenChannel, stream: Stream) -> int | None:
+        """Dispatches the channel to the handler of its kind, and returns an exec's exit code or `None`."""
         if kind in _TO_A_REPLICA and not self.replicas.ready.is_set():
             # The session begins before adoption, and the coordinator still has the replicas' last status.
             await wait_for_event(self.replicas.ready, _ADOPTION_S)
@@ -309,6 +310,7 @@ class ChannelServer:
             await asyncio.shield(session.close())
 
     async def _signal(self, replica_id: str, container: str, number: int) -> None:
+        """Sends the signal to the container's main process, or raises an error if it is not running."""
         pid = (await self.runtime.files(replica_id, container)).pid
         with contextlib.suppress(ProcessLookupError):
             if pid > 0:

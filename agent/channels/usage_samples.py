@@ -64,6 +64,7 @@ class UsageSamples:
             await asyncio.sleep((_MINUTE_MS + 1000 - (self.clock.now_ms() + self._skew_ms + 1000) % _MINUTE_MS) / 1000)
 
     async def serve(self, asked: pb.UsageSamplesOpen, stream: Stream) -> None:
+        """Sends the held usage samples that the request selects."""
         for sample in self.held(asked):
             await send(stream, ChannelRequest(usage_sample=sample))
 

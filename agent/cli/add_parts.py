@@ -43,6 +43,7 @@ class Sources:
         return (self._directory / self._release.bundle(self._architecture).name).exists()
 
     async def read(self, request: pb.ReadReleaseRequest) -> pb.ReadReleaseResponse:
+        """Reads a range of a release file from the local directory, or else from the coordinators."""
         wanted = request.range
         files = [(wanted.name, 0)] + [
             (self._release.file_of(part).name, part.offset)

@@ -201,6 +201,7 @@ async def ask_all(addresses: Sequence[str], known: Credentials) -> dict[str, Clo
 
 
 async def _check_health(address: str, known: Credentials) -> CloudlessError | None:
+    """Calls a coordinator's gRPC health check, and returns the error or None."""
     async with open_channel(address, known) as channel:
         # Call the health service with raw bytes, so that its package is not needed.
         check = channel.unary_unary(

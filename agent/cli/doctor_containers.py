@@ -73,6 +73,7 @@ def rootless_findings(config: AgentConfig) -> Generator[Diagnosis, None, Sequenc
 
 
 def main(data_dir: str, cgroup_prefix: str, holder: str) -> None:
+    """Enters the rootless namespaces, and prints containerd's features as JSON."""
     config = AgentConfig(data_dir=Path(data_dir), runtime=RuntimeConfig(cgroup_prefix=cgroup_prefix))
     structlog.configure(logger_factory=structlog.PrintLoggerFactory(sys.stderr))  # stdout has the result
     found = containerd_features(mode.enter(config, int(holder)))

@@ -55,6 +55,7 @@ def _check_ports(config: AgentConfig) -> Iterator[Diagnosis]:
 
 
 def _check_chunks(config: AgentConfig) -> Iterator[Diagnosis]:
+    """Yields diagnoses of damaged chunks, a full disk, and the space that the chunks use."""
     root = config.data_dir / layout.DIRECTORY
     if not layout.read_disk_id(root):
         return

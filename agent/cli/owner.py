@@ -150,6 +150,7 @@ def _parser() -> argparse.ArgumentParser:
 
 
 def _flag(given: argparse.Namespace, name: str) -> str:
+    """Returns the value of a command-line option as a string, or an empty one."""
     return str(getattr(given, name.replace("-", "_"), ""))
 
 
@@ -205,6 +206,7 @@ def _floor_percent(config: AgentConfig) -> int:
 
 
 def _pause(config: AgentConfig, given: argparse.Namespace) -> int:
+    """Writes the pause file, optionally with an end time, and prints the agent's reaction."""
     until_ms = None
     if given.duration:
         try:
@@ -240,6 +242,7 @@ def _in_effect(config: AgentConfig, stated: Terms) -> Terms:
 
 
 def _status(config: AgentConfig, given: argparse.Namespace) -> int:
+    """Prints what runs on the device and what it has contributed, as text or JSON."""
     try:
         ledger, state = contribution.read(config.data_dir), _state(config)
     except ValueError as error:
@@ -256,6 +259,7 @@ def _status(config: AgentConfig, given: argparse.Namespace) -> int:
 
 
 def _show(config: AgentConfig, given: argparse.Namespace) -> int:
+    """Prints the owner's terms, the pause and the agent's state; fails if the terms are invalid."""
     problem = ""
     path = terms_file.terms_file(config)
     terms: Terms | None = None
@@ -483,6 +487,7 @@ def _format_time(at_ms: int) -> str:
 
 
 def _print(lines: Sequence[tuple[str, str]]) -> None:
+    """Prints name and text pairs in two aligned columns."""
     width = max(len(name) for name, _ in lines)
     for name, text in lines:
         sys.stdout.write(f"{name:<{width}}  {text}\n")

@@ -33,6 +33,7 @@ def document(ledger: Ledger, state: dict[str, object]) -> dict[str, object]:
 
 
 def warnings(state: dict[str, Any]) -> list[str]:
+    """Returns the warnings in the agent's state: invalid terms, its own warning and its shortcomings."""
     ignored = f"the agent keeps its last valid terms: {state['problem']}" if state.get("problem") else ""
     return [str(text) for text in (ignored, state.get("warning"), *state.get("shortcomings", ())) if text]
 

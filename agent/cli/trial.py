@@ -100,10 +100,12 @@ async def _run(runtime: ProcessRuntime, container: Container) -> str:
 
 
 async def _prepare_process(_runtime: ProcessRuntime, _directory: Path) -> Container:
+    """Returns a trial container whose shell command writes and reads a file."""
     return Container(name=_NAME, process=("sh", "-c", "echo text >file && cat file"))
 
 
 async def _prepare_module(runtime: ProcessRuntime, directory: Path) -> Container:
+    """Imports a probe WebAssembly module, and returns a container that runs it."""
     (file := directory / "module.wat").write_text(PROBE)
     await runtime.import_image(file, reference=_NAME)
     return Container(name=_NAME, module=_NAME)

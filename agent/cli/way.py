@@ -79,6 +79,7 @@ def _delegated_controllers(config: AgentConfig) -> frozenset[str]:
 
 
 def main(arguments: list[str]) -> int:
+    """Prints how this node runs workloads, or answers a yes/no switch through the exit status."""
     config = load(AgentConfig, "way", [word for word in arguments if word not in _SWITCHES], os.environ)
     if _IS_ROOTLESS in arguments:
         return int(not mode.is_chosen(config))

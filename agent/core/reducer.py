@@ -87,6 +87,7 @@ def fold(state: ReplicaState, event: Event, *, now: Moment) -> ReplicaState:
 
 
 def _with_freeze(state: ReplicaState, freezes: bool, *, now: Moment) -> ReplicaState:
+    """Returns the state frozen or thawed, with the time spent frozen accounted for."""
     if freezes == state.freezes:
         return state
     if freezes:
@@ -143,6 +144,7 @@ def _observe(state: ReplicaState, view: SandboxView | None, *, now: Moment) -> R
 
 
 def _operation_failed(state: ReplicaState, event: m.OperationFailed, *, now: Moment) -> ReplicaState:
+    """Records a failed sandbox or container operation, and schedules its retry or fails the replica."""
     state = replace(state, dirty=state.dirty or event.ambiguous)
     if not event.container:
         failures = state.sandbox_failures + 1
@@ -231,6 +233,7 @@ def track_of(state: ReplicaState, name: str) -> ContainerTrack | None:
 
 
 def with_track(state: ReplicaState, track: ContainerTrack) -> ReplicaState:
+    """Returns the state with the container track of the same name replaced."""
     changed = tuple(track if old.name == track.name else old for old in state.containers)
     return state if changed == state.containers else replace(state, containers=changed)
 

@@ -138,6 +138,7 @@ def _only_waits(state: ReplicaState) -> bool:
 
 
 def _stops_later(state: ReplicaState, track: ContainerTrack) -> bool:
+    """Returns whether a sidecar must wait for other containers to stop first."""
     return initialization.stops_later(state, track, failed_stops_max=_STOPS_BEFORE_REMOVAL)
 
 
@@ -168,6 +169,7 @@ def _decide(state: ReplicaState, *, now: Moment) -> tuple[ReplicaState, list[Eff
 
 
 def _decide_run(state: ReplicaState, *, now: Moment) -> tuple[ReplicaState, list[Effect]]:
+    """Returns the new state, with the effects that start, stop and probe the replica's containers."""
     assignment = state.assignment
     assert assignment is not None, "only what is assigned runs"
     effects: list[Effect] = []
@@ -260,6 +262,7 @@ def _stop_running(state: ReplicaState, cause: str, *, now: Moment) -> tuple[Repl
 
 
 def _is_held(state: ReplicaState) -> bool:
+    """Returns whether the replica is held, and neither failed nor stopping."""
     return bool(state.held) and not state.failed and not state.stopping
 
 

@@ -49,6 +49,7 @@ _APPLE_CPU = re.compile(r"^CPU implementer\s*: 0x61$|^(vendor_id|model name)\s*:
 
 
 def _dmi(system: System) -> str:
+    """Returns the DMI vendor, product and BIOS vendor names as one lower-case string."""
     names = ("sys_vendor", "product_name", "bios_vendor")
     return " ".join(system.read(f"/sys/class/dmi/id/{name}") for name in names).lower()
 

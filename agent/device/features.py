@@ -38,6 +38,7 @@ def _modules(system: System) -> list[Feature]:
 
 
 def _cgroups(system: System) -> list[Feature]:
+    """Returns the features `cgroup-v1` and `cgroup-v2`, with their mounted controllers."""
     v1: set[str] = set()
     v2: set[str] | None = None
     for line in system.read("/proc/mounts").splitlines():
@@ -65,6 +66,7 @@ def _capabilities(system: System) -> list[Feature]:
 
 
 def _devices(system: System) -> list[Feature]:
+    """Returns the features `tun` and `kvm`, available if their device files exist."""
     return [
         Feature(name, system.exists(path), "" if system.exists(path) else f"{path} does not exist")
         for name, path in (("tun", "/dev/net/tun"), ("kvm", "/dev/kvm"))

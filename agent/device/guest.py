@@ -34,6 +34,7 @@ def shortcomings(system: System, *, has_host_reports: bool) -> tuple[Feature, ..
 
 
 def _shared_directories(system: System) -> list[str]:
+    """Returns the sorted mount points of the directories that the host shares with the guest."""
     mounts = [fields for fields in map(str.split, system.read("/proc/mounts").splitlines()) if len(fields) > 2]
     targets = {target for _, target, kind, *_ in mounts if kind in _SHARING and not target.startswith(_SYSTEM_MOUNTS)}
     return sorted(target.replace("\\040", " ")[:64] for target in targets)

@@ -35,6 +35,7 @@ class HostReport(msgspec.Struct, rename="camel", frozen=True):
             return self._offset()
 
     def _offset(self) -> tzinfo | None:
+        """Returns the host's time zone as a fixed UTC offset, or `None` if it is not reported."""
         return None if self.utc_offset_seconds is None else timezone(timedelta(seconds=self.utc_offset_seconds))
 
 
@@ -58,6 +59,7 @@ class HostReports:
         self.expires_at_ms = 0  # on the monotonic clock; 0: no valid report has been seen to arrive
 
     def refresh(self, *, now_ms: int) -> None:
+        """Rereads the report if its file has changed, and resets its expiry."""
         found = stamp(self.path)
         if found != self._stamp:
             self._stamp, self.latest = found, read(self.path)

@@ -105,6 +105,7 @@ def source_address(hosts: Sequence[str]) -> str:
 
 
 def egress_bps(system: System) -> int:
+    """Returns the default interface's link speed in bits per second, or 0 if it is unknown."""
     interface = default_interface(system)
     speed_mbps = system.number(f"/sys/class/net/{interface}/speed") if interface else None
     return speed_mbps * 1_000_000 if speed_mbps and speed_mbps > 0 else 0

@@ -32,6 +32,7 @@ UNKNOWN = Power("unknown", NO_BATTERY)
 
 
 def _supplies(system: System, *kinds: str) -> list[str]:
+    """Returns the sysfs paths of the power supplies of these types, without those of peripherals."""
     return [
         f"{system.supplies}/{name}"
         for name in system.names(system.supplies)

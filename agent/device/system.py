@@ -66,6 +66,7 @@ class System:
         return _ARCHITECTURES.get(self.machine.lower(), self.machine.lower())
 
     def path(self, path: str) -> Path:
+        """Maps an absolute device path to the real one, below the root or in a redirected directory."""
         for directory, other in self.elsewhere.items():
             if path.startswith(f"{directory}/"):
                 return Path(other + path.removeprefix(directory))

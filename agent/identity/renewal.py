@@ -66,6 +66,7 @@ async def renew_early(
 
 
 def _life_ms(renewer: Renewer) -> int:
+    """Returns the total lifetime of the current certificate."""
     return renewer.credentials.expires_at_ms - renewer.credentials.not_before_ms
 
 

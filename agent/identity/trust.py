@@ -92,6 +92,7 @@ class TrustFollower:
         return False
 
     async def _ask(self, credentials: Credentials, address: str) -> Credentials:
+        """Fetches current credentials from the coordinator, retrying through the tunnel on clock skew."""
         from cloudless.identity.trust import follow
 
         async def attempt() -> Credentials:

@@ -77,6 +77,8 @@ class SkewTunnel:
             os.close(self._descriptor)
 
     async def _listen(self, address: str, anonymous: bool) -> Tunnelled:
+        """Starts a Unix socket server that forwards to the address, and returns its gRPC target."""
+
         def accept(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
             task = self._connections.spawn(self._forward(address, anonymous, reader, writer), name="skew-tunnel")
             task.add_done_callback(lambda _: writer.close())
@@ -91,6 +93,7 @@ class SkewTunnel:
     async def _forward(
         self, address: str, anonymous: bool, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
     ) -> None:
+        """Proxies a connection to the coordinator over TLS, without checking dates by the local clock."""
         from cloudless.identity.csr import read_certificate
         from cloudless.identity.enrollment import split_address
 

@@ -213,11 +213,13 @@ def contents(program: Program) -> dict[str, Path]:
 
 
 def _system_bundle() -> str:
+    """Returns the path of the system's CA bundle, or an empty string."""
     known = ("/etc/ssl/certs/ca-certificates.crt", "/etc/pki/tls/certs/ca-bundle.crt")
     return next(filter(os.path.isfile, known), "")
 
 
 def _tree(root: Path, target: str, is_unused: Callable[[str], bool] = lambda _: False) -> Iterator[tuple[str, Path]]:
+    """Yields the path in the image and the source of each used file below a directory."""
     for child in root.iterdir() if root.is_dir() else ():
         if _NEVER_LOADED.fullmatch(child.name) or is_unused(child.name):
             continue
@@ -279,6 +281,7 @@ def _write_layer(file: IO[bytes], files: Mapping[str, Path], *, for_scripts: boo
 
 
 def _add_script_paths(layer: tarfile.TarFile) -> None:
+    """Adds /usr, /tmp and the symbolic links to Python that scripts expect to the layer."""
     for name, mode in (("usr", 0o755), ("tmp", 0o1777)):
         entry = _entry(name, kind=tarfile.DIRTYPE)
         entry.mode = mode

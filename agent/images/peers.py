@@ -89,11 +89,13 @@ class Neighbours:
             transfer.refuse()
 
     def avoid(self, digest: str, node: str) -> None:
+        """Excludes a node as a source of a blob for a while."""
         if digest not in self._avoided and len(self._avoided) >= _AVOIDED_MAX:
             self._avoided.popitem(last=False)
         self._avoided.setdefault(digest, {})[node] = self.now_s() + _AVOIDED_S
 
     def avoided(self, digest: str) -> set[str]:
+        """Returns the nodes that are currently excluded as sources of a blob."""
         now_s = self.now_s()
         return {node for node, until_s in self._avoided.get(digest, {}).items() if now_s < until_s}
 
@@ -211,6 +213,7 @@ class Transfer:
             waited_s += delay_s
 
     def _start(self, offset: int) -> pb.FetchBlobStart:
+        """Builds the request for the blob from an offset, excluding failed and avoided nodes."""
         return pb.FetchBlobStart(
             image=str(self.reference),
             digest=self.digest,
@@ -264,6 +267,7 @@ async def _acknowledging(stream: Stream) -> AsyncIterator[Callable[[int], None]]
     receipts, due, total = Receipts(), asyncio.Event(), 0
 
     def took(count: int) -> None:
+        """Counts received bytes, and signals when an acknowledgement is due."""
         nonlocal total
         if new := receipts.add(count):
             total = new

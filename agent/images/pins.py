@@ -192,6 +192,7 @@ class Pins:
         return always or await self.store.origin(container.image) is not Origin.IMPORTED
 
     async def _fetch(self, name: str, digest: str, tell: Tell, secrets: PullSecrets | None) -> str:
+        """Pulls an image at its pinned digest, or falls back to the node's own; returns a note for users."""
         has_own = await self.store.origin(name) is not Origin.PULLED and await self.store.present(name)
         try:
             image = await self.manager.pulls.get(_pinned(name, digest, secrets), tell=tell, backs_off=not has_own)
@@ -209,4 +210,5 @@ def _by_digest(name: str, digest: str) -> str:
 
 
 def _pinned(name: str, digest: str, secrets: PullSecrets | None) -> Reference:
+    """Returns the reference of a name pinned to a digest, whose pull also moves the tag."""
     return dataclasses.replace(references.parse(f"{references.parse(name)}@{digest}"), secrets=secrets, moves_tag=True)

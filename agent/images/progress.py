@@ -29,6 +29,7 @@ class Progress:
     was_full: bool = False  # the previous attempt filled the disk: check for space before fetching layers
 
     def begin(self, sizes: list[int]) -> None:
+        """Sets the total number and size of the layers, and clears the current step."""
         self.layers_total, self.bytes_total = len(sizes), sum(sizes)
         self.step = ""
 

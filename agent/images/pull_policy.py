@@ -113,6 +113,7 @@ class ImageManager:
         tell: Tell,
         secrets: PullSecrets | None,
     ) -> str:
+        """Pulls the image if its policy requires it, and returns a note on its origin for users."""
         present = await self.store.present(name)
         if policy is ImagePullPolicy.NEVER or (present and policy is ImagePullPolicy.IF_NOT_PRESENT):
             if not present:
@@ -174,6 +175,7 @@ class ImageManager:
         return current
 
     def _mark_unreachable(self, reference: Reference, error: Unavailable) -> Unavailable:
+        """Remembers the registry as unreachable for a while, and returns the error."""
         if len(self._unreachable) >= _UNREACHABLE_MAX:
             self._unreachable.clear()
         away = Unavailable(error.message, reason=error.reason, remedy=error.remedy)

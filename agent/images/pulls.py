@@ -103,6 +103,7 @@ class _ReportSchedule:
     wait_s: float = field(default=FIRST_REPORT_S)
 
     def next_s(self) -> float:
+        """Returns the delay until the next progress report, and doubles later ones up to a limit."""
         now_s, self.wait_s = self.wait_s, self.every_s
         self.every_s = min(self.every_s * 2, self.most_s)
         return now_s
@@ -167,6 +168,7 @@ class Pulls:
                 failed.until_s = min(failed.until_s, self._now_s() + _PAUSE_S)
 
     def _failures_of(self, name: str) -> list[_Failed]:
+        """Returns the recorded failures of pulls from the same repository as `name`."""
         try:
             wanted = parse(name)
         except InvalidArgument:  # such a name was never pulled

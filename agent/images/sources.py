@@ -131,6 +131,7 @@ class LayerSources:
 
     @property
     def kind(self) -> str:
+        """Returns the kind of the current source: another node, a mirror or the registry."""
         host = self._steps[0]
         if host is _OTHER_NODES:
             return NEIGHBOUR

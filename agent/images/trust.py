@@ -89,6 +89,7 @@ class SignatureVerifier:
         """Fetches signatures until, with the cached ones, all demands are met. Skips a mirror that has too few."""
 
         async def ask(host: Host) -> tuple[Signed, ...]:
+            """Returns the kept signatures and one host's if they meet the demands, or raises the refusal."""
             try:
                 found = await self._read(host, reference, digest)
             except BadDocument as error:
@@ -120,6 +121,7 @@ class SignatureVerifier:
         return signatures
 
     async def _read(self, host: Host, reference: Reference, digest: str) -> list[Signed]:
+        """Downloads an image's cosign signatures and their payloads from one host."""
         manifest = await self._registry.read(
             host, reference, f"manifests/{tag_of(digest)}", accept=MANIFEST, limit=DOCUMENT_BYTES_MAX
         )

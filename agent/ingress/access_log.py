@@ -49,6 +49,7 @@ async def keep(memory: Path, directory: Path, *, bytes_max: int) -> None:
 
 
 def _append(directory: Path, lines: bytes, bytes_max: int) -> None:
+    """Appends lines to the log file, and rotates it once it reaches `bytes_max`."""
     with (directory / FILE).open("ab") as file:
         file.write(lines)
         full = file.tell() >= bytes_max

@@ -15,6 +15,7 @@ def connected(routing: Routing, *, address: str, token: str) -> Routing:
     endpoints = {(route.namespace, route.host) for route in routing.routes if route.bucket and route.bucket.mode == S3}
 
     def connect(route: Route) -> Route:
+        """Returns the route with its bucket's domain and the local gateway's address and token filled in."""
         if route.bucket is None:
             return route
         return replace(

@@ -71,6 +71,7 @@ class DrainingProcesses:
         return activity.connections > 0
 
     def _release(self, pid: int, connection: Predecessor) -> None:
+        """Closes the connection to an old process, and tells the counters that it has ended."""
         connection.close()
         self._read_at.pop(pid, None)
         self._routes.ended(pid)

@@ -73,6 +73,7 @@ def _port_shares(routes: int) -> list[range]:
 def of_port(
     service: CatalogueService, port: str, distance: Distance, obstacle: Callable[[ServiceEndpoint, int], str]
 ) -> Endpoints:
+    """Returns the weighted addresses of a service port's usable replicas, with its sleep state."""
     at = port_index(service.ports, port)
     if at is None:
         return Endpoints()

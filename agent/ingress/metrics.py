@@ -75,6 +75,7 @@ class RouteMetrics:
         self._processes.pop(pid, None)
 
     def _active(self, key: tuple[str, ...]) -> int:
+        """Returns a route's number of requests in progress, summed over all HAProxy processes."""
         return sum(process.values[key]["scur"] for process in self._processes.values() if key in process.values)
 
     def collect(self) -> Iterator[Metric]:

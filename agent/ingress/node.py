@@ -134,6 +134,7 @@ class IngressNode:
             await self.proxy.sockets.close()
 
     async def _follow_table(self) -> None:
+        """Loads each new route table into the proxy and retries failures, until a table disables ingress."""
         loaded, backoff = None, Backoff(first_s=_RETRY_DELAY_S_MIN, max_s=10.0)
         while True:
             await wait_for_event(self._needs_load, backoff.delay_s if self._failure[0] else None)
@@ -155,6 +156,7 @@ class IngressNode:
                 await asyncio.sleep(min(time.monotonic() - began_s, _PAUSE_S_MAX))
 
     async def _load(self, table: IngressTable, *, keep: bool) -> None:
+        """Checks a route table and loads it into the proxy; with `keep`, also saves it."""
         fabric = self._context.fabric
         if keep:
             await asyncio.to_thread(tables.save, table, self.proxy.memory(), fabric=fabric, secrets=True)
@@ -177,6 +179,7 @@ class IngressNode:
                 log.warning("ingress.table_not_kept", cause=error.strerror)
 
     async def _with_buckets(self, routing: Routing) -> Routing:
+        """Returns the routing with its bucket routes connected to the S3 gateway, or marked unreachable."""
         if self._context.s3_gateway is None or not any(route.bucket for route in routing.routes):
             return routing
         try:
@@ -186,12 +189,14 @@ class IngressNode:
         return buckets.connected(routing, address=address, token=token)
 
     async def _remove(self) -> None:
+        """Removes the proxy from this node, and resets its metrics."""
         await asyncio.to_thread(proxy.remove, self._directory)
         metrics.RUNNING.set(0)
         metrics.REJECTED.set(0)
         log.info("ingress.proxy_removed")
 
     def _failed(self, error: CloudlessError | OSError) -> None:
+        """Records a failure of the proxy for the next report, counts it, and logs it if it is new."""
         if isinstance(error, CloudlessError):
             failure = (error.reason, "; ".join(filter(None, (error.message, error.remedy))))
         else:
@@ -202,6 +207,7 @@ class IngressNode:
         self._failure = failure
 
     async def _follow_catalogue(self) -> None:
+        """Updates the running proxy's endpoints whenever they change, and requests a reload if it must."""
         while True:
             await self._needs_steering.wait()
             self._needs_steering.clear()
@@ -254,9 +260,11 @@ class IngressNode:
         return found
 
     def _follow_backends(self) -> None:
+        """Tells the health monitor which backends the served routes have."""
         self._monitor.follow(backends_of(self.proxy.serving.routes, self._services, self._obstacle))
 
     def _report_checks(self) -> None:
+        """Sends a report if the backends' health checks have changed since the last one."""
         if self._reported is not None and self._monitor.ledger.checks() != self._checks:
             self._report()
 
@@ -272,6 +280,7 @@ class IngressNode:
         return ""
 
     def _is_inside(self, address: str) -> bool:
+        """Returns whether an address is in one of the fabric's own networks."""
         catalogue, ip = self._context.catalogue, IPv4Address(address)
         return any(ip in _network(cidr) for cidr in catalogue.networks())
 
@@ -297,6 +306,7 @@ class IngressNode:
                 self._report()
 
     def _has_free_port(self) -> bool:
+        """Returns whether a listening port that was taken has become free."""
         return any(closed_ports.taken(closed.scheme, listener) is None for listener, closed in self.proxy.taken.items())
 
     async def _check_firewall(self) -> bool:
@@ -310,6 +320,7 @@ class IngressNode:
         return self._blocked != before
 
     def _report(self) -> None:
+        """Builds the node's ingress report, and sends it if it differs from the last one."""
         running = self.proxy.generation is not None
         reason, message = self._failure
         report = IngressReport(revision=self._served_revision if running else 0, reason=reason, message=message)

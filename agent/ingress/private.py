@@ -30,6 +30,7 @@ def admitting(routing: Routing, devices: Devices | None) -> Routing:
 
 
 def _admitting(route: Route, network: IPv4Network, allowed: tuple[str, ...]) -> Route:
+    """Returns the route with the gateway's device network and its allowed devices added."""
     admitted = common((str(network),), route.devices_from or ALL) if route.private else ()
     allow_from = (*route.allow_from, *(ip_network(cidr, strict=False) for cidr in admitted))
     return replace(route, allow_from=allow_from, device_network=str(network), devices=allowed)

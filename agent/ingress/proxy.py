@@ -116,6 +116,7 @@ class Proxy:
             self._loading = False
 
     async def _load(self, routing: Routing, endpoints: Mapping[str, Endpoints], *, force: bool) -> None:
+        """Launches HAProxy with the routing, and tries again without the routes that it rejects."""
         root = self.memory()
         haproxy = await asyncio.to_thread(processes.program, self._settings.program)
         if self.generation is None:
@@ -209,6 +210,7 @@ class Proxy:
         return self._requests.take()
 
     async def _adopt(self, root: Path, routing: Routing) -> None:
+        """Takes over a running HAProxy that an earlier agent started, if there is one."""
         for directory in processes.generations(root):
             if (found := await processes.adopt(directory)) is not None:
                 self.generation, self._digest, self._backends = found, "", {}
@@ -222,6 +224,7 @@ class Proxy:
                 return
 
     def _setup(self, root: Path, haproxy: Program) -> config.Setup:
+        """Returns the proxy's setup: its listeners, jail directory, user and limits."""
         settings, found = self._settings, {}
         hosts = tuple(split(entry)[0] for entry in settings.advertise)
         for scheme, address, advertise in (
@@ -298,6 +301,7 @@ class Proxy:
         note = json.dumps({"version": _NOTE_VERSION, "digest": digest, "ports": ports, "sticky": sticky})
 
         def start() -> str:
+            """Writes the configuration, launches HAProxy in place of the old process, and returns any failure."""
             processes.write(directory, {**config.files(routing, endpoints, setup), _NOTE_FILE: note})
             pipe = access_log.open_pipe(root)
             try:
@@ -343,6 +347,7 @@ def _digest(routing: Routing, setup: config.Setup) -> str:
 
 
 def _remove_old_generations(root: Path, earlier: Sequence[Path]) -> None:
+    """Deletes earlier configurations, and stops the least busy old processes beyond the limit."""
     for directory in earlier:
         remove_tree(directory, ignore_errors=True)
     replaced = processes.running(root)[:-1]

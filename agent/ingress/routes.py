@@ -150,6 +150,7 @@ class Routing:
 
 
 def checked(table: pb.IngressTable) -> Routing:
+    """Converts a route table into a `Routing`, with invalid routes closed or left out and listed."""
     lists = {
         listed.id: users_of((user.name, user.password_hash) for user in listed.users) for listed in table.user_lists
     }
@@ -227,6 +228,7 @@ def _conflicts(routes: Sequence[Route]) -> Iterator[tuple[Route, str]]:
 
 
 def _require(violations: Iterable[Violation]) -> None:
+    """Raises ValueError for the first violation, if there is one."""
     for violation in violations:
         raise ValueError(f"{violation.path}: {violation.message}")
 

@@ -47,6 +47,7 @@ def read_base(path: Path) -> int | None:
 
 
 def write_base(path: Path, base: int) -> None:
+    """Atomically writes `base` to the base file that accompanies the log at `path`."""
     temporary = path.with_name(path.name + ".base-new")
     temporary.write_text(str(base))
     os.replace(temporary, base_of(path))
@@ -67,6 +68,7 @@ class LogIndex:
             with index_of(path).open("rb", buffering=0) as file:
 
                 def size_at(entry: int) -> int:
+                    """Returns the log size recorded in an index entry, or the maximum if the entry is zeroed."""
                     size = int.from_bytes(os.pread(file.fileno(), 8, entry * INDEX_ENTRY.size), "little")
                     return size or _SIZE_MAX  # a power cut leaves zeros
 

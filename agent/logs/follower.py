@@ -143,6 +143,7 @@ class LogFollower:
         self._started.pop(assignment.replica_id, None)
 
     async def checkpoint(self) -> None:
+        """Persists the outboxes and then the read positions, if the positions have changed."""
         async with self._reading:
             self._saved_at_ms = self.clock.monotonic_ms()
             if self._positions == self._saved:
@@ -155,11 +156,13 @@ class LogFollower:
                 log.warning("log_shipping.checkpoint_failed", cause=str(error))
 
     def _save(self) -> None:
+        """Writes the read positions to disk, dropping those of deleted log files."""
         self._positions = {path: position for path, position in self._positions.items() if os.path.exists(path)}
         write_private(self.directory / _POSITIONS, msgspec.json.encode(self._positions))
         self._saved = dict(self._positions)
 
     async def _read_replica(self, assignment: Assignment, *, final: bool) -> list[Path]:
+        """Ships the new output of each of the replica's containers, and returns their log paths."""
         replica_id = assignment.replica_id
         try:
             paths = {entry.name: self.log_path(replica_id, entry.name) for entry in all_containers(assignment.spec)}
@@ -193,6 +196,7 @@ class LogFollower:
     async def _read(
         self, path: Path, assignment: Assignment, source: LogSource, followed: _Followed, *, final: bool
     ) -> None:
+        """Reads a log's new lines within its rate budget, masks them, and puts them into each outbox."""
         async with self.watcher.rotating:
             seen = self._state_of(path)
             quiet = seen == followed.seen

@@ -120,6 +120,7 @@ def end_of_run(path: Path, attempt: int) -> bytes:
 
 
 def _notice(skipped_bytes: int, raw: _Raw) -> bytes:
+    """Returns the log line that reports how many bytes were skipped, and which setting to check."""
     setting = b"runtime.log_max" if raw.rotated_away else b"log_shipping.rate"
     return b"[cloudless] %d bytes of output were skipped: see %s\n" % (skipped_bytes, setting)
 

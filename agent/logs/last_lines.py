@@ -120,6 +120,7 @@ class LastLinesReporter:
                 del self._pending[next(iter(self._pending))]
 
     async def _send(self) -> None:
+        """Sends the pending last lines in batches, retrying with backoff, forever."""
         backoff = Backoff(first_s=0.5, max_s=_RETRY_S_MAX)
         while True:
             await self._filled.wait()

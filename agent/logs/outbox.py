@@ -78,6 +78,7 @@ class Outbox:
         return sum(segment.lines for segment in self._segments)
 
     async def put(self, chunks: Sequence[LogChunk]) -> None:
+        """Queues the chunks; over the memory limit, spills to disk or else drops the oldest."""
         for chunk in chunks:
             cost, last = chunk.cost_bytes, self._segments[-1] if self._segments else None
             if last is None or last.sealed or last.cost_bytes + cost > BATCH_BYTES_MAX:
@@ -140,6 +141,7 @@ class Outbox:
         self._changed()
 
     def _failed(self, error: Exception) -> None:
+        """Records the delivery failure, and logs it unless one is already recorded."""
         if not self.failure:
             remedy = error.remedy if isinstance(error, CloudlessError) else ""
             bug = None if isinstance(error, CloudlessError | OSError) else error
@@ -147,6 +149,7 @@ class Outbox:
         self.failure = str(error) or type(error).__name__
 
     async def _next_batch(self) -> tuple[list[_Segment], list[LogChunk]]:
+        """Seals and returns the oldest segments that fit one batch with their chunks, dropping bad ones."""
         batch: list[_Segment] = []
         chunks: list[LogChunk] = []
         cost = 0
@@ -168,6 +171,7 @@ class Outbox:
         return batch, chunks
 
     async def _drop(self, segment: _Segment) -> None:
+        """Discards a segment because the buffer is full, with one warning per episode."""
         if not self._dropping:
             remedy = "make the destination reachable, free disk space, or raise log_shipping.buffer"
             log.warning("log_shipping.buffer_full", destination=self.name, cause=self.failure, remedy=remedy)
@@ -175,6 +179,7 @@ class Outbox:
         await self._remove(segment, "dropped")
 
     async def _remove(self, segment: _Segment, result: str) -> None:
+        """Deletes a segment from the queue and the disk, and counts its lines under `result`."""
         async with self._files:
             if segment not in self._segments:
                 return
@@ -195,6 +200,7 @@ class Outbox:
         metrics.LOG_BUFFER_BYTES.labels(self.name).set(sum(segment.disk_bytes for segment in self._segments))
 
     def _write(self, segment: _Segment) -> None:
+        """Moves the segment's chunks from memory to a compressed file."""
         data = zlib.compress(msgspec.msgpack.encode(segment.chunks), 3)
         make_private_directory(self._directory)
         write_private(self._directory / segment.name, data)

@@ -117,6 +117,7 @@ class Pusher:
         raise Unavailable(what, reason="LogPushFailed", remedy=remedy)
 
     def _headers(self) -> dict[str, str]:
+        """Returns the HTTP headers read from the configured headers file, or {} without one."""
         if self._headers_file == Path():
             return {}
         remedy = f"set log_shipping.{self.protocol.name}_headers_file to a file with one `Name: value` per line"
@@ -139,6 +140,7 @@ class Pusher:
         return headers
 
     def _context(self) -> ssl.SSLContext:
+        """Returns a TLS client context that trusts the system's or certifi's CAs, and the CA file."""
         import certifi
 
         context = client_context()

@@ -95,6 +95,7 @@ class LogReader:
             yield last
 
     def _find(self) -> WatchedLog | None:
+        """Returns the watcher's entry for this log, cached once found, or None."""
         self._log = self._log or self.watcher.find(self.path)
         return self._log
 
@@ -110,6 +111,7 @@ class LogReader:
             self._note_position()
 
     def _open_files(self) -> list[_Segment]:
+        """Opens the rotated and current log files, and returns them positioned at the requested start."""
         found: list[_Segment] = []
         paths: list[Path] = []
         for path in (files.rotated(self.path), self.path):
@@ -198,6 +200,7 @@ class LogReader:
             self._rotations = rotations
 
     def _extend_files(self, rotated_times: int) -> None:
+        """Extends the readable range to the file's new end, adding the rotated copy after a rotation."""
         current = self._segments[-1]
         if rotated_times:  # the unread rest is in the copy; after two rotations, part of it is lost
             with contextlib.suppress(OSError):
@@ -260,5 +263,6 @@ class LogReader:
         return b"".join(out)
 
     def _finish_line(self, rest: bytes) -> bytes:
+        """Returns the pending partial line completed by `rest`, with a timestamp if requested."""
         line, self._pending = self._pending + rest, b""
         return files.stamp(line, self._pending_ms) if self.timestamps else line

@@ -87,6 +87,7 @@ class _Rotation:
         return offset
 
     def _truncate(self, size: int) -> None:
+        """Empties the log file, and advances its recorded base offset by `size`."""
         os.ftruncate(self._source, 0)
         files.write_base(self._path, self._base + size)
 

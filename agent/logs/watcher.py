@@ -98,7 +98,7 @@ class LogWatcher:
             self._by_watch.clear()
 
     async def poll(self) -> None:
-        """Processes the changes since the last call. `run` calls it; it also works without inotify."""
+        """Records which logs have grown, rotates those over the limit, and wakes their followers."""
         held_now = self._due()
         if not held_now:
             return
@@ -161,6 +161,7 @@ class LogWatcher:
 
 
 def _last_size(index: Path) -> int:
+    """Returns the log size in the index file's last whole entry, or 0 if there is none."""
     try:
         data = index.read_bytes()
     except OSError:

@@ -256,9 +256,11 @@ class ReplicaNetworks:
     # The subnets may change while replicas run. Running replicas keep their addresses.
 
     def _in_use(self) -> frozenset[IPv4Network]:
+        """Returns the subnets in which replicas have addresses."""
         return frozenset(self._subnets.of(address) for address in self._allocator.in_use())
 
     def _note_subnets(self) -> None:
+        """Updates the allocator, the record of used subnets and the port rules with the current subnets."""
         self._allocator.network = next(iter(self._subnets.own), None)
         self._subnets.use(self._in_use())
         self._ports.networks = merged(self._subnets.on_bridge)
@@ -275,6 +277,7 @@ class ReplicaNetworks:
         await self._table.write(changed=False)
 
     async def _follow_subnets(self) -> None:
+        """Applies each change of the node's subnets, and retries after a failure."""
         unwatch = self._subnets.watch(self._subnets_changed.set)
         try:
             while True:
@@ -290,6 +293,7 @@ class ReplicaNetworks:
             unwatch()
 
     async def _run(self, work: Callable[..., T], *arguments: object) -> T:
+        """Runs the blocking function in the network thread pool."""
         return await asyncio.get_running_loop().run_in_executor(self._threads, work, *arguments)
 
     async def _keep_tables(self) -> None:
@@ -318,6 +322,7 @@ class ReplicaNetworks:
         await run_to_completion(self._run(host_firewall.allow_forwarding, self.bridge))
 
     def _make_bridge(self) -> None:
+        """Creates the bridge if it is missing, syncs its gateway addresses, and enables forwarding."""
         with Netlink() as kernel:
             link = kernel.link(self.bridge)
             if link is None:
@@ -435,6 +440,7 @@ class ReplicaNetworks:
                         )
 
     def _destroy(self, replica_id: str) -> None:
+        """Deletes the replica's links and its network namespace."""
         with Netlink() as kernel:
             for name in (self._link_name(replica_id), self._shaper_name(replica_id)):
                 if (link := kernel.link(name)) is not None:
@@ -473,6 +479,7 @@ class ReplicaNetworks:
     def _resident(
         self, replica_id: str, address: IPv4Address, owner: str, egress: Egress | None, nameservers: tuple[str, ...]
     ) -> AttachedReplica:
+        """Builds the `AttachedReplica` with the replica's link, address, egress rules and name servers."""
         upstream = tuple(server for server in nameservers if server != DOCKER_RESOLVER)
         path = self.namespace_path(replica_id)
         servers = NameServers(upstream, path) if upstream else None

@@ -174,6 +174,7 @@ class CatalogueCache:
         await self._stored.keep()
 
     def _whole(self) -> session_pb2.Catalogue:
+        """Returns the cached catalog as one full `Catalogue` message."""
         message = session_pb2.Catalogue(revision=self.revision, full=True, network=self.network, isolated=self.isolated)
         message.replicas = self.replicas
         for key, service in self.services.items():
@@ -188,6 +189,7 @@ class CatalogueCache:
 
 
 def _put_nodes(nodes: dict[str, CatalogueNode], entries: Sequence[service_pb2.CatalogueNode]) -> None:
+    """Stores each entry in `nodes`, and removes the nodes whose entry has no subnets."""
     for entry in entries:
         if entry.subnets:
             nodes[entry.node_id] = _sanitized_node(from_proto(entry, CatalogueNode))

@@ -146,6 +146,7 @@ def _matches(egress: Egress, family: Family) -> Iterator[str]:
 
 
 def _match(rule: EgressRule, family: Family) -> str:
+    """Returns the nftables expression that matches the rule's destination and ports."""
     receiver = f"{family.name} daddr {f'@{_set_of(rule.host)}' if rule.host else ip_network(rule.cidr)}"
     if not rule.ports:
         return receiver

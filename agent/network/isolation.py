@@ -264,12 +264,14 @@ class Isolation:
         return dict(self._residents)
 
     def put(self, replica_id: str, resident: AttachedReplica) -> None:
+        """Registers or replaces a local replica in the in-memory lookups, without writing rules."""
         self.drop(replica_id)
         self._residents[replica_id], self._by_address[str(resident.address)] = resident, replica_id
         if resident.egress is not None and egress.hosts([resident.egress]):
             self._by_name[str(resident.address)] = resident.egress
 
     def drop(self, replica_id: str) -> None:
+        """Removes a local replica from the in-memory lookups, without writing rules."""
         resident = self._residents.pop(replica_id, None)
         self._in_apps.pop(replica_id, None)
         self._static.forget(replica_id)
@@ -293,6 +295,7 @@ class Isolation:
         return self._in_apps.get(replica_id)
 
     def _app_addresses(self) -> AppAddresses:
+        """Returns the addresses of the app replicas on this and other nodes."""
         apps, homes = self._apps(), self._remote.replicas or {}
         listed = (replica for replica in apps.by_id.values() if homes.get(replica.address) == replica.namespace)
         found = {replica.address: replica for replica in listed if replica.address not in self._by_address}
@@ -378,6 +381,7 @@ class Isolation:
         restrictions: Policies,
         apps: AppAddresses,
     ) -> None:
+        """Rebuilds the isolation, egress and policy tables if inputs changed, and applies the difference."""
         residents = tuple(by_id.values())
         local_ports = self.s3 | self.relays
         # Most calls follow a change of a replica's status, which no table depends on.

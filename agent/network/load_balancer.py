@@ -168,6 +168,7 @@ def changes(
 
 
 def _changes(name: str, family: Family, before: Mapping[Key, Backends], after: Mapping[Key, Backends]) -> Iterator[str]:
+    """Yields the nftables commands that change the services' chains and maps from before to after."""
     table = f"{family.name} {name}"
     changed = sorted(key for key in before.keys() | after.keys() if before.get(key) != after.get(key))
     old = {key: _elements(family, key, before[key]) if key in before else {} for key in changed}
@@ -210,6 +211,7 @@ def _elements(family: Family, key: Key, backends: Backends) -> dict[str, str]:
 
 
 def _content(elements: Iterable[str]) -> str:
+    """Returns the `elements` clause of an nftables set, or an empty string if there are none."""
     listed = ", ".join(elements)
     return f"; elements = {{ {listed} }}" if listed else ""
 
@@ -227,6 +229,7 @@ def _rules(family: Family, key: Key, backends: Backends) -> Iterator[str]:
 
 
 def _balancing(family: Family, protocol: str, backends: Backends) -> str:
+    """Returns the DNAT rule that picks a backend by source hash if sticky, or else round robin."""
     targets = backends.targets
     pick = (
         f"jhash {family.name} saddr mod {len(targets)} seed {_HASH_SEED}"

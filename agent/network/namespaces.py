@@ -35,6 +35,7 @@ def create(path: Path, *, users: Path | None = None, kind: Literal["net", "ipc",
     `users`, or else the agent's user namespace. Raises OSError."""
 
     def make() -> None:
+        """Moves this thread into a new namespace, and bind-mounts that to the path."""
         linux.checked(linux.libc.unshare(_CLONE_FLAGS[kind]), "unshare")
         linux.mount(f"/proc/self/task/{threading.get_native_id()}/ns/{kind}", path, flags=_MS_BIND)
 
@@ -76,6 +77,7 @@ def inside(path: Path, work: Callable[[], T]) -> T:
     """Runs `work` in a thread of its own inside the namespace. Raises OSError, and the errors of `work`."""
 
     def enter() -> T:
+        """Moves this thread into the network namespace, and returns the result of `work`."""
         with opened(path) as handle:
             linux.checked(linux.libc.setns(handle, _CLONE_NEWNET), str(path))
         return work()
@@ -117,5 +119,6 @@ def _running(*command: str) -> Iterator[int]:
 
 
 def _in_thread(work: Callable[[], T]) -> T:
+    """Runs the work on a new, temporary thread, and returns its result."""
     with ThreadPoolExecutor(1, "network-namespace") as thread:
         return thread.submit(work).result()

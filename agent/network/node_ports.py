@@ -105,6 +105,7 @@ class NodePorts:
 
 
 def _is_own(address: str) -> bool:
+    """Returns whether the address belongs to this host."""
     return host_network.call(lambda: conntrack.is_own(ip_address(address)))
 
 

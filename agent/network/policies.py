@@ -164,6 +164,7 @@ class _Compiler:
         self.sets[direction.name] = (f"{self._family.address_type} : verdict", frozenset(verdicts))
 
     def _chain(self, policy: NetworkPolicy, direction: _Direction) -> str:
+        """Compiles the policy's rules for one direction into a chain, once, and returns its name."""
         namespace, rules = policy.metadata.namespace, direction.rules_of(policy)
         chain = _name(direction.name, namespace, policy.metadata.name)
         if chain not in self.chains and rules is not None:
@@ -176,6 +177,7 @@ class _Compiler:
         return chain
 
     def _peers(self, rule: NetworkPolicyRule, direction: _Direction, namespace: str, name: str) -> Iterator[str]:
+        """Yields the nftables matches for the rule's peers, and defines the set of selected replicas."""
         if not rule.peers:
             yield ""
         if selectors := [peer for peer in rule.peers if not peer.cidr]:
@@ -191,6 +193,7 @@ class _Compiler:
             yield from self._network(peer, direction)
 
     def _network(self, peer: NetworkPolicyPeer, direction: _Direction) -> Iterator[str]:
+        """Yields the nftables matches for a CIDR peer, without its exceptions."""
         network, family, topology = parse_network(peer.cidr), self._family, self._topology
         if network is None or not family.own([str(network)]):
             return
@@ -209,6 +212,7 @@ class _Compiler:
                 yield f"ct status dnat ct original {family.name} daddr != {family.address(topology.services)}{outside}"
 
     def _ports(self, rule: NetworkPolicyRule, direction: _Direction, name: str) -> Iterator[str]:
+        """Yields the nftables matches for the rule's ports, and defines the set for named ports."""
         if not rule.ports:
             yield ""
         for protocol in Protocol:

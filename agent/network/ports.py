@@ -257,6 +257,7 @@ class HostPorts:
         return dict(self._forwards)
 
     def _holders(self, key: tuple[str, int]) -> list[str]:
+        """Returns the ids of the replicas that forward this protocol and host port."""
         return [
             replica
             for replica, mine in self._forwards.items()
@@ -264,6 +265,7 @@ class HostPorts:
         ]
 
     def _name(self, holders: Sequence[str]) -> str:
+        """Returns the phrase that names a port's holder in an error message."""
         return f"replica {holders[0]}" if holders else "another container of this replica"
 
 

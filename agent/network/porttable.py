@@ -70,6 +70,7 @@ class PortTable:
         await self._forget(lambda flow: flow.has(address), of=address)
 
     async def _forget(self, unwanted: Callable[[Flow], bool], *, of: IPv4Address | None = None) -> None:
+        """Deletes the matching UDP flows from connection tracking, and only logs a failure."""
         try:
             await self._run(functools.partial(conntrack.forget_datagrams, unwanted, self._ipv6, of=of))
         except OSError as error:

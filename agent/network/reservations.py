@@ -42,6 +42,7 @@ def release(held: socket.socket) -> None:
 
 
 def _reserve(protocol: str, port: int, address: str) -> socket.socket:
+    """Returns a socket that reserves the port; for wildcard DNS, it binds only the loopback."""
     if port != DNS_PORT or (address and address not in WILDCARDS):
         return _bind(protocol, port, address)
     for own in _addresses(bridges=False):
@@ -69,6 +70,7 @@ def sparing(family: Family, addresses: Collection[str]) -> list[str]:
 
 
 def _addresses(*, bridges: bool) -> Iterator[str]:
+    """Yields the host's addresses on bridges, or on other links, except loopback and link-local."""
     with Netlink() as kernel:
         for link in kernel.links():
             if not link.master and (link.kind == "bridge") == bridges:

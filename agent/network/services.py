@@ -308,6 +308,7 @@ class ServiceNetwork:
         return await self._write(backends)
 
     def _local_view(self, reports: StatusReports | None) -> dict[tuple[str, str], CatalogueService]:
+        """Returns the catalog's services as this node sees them, without endpoints in unrouted subnets."""
         seen = {key: self._as_seen(service, reports) for key, service in self.catalogue.services.items()}
         if unrouted := [
             str(subnet) for subnet in self.subnets.unrouted
@@ -316,6 +317,7 @@ class ServiceNetwork:
         return seen
 
     def _isolate(self, seen: Mapping[tuple[str, str], CatalogueService]) -> None:
+        """Gives the isolation filter the catalog's current view of the other nodes and services."""
         known = self.catalogue
         self.isolation.learn(
             elsewhere(
@@ -359,6 +361,7 @@ class ServiceNetwork:
         return found
 
     def _endpoints(self) -> frozenset[str]:
+        """Returns the addresses of all service endpoints in the catalog."""
         return frozenset(at.address for service in self.catalogue.services.values() for at in service.endpoints)
 
     def _is_inside(self) -> Callable[[str], bool]:
@@ -402,6 +405,7 @@ class ServiceNetwork:
         return True
 
     def _apply(self, script: str, network: IPv4Network, spared: Collection[IPv4Network]) -> None:
+        """Runs the nftables script, and routes the service network to the bridge except spared parts."""
         nft.run(script)
         with Netlink() as kernel:
             link = kernel.link(self._bridge)

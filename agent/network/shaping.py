@@ -63,6 +63,7 @@ def remove(shaper: str) -> None:
 
 
 def _bucket(bits_per_second: int) -> tuple[str, ...]:
+    """Returns the `tc` arguments of a token bucket filter with this rate."""
     burst = max(_BURST_BYTES_MIN, bits_per_second // 8 * _BURST_MS // 1000)
     return ("tbf", "rate", f"{bits_per_second}bit", "burst", f"{burst}b", "latency", f"{_LATENCY_MS}ms")
 

@@ -102,6 +102,7 @@ class Subnets:
             self._tell()
 
     def serve_chunks(self, port: int) -> None:
+        """Records the port of the node's chunk server, and notifies the watchers if it changed."""
         if port != self.chunk_port:
             self.chunk_port = port
             self._tell()
@@ -131,5 +132,6 @@ class Subnets:
         return known or IPv4Network(f"{address}/24", strict=False)
 
     def _tell(self) -> None:
+        """Calls every watcher."""
         for watcher in list(self._watchers):
             watcher()

@@ -47,12 +47,14 @@ def survey(bridge: str, servers: Iterable[str] = ()) -> HostNetworks:
 
 
 def _neighbours(skipped_links: set[str]) -> Iterator[str]:
+    """Yields the addresses of the complete ARP entries, except those on the skipped links."""
     for address, _, flags, *_, link in map(str.split, _read(_NEIGHBOURS).splitlines()[1:]):
         if int(flags, 16) & _COMPLETE and link not in skipped_links:
             yield address
 
 
 def _addresses(texts: Iterable[str]) -> Iterator[IPv4Address]:
+    """Yields the texts that are valid IPv4 addresses, parsed."""
     for text in texts:
         with contextlib.suppress(ValueError):
             yield IPv4Address(text)

@@ -104,6 +104,7 @@ class Keeper:
         self.wake()
 
     def learn_table(self, table: IngressTable) -> None:
+        """Remembers the latest ingress table, and wakes the keeper to store it."""
         self._table = table
         self.wake()
 
@@ -181,6 +182,7 @@ class Keeper:
             log.debug("offline.not_checked", cause=error.message)
 
     async def _update_entries(self, *, check: bool) -> None:
+        """Removes unused entries and, while connected, stores the ingress table and changed secrets."""
         await self._remove_unused_entries()
         await self._open(replace=self.is_connected())
         if not self.is_connected():

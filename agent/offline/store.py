@@ -53,6 +53,7 @@ class SealedStore:
             self._save_sealed_key(key, systemd_creds.HOST)
 
     def erase(self) -> None:
+        """Forgets the key, deletes its file first, and then deletes the whole directory."""
         self.kind, self._key = "", b""
         if self._directory.exists():
             (self._directory / KEY_FILE).unlink(missing_ok=True)
@@ -106,9 +107,11 @@ class SealedStore:
         return f"{self._fabric} {name}".encode()
 
     def _read(self, file: str) -> bytes:
+        """Returns a file's payload after checking its frame, without decrypting it."""
         return unframe((self._directory / file).read_bytes(), fabric=self._fabric, version=_VERSION)
 
     def _write(self, file: str, data: bytes) -> None:
+        """Writes data in a frame to a private file, without encrypting it."""
         write_private(self._directory / file, frame(data, fabric=self._fabric, version=_VERSION))
 
 

@@ -110,6 +110,7 @@ async def ways(mesh: Mesh, *, mtu: int, away: Collection[str]) -> tuple[PathProb
 
 
 async def _probe_path(mesh: Mesh, node_id: str, *, mtu: int) -> PathProbe:
+    """Tests the path to a node with a small and an MTU-sized echo, and returns the result."""
     try:
         neighbour = await mesh.reach(node_id)
     except CloudlessError as error:  # the peer was removed meanwhile

@@ -109,6 +109,7 @@ class Dialer:
             neighbour.drop(attempt, now=time.monotonic())
 
     def _begin_round(self, neighbour: PeerState, now: float, *, relays_at: float) -> None:
+        """Starts trying the peer's direct paths in order, and its relays from `relays_at` on."""
         known = (*neighbour.peer.endpoints, *neighbour.nearby)
         direct = paths.in_order(known, own=self.own(), worked=neighbour.worked)
         neighbour.to_try = [Path(*endpoint) for endpoint in direct]
@@ -117,9 +118,11 @@ class Dialer:
         self._try_next(neighbour)
 
     def _expects_relay(self, neighbour: PeerState) -> bool:
+        """Returns whether relays exist and are still to be tried in this round."""
         return neighbour.relays_at < math.inf and self.outside.has_relays
 
     def _try_next(self, neighbour: PeerState) -> None:
+        """Dials the next path and schedules the one after it, or gives up at the deadline."""
         now = time.monotonic()
         if not neighbour.to_try and now >= neighbour.relays_at:
             neighbour.to_try = self.outside.relayed(neighbour.peer.node_id)
@@ -146,6 +149,7 @@ class Dialer:
         self.wire.transmit(session)
 
     def _give_up(self, neighbour: PeerState, now: float) -> None:
+        """Ends a failed round, sets the retry time, and marks the peer unreachable unless it is relayed."""
         self._stop_round(neighbour)
         self._stop_attempts(neighbour, neighbour.attempts)
         neighbour.failures += 1
@@ -174,6 +178,7 @@ class Dialer:
         neighbour.to_try = []
 
     def _reject_backlog(self, neighbour: PeerState) -> None:
+        """Refuses each packet that is queued for the peer."""
         while neighbour.backlog:
             self.refuse(neighbour.backlog.popleft())
 

@@ -61,6 +61,7 @@ class Lookups:
             self.when_admitted(partial(self._finish, key))
 
     def _finish(self, key: Key) -> None:
+        """Ends a pending lookup, and runs the callbacks that waited for it."""
         if key not in self._pending:  # the time was up before the firewall was ready
             return
         timer, waiting = self._pending.pop(key)

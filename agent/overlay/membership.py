@@ -185,6 +185,7 @@ class Membership:
         await self._stored.keep()
 
     def _whole(self) -> NetworkMap:
+        """Returns a full `NetworkMap` message of the peers and replicas currently held."""
         message = NetworkMap(full=True, peers=self._map.values(), replicas=self._replicas, digest=self._digest)
         message.partial = self.lookups.enabled
         return message

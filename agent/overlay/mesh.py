@@ -154,6 +154,7 @@ class Mesh:
             self._lookups.ask(node_id, partial(self._meet_known, node_id))
 
     def _meet_known(self, node_id: str) -> None:
+        """Has the dialer meet the node, if it is a known peer and the mesh is open."""
         if not self._closed and (neighbour := self._roster.neighbours.get(node_id)) is not None:
             self._dialler.meet(neighbour)
 
@@ -240,6 +241,7 @@ class Mesh:
             resume()
 
     def _carry_or_refuse(self, packet: bytes, block: int) -> None:
+        """Sends the packet if a known peer owns the address block, and otherwise refuses it."""
         if self._closed:
             return
         if self._roster.owners.get(block) in self._roster.neighbours:
@@ -257,7 +259,7 @@ class Mesh:
         return True
 
     def read(self) -> None:
-        """Processes the datagrams waiting on the socket."""
+        """Feeds waiting datagrams to their QUIC sessions or the relay, and sends the responses due."""
         now = time.monotonic()
         touched: dict[Session, bool] = {}  # True: has data to send; a bare acknowledgement can wait
         source = self._fast.receive() if self._fast is not None else self._wire.socket.receive(BATCH)
@@ -332,7 +334,7 @@ class Mesh:
                 self._dialler.dial(neighbour, now)
 
     def _handle_events(self, session: Session, now: float) -> bool:
-        """Handles the session's events. Returns True if there were any besides received packets."""
+        """Delivers the session's packets and other events, and returns whether there were other events."""
         rare = False
         while (event := session.connection.next_event()) is not None:
             if isinstance(event, DatagramFrameReceived):
@@ -356,7 +358,7 @@ class Mesh:
         return False
 
     def _release(self, session: Session) -> None:
-        """Handles the events that `_hold` deferred, once the caller's lookup has ended."""
+        """Replays a session's deferred connection events, once the caller's lookup has ended."""
         events = self._held.pop(session)
         if session in self._arriving and not session.connection.is_closing():
             for event in events:
@@ -380,6 +382,7 @@ class Mesh:
             self._deliver(packet)
 
     def _take_message(self, session: Session, message: bytes) -> bool:
+        """Passes a control message to the pinger or the directions, and returns whether one took it."""
         answer = partial(self._send_message, session)
         return self._pinger.take(message, answer) or self._directions.take(session.peer_id, message, answer)
 
@@ -449,6 +452,7 @@ class Mesh:
         return found
 
     def _handle_connection_event(self, session: Session, event: QuicEvent, now: float) -> None:
+        """Advances the session on a QUIC event: authenticates, greets, tracks its IDs, or removes it."""
         match event:
             case HandshakeCompleted():
                 refusal = self._roster.identify(session, event.peer_certificates)
@@ -493,6 +497,7 @@ class Mesh:
             self._dialler.failed(neighbour)
 
     def _establish(self, session: Session, now: float) -> None:
+        """Marks the session established, closes those it replaces, and sends the peer's backlog on it."""
         session.established, session.since = True, now
         quic.answer_in_batches(session.connection)
         self._arriving.discard(session)

@@ -24,6 +24,7 @@ def bind(listen: str) -> UdpSocket:
 
 
 def open_socket(listen: str) -> sockets.socket:
+    """Binds a UDP socket in the host's network, on a free port if the given one is in use."""
     host, _, port = listen.rpartition(":")
     host = host.strip("[]")
     try:

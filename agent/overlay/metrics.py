@@ -45,5 +45,6 @@ from_zero(DROPPED, "source", "destination", "queue", "malformed", "arriving")
 
 
 def note_nat(present: Nat) -> None:
+    """Sets the NAT gauge to 1 for this kind, and to 0 for all others."""
     for kind in Nat:
         NAT.labels(kind.value).set(kind is present)

@@ -123,6 +123,7 @@ class NatTraversal:
         return [(format_endpoint(*at), server.relays, server.seen is not None) for at, server in stun_servers]
 
     def _learn(self, addresses: tuple[Endpoint, ...]) -> None:
+        """Stores, logs and announces the node's public addresses if they have changed."""
         if addresses != self.addresses:
             self.addresses = addresses
             log.info("mesh.outside", addresses=[format_endpoint(*at) for at in addresses])
@@ -146,6 +147,7 @@ class NatTraversal:
                 task.add_done_callback(partial(self._joined, endpoint))
 
     def _joined(self, endpoint: Endpoint, _: asyncio.Task[Endpoint | None]) -> None:
+        """Forgets the finished task that registered with the relay at this endpoint."""
         del self._joining[endpoint]
 
     def relayed(self, node_id: str) -> list[Path]:
@@ -167,9 +169,11 @@ class NatTraversal:
         return None
 
     def _addresses_of_servers(self) -> tuple[tuple[str, ...], ...]:
+        """Returns the addresses of the coordinators, and those of the relay nodes."""
         return tuple(self.coordinators()), tuple(self.relays())
 
     async def _find_servers(self) -> None:
+        """Resolves the addresses of coordinators, STUN servers and relays, and replaces the server table."""
         found: dict[Endpoint, _Server] = {}
         coordinators, nodes = given = self._addresses_of_servers()
         kinds = ((True, True, coordinators), (False, True, self.more), (True, False, nodes))

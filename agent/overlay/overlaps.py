@@ -66,10 +66,12 @@ class Overlaps:
 
     @property
     def features(self) -> list[Feature]:
+        """Returns one unavailable feature that describes the address overlaps, or [] without any."""
         found = "; ".join(self._consequences())
         return [Feature(FEATURE, False, found)] if found else []
 
     def _consequences(self) -> Iterator[str]:
+        """Yields a message for each loss of connectivity that overlapping networks cause."""
         subnets, host = self._subnets, self._subnets.host
         services = [IPv4Network(self._catalogue.network)] if self._catalogue.network else []
         if subnets.refused and not subnets.own:
@@ -96,6 +98,7 @@ class Overlaps:
         ]
 
     def _survey(self, servers: Sequence[str]) -> HostNetworks:
+        """Returns the host's networks, or the last known ones if reading them fails."""
         try:
             return survey.survey(self._bridge, servers)
         except OSError as error:

@@ -115,6 +115,7 @@ class PeerState:
         return replaced
 
     def drop(self, session: Session, *, now: float) -> None:
+        """Removes the session from the peer's sessions and attempts, and chooses the current one again."""
         if session in self.sessions:
             self.sessions.remove(session)
             self.choose(now=now)

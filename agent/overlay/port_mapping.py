@@ -65,6 +65,7 @@ class PortMapper:
                 await self._close(self._router())
 
     async def _open(self, router: str) -> Endpoint | None:
+        """Maps the port by NAT-PMP or UPnP, and returns the public endpoint or None."""
         if not router:
             return None
         found = None if self._by_upnp else await self._open_by_natpmp(router)
@@ -75,6 +76,7 @@ class PortMapper:
         return found
 
     async def _close(self, router: str) -> None:
+        """Asks the router to delete the port mapping, ignoring errors."""
         with contextlib.suppress(OSError):
             if self._by_upnp:
                 await host_network.run(_upnp(router, self._port, 0, timeout_s=_RELEASE_TIMEOUT_S))

@@ -130,12 +130,14 @@ def accept(made: QuicConfiguration, *, original_id: bytes) -> QuicConnection:
 
 
 def _unpaced(connection: QuicConnection) -> QuicConnection:
+    """Disables packet pacing on the connection, and returns it."""
     connection._loss._pacer = _NoPacer()  # type: ignore[assignment]
     return connection
 
 
 class _Mutual(QuicConnection):
     def _initialize(self, peer_cid: bytes) -> None:
+        """Initializes TLS, and patches it to require and verify a fabric certificate from the peer."""
         super()._initialize(peer_cid)  # type: ignore[no-untyped-call, unused-ignore]
         context: Any = self.tls
         own = cast(MeshConfiguration, self.configuration).own
@@ -153,6 +155,7 @@ def _refusing_none(context: Any, handle: Callable[[object], None]) -> Callable[[
     """Wraps aioquic's certificate handler so that it refuses a client without a certificate."""
 
     def handle_certificate(message: object) -> None:
+        """Processes the Certificate message, and fails the handshake if the peer sent none."""
         handle(message)
         if context._peer_certificate is None:
             raise tls.AlertHandshakeFailure("a certificate of the fabric is required")
@@ -246,6 +249,7 @@ def count_losses(connection: QuicConnection) -> None:
     counted, handle = connection._packet_number, connection._loss.on_ack_received
 
     def on_ack_received(*, ack_rangeset: RangeSet, space: QuicPacketSpace, **others: Any) -> None:
+        """Counts the gaps in an acknowledgment as lost packets, and passes it to the original handler."""
         nonlocal counted
         if space.is_application_data and ack_rangeset.stop > counted:
             came = sum(acked.stop - max(acked.start, counted) for acked in ack_rangeset if acked.stop > counted)

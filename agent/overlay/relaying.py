@@ -22,6 +22,7 @@ class NodeRelay:
 
     def __init__(self, udp: UdpSocket, peers: Callable[[], Mapping[str, Peer]], *, bytes_per_s: int) -> None:
         def is_key(node_id: str, key: bytes) -> bool:
+            """Returns whether the key is the enrolled key of that known peer."""
             peer = peers().get(node_id)
             return peer is not None and proof.is_key(key, key_sha256=peer.key_sha256)
 

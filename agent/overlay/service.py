@@ -115,6 +115,7 @@ class Overlay:
 
     @property
     def _reach(self) -> Feature:
+        """Returns the feature that reports why the overlay is unavailable, or its unreachable peers."""
         if self._why_not:
             return Feature(REACH, False, self._why_not)
         lost = self._mesh.unreachable() if self._mesh is not None else {}
@@ -123,6 +124,7 @@ class Overlay:
         return Feature(REACH, True, "; ".join(named + more))
 
     async def preload(self) -> None:
+        """Imports the mesh module in a thread, if the overlay is available."""
         if self.available:
             with contextlib.suppress(ImportError):  # `run` reports it
                 await asyncio.to_thread(_load)
@@ -217,6 +219,7 @@ class Overlay:
             unwatch()
 
     async def _serve(self) -> None:
+        """Opens the UDP socket, waits until the node has peers, and then runs the mesh on it."""
         config, kept, loop = self._config, self._descriptors, asyncio.get_running_loop()
         # With other settings, the stand-in of the previous run must not resume.
         settings, create = f"{config.listen} {config.mtu} {config.relay_bytes}", partial(open_socket, config.listen)
@@ -289,6 +292,7 @@ class Overlay:
         gone: asyncio.Future[None] = loop.create_future()
 
         def carry() -> None:
+            """Passes packets from the TUN device to the mesh, and fails `gone` if the device was deleted."""
             try:
                 mesh.carry(fast.carry() if fast else tun.read(mesh_module.BATCH))
             except OSError as error:
@@ -360,6 +364,7 @@ class Overlay:
 
 
 def _load() -> ModuleType:
+    """Imports and returns the mesh module."""
     with deferred("service_identity"):  # aioquic needs it only for host names, which nodes do not have
         from cloudless.agent.overlay import mesh
 

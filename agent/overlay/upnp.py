@@ -67,6 +67,7 @@ async def _find(router: str) -> str:
     found: list[str] = []
 
     async def take(answer: Mapping[str, Any]) -> None:
+        """Collects the location in an SSDP response, if it points to the router."""
         location = str(answer.get("location", ""))
         if urlsplit(location).hostname == router:
             found.append(location)

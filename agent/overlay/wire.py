@@ -27,6 +27,7 @@ class SessionMux:
         self._on_events = on_events
 
     def register(self, session: Session, *names: bytes) -> None:
+        """Routes datagrams with these connection IDs to the session."""
         for name in names:
             session.ids.add(name)
             self.sessions[name] = session
@@ -34,6 +35,7 @@ class SessionMux:
                 session.channel.name(name)
 
     def retire(self, session: Session, name: bytes) -> None:
+        """Stops routing datagrams with this connection ID to the session."""
         session.ids.discard(name)
         self.sessions.pop(name, None)
         if session.channel is not None:

@@ -68,6 +68,7 @@ class Ledger(msgspec.Struct, rename="camel"):
     counted_jobs: list[str] = []
 
     def share_of(self, namespace: str) -> Share:
+        """Returns a namespace's share, creating it; beyond a limit, new namespaces share one entry."""
         known = namespace in self.namespaces or len(self.namespaces) < NAMESPACES_MAX
         return self.namespaces.setdefault(namespace if known else OTHERS, Share())
 
@@ -121,6 +122,7 @@ class ContributionRecorder:
         self._items[namespace] += 1
 
     def _take_items(self, ledger: Ledger) -> None:
+        """Moves the pending counts of completed items into the ledger."""
         while self._items:
             namespace, count = self._items.popitem()
             ledger.share_of(namespace).items_completed += count
@@ -153,6 +155,7 @@ class ContributionRecorder:
                     ledger.share_of(assignment.namespace).jobs_completed += 1
 
     async def _record(self, ledger: Ledger) -> None:
+        """Updates the ledger with replicas, items and CPU time forever, and saves it when it changes."""
         saved, version, shown = b"", -1, None
         changed_ms = sampled_ms = saved_ms = self.clock.monotonic_ms()
         while True:
@@ -205,6 +208,7 @@ class ContributionRecorder:
         ledger.counted_ms = {key: ms for key, ms in ledger.counted_ms.items() if key.partition("/")[0] in here}
 
     async def _sample(self, ledger: Ledger) -> None:
+        """Adds each running container's CPU time since the last sample to its namespace's share."""
         for assignment, status in self._statuses():
             for container in (seen for seen in status.containers if seen.state == "running"):
                 prefix = f"{assignment.replica_id}/{container.name}/"

@@ -67,6 +67,7 @@ class OwnerRules:
             self._supervisor.thaw()
 
     def _hold(self) -> None:
+        """Makes the supervisor hold all replicas, only those that the terms refuse, or none."""
         verdict, terms = self._watch.verdict, self._watch.terms
         reason = verdict.reason if verdict.evicting else ""
         wanted = (reason, verdict.message) if reason else (terms, self._watch.refuses_processes)

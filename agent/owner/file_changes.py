@@ -37,6 +37,7 @@ class FileChanges:
             self._inotify.close()
 
     def _on_events(self, inotify: Inotify) -> None:
+        """Drains the inotify events, and calls the callback if any of the files has changed."""
         inotify.drain()
         stamps = [stamp(path) for path in self._paths]
         if stamps != self._stamps:

@@ -50,6 +50,7 @@ class Senses:
         return list(self._due_ms.values())
 
     async def read(self, terms: owner.Terms) -> None:
+        """Updates the host load, heat, time zone and idle time, as far as the terms need them."""
         if terms != self._terms:
             self._terms, self._due_ms = terms, {}
         now_ms, host = self._clock.monotonic_ms(), self._conditions.host
@@ -88,6 +89,7 @@ class Senses:
         return self._clock.monotonic_ms() >= self._due_ms.get(name, 0)
 
     def _screen_idle_ms(self) -> float | None:
+        """Returns for how long the phone's screen has been off: 0 if it is on, None if unknown."""
         is_on, now_ms = android.is_screen_on(self._conditions.system), self._clock.monotonic_ms()
         if is_on is None or is_on:
             self._screen_off_since_ms = None

@@ -69,6 +69,7 @@ class Wakefulness:
         return found
 
     async def _follow_work(self) -> None:
+        """Holds and renews the sleep inhibitor while batch work runs and the terms permit it."""
         worked_at_ms, renew_at_ms = None, 0
         try:
             while work := self._batch_work():
@@ -99,6 +100,7 @@ class Wakefulness:
         return self._holder.hold(commands) or problem
 
     async def _release(self) -> None:
+        """Releases the sleep inhibitor, if one is held."""
         if self._holder is not None:
             holder, self._holder = self._holder, None
             await run_to_completion(asyncio.to_thread(holder.hold, ()))

@@ -167,6 +167,7 @@ class OwnerWatch:
         return self.terms, self.verdict, self._problem, self._warning, self._may_sleep, self.refuses_processes
 
     def _situation(self, now_ms: int) -> owner.DeviceConditions:
+        """Returns the device's current conditions, against which the terms are evaluated."""
         conditions, senses = self._conditions, self._senses
         weekday, minute = local_time(now_ms, senses.zone)
         return owner.DeviceConditions(

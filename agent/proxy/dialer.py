@@ -120,6 +120,7 @@ class Dialer:
         answer: asyncio.Future[list[str]] = loop.create_future()
 
         def look() -> None:
+            """Resolves the host with a blocking call, and passes the addresses or error to the event loop."""
             try:
                 found = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)
                 settle = partial(answer.set_result, [str(info[4][0]) for info in found])
@@ -153,6 +154,7 @@ class _Direct:
         self._writer = writer
 
     async def join(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, first: bytes) -> None:
+        """Sends `first` upstream, and then copies data in both directions until both end."""
         self._writer.write(first)
         halves = [
             asyncio.ensure_future(_pass(reader, self._writer)),
@@ -203,6 +205,7 @@ class _Relayed:
         self._stream = stream
 
     async def join(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, first: bytes) -> None:
+        """Sends `first` over the relay stream, and then copies data in both directions."""
         if first:
             await self._stream.send(pb.ReachReplicaRequest(data=first))
         try:

@@ -124,7 +124,7 @@ def _http_response(status: str, text: str, fields: str = "") -> bytes:
 
 
 async def _socks(reader: asyncio.StreamReader, writer: asyncio.StreamWriter, admit: Admit) -> Request:
-    """Performs the SOCKS5 handshake with password authentication, and returns the request. Raises Refused."""
+    """Returns the request of a SOCKS5 handshake with password authentication, or raises `Refused`."""
     methods = await _read_length_prefixed(reader)
     if _BY_PASSWORD not in methods:
         raise Refused(bytes([_SOCKS, _NO_METHOD]))

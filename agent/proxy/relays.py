@@ -100,6 +100,7 @@ class Relays:
         return int(listener.getsockname()[1])
 
     def _open(self, address: str) -> socket.socket:
+        """Returns a new listening socket on a free port of the address, unless the limit is reached."""
         if len(self._listeners) >= LISTENERS_MAX:
             raise ResourceExhausted(f"this node relays {LISTENERS_MAX} ports of endpoints already")
         with contextlib.ExitStack() as failed:
@@ -129,10 +130,12 @@ class Relays:
         self._tasks.spawn(self._serve(client, self._services[place[1]], place))
 
     def _resume(self, place: _Place, listener: socket.socket) -> None:
+        """Resumes accepting on the listener, unless it has been replaced or removed."""
         if self._listeners.get(place) is listener:
             asyncio.get_running_loop().add_reader(listener, self._accept, place)
 
     async def _serve(self, client: socket.socket, service: CatalogueService, place: _Place) -> None:
+        """Identifies the client, and relays its connection to the endpoint until it ends."""
         async with contextlib.AsyncExitStack() as stack:
             stack.callback(self._ended)
             try:
@@ -151,6 +154,7 @@ class Relays:
                 client.close()
 
     def _ended(self) -> None:
+        """Decrements the count of open connections."""
         self._connections -= 1
 
     async def _connect(self, who: pb.ReachReplicaStart, place: _Place) -> Connection:
@@ -172,6 +176,7 @@ class Relays:
         raise failure
 
     def _warn(self, key: Key, cause: str) -> None:
+        """Logs why a service was not relayed, unless the cause equals the previous one."""
         if cause != self._failure:
             log.warning("services.not_relayed", service="/".join(key), cause=cause)
         self._failure = cause

@@ -57,6 +57,7 @@ class ServiceProxy:
         self._credentials.keep(self._listening.getsockname()[1])
 
     def _listen(self) -> socket.socket:
+        """Returns a listening socket on the saved port, or on a free one if that is taken."""
         try:
             return socket.create_server((ADDRESS, self._credentials.port), backlog=_BACKLOG)
         except OSError as error:
@@ -67,6 +68,7 @@ class ServiceProxy:
                 raise FailedPrecondition(f"cannot listen on {ADDRESS}: {without}", reason="NoLoopback") from None
 
     def environment(self, replica_id: str) -> Mapping[str, str]:
+        """Returns the replica's HTTP and SOCKS proxy variables, which include its password."""
         place = f"{replica_id}:{self._credentials.password(replica_id)}@{ADDRESS}:{self._credentials.port}"
         return {HTTP_PROXY: f"http://{place}", SOCKS_PROXY: f"socks5h://{place}"}
 
@@ -92,6 +94,7 @@ class ServiceProxy:
             self._listening.close()
 
     async def _connection(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        """Serves one client connection as a tracked task, and closes or aborts it afterwards."""
         task = asyncio.current_task()
         assert task is not None
         self._tasks.add(task)
@@ -146,6 +149,7 @@ class ServiceProxy:
             self._unauthenticated -= 1
 
     def _admits(self, replica_id: str, password: str) -> bool:
+        """Returns whether the password is the replica's, and the replica is known on this node."""
         return self._credentials.fits(replica_id, password) and bool(self._home(replica_id))
 
     async def _dial(self, request: protocol.Request) -> Connection:
@@ -169,6 +173,7 @@ class ServiceProxy:
         return True
 
     async def _connect(self, namespace: str, request: protocol.Request) -> Connection:
+        """Connects to an endpoint of the service, sticky or round robin, or else to an external host."""
         ways = self._reach.find(namespace, request.host, request.port)
         if ways is None:
             return await self._dialer.outside(self._reach.outside(namespace, request.host), request.port)

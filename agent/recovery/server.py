@@ -75,6 +75,7 @@ class RecoveryServer:
         return self.port() or int(self.listen.rpartition(":")[2])
 
     async def _accept(self, listener: socket.socket, port: int) -> None:
+        """Accepts clients within the limits and serves each in a thread, until the wanted port changes."""
         while port == self._wanted_port():
             try:
                 async with asyncio.timeout(_CHECK_INTERVAL_S):
@@ -94,6 +95,7 @@ class RecoveryServer:
         from cloudless.backups.control_plane import handout
 
         def offer() -> RecoveryOffer:
+            """Logs the access, and returns the offer that lists this node's recovery files."""
             log.warning("recovery.copy_offered", peer=self._clients[client])
             names, node_id = self.store.sizes(), own.spiffe_id.name
             return RecoveryOffer(node_id=node_id, names=names, card=card, revision=revision, coordinator=coordinator)
@@ -110,6 +112,7 @@ class RecoveryServer:
 
 
 def _listener(host: str, port: int) -> socket.socket:
+    """Opens a listening TCP socket in the host's network namespace."""
     return host_network.call(lambda: _open(host, port))
 
 

@@ -39,6 +39,7 @@ def has_state(config: AgentConfig) -> bool:
 
 
 def _is_possible(config: AgentConfig) -> bool:
+    """Returns whether the user is not root, and the settings allow a rootless containerd."""
     return os.geteuid() != 0 and "containerd" in config.runtime.names and config.runtime.rootless != "never"
 
 

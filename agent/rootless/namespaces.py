@@ -181,11 +181,13 @@ class Namespaces:
         self.containerd_root.mkdir(mode=0o700)
 
     def trim_log(self) -> None:
+        """Empties the log file if it exceeds its size limit."""
         with contextlib.suppress(OSError):
             if self.log.stat().st_size > _LOG_BYTES_MAX:
                 os.truncate(self.log, 0)
 
     def _is_inside(self, pid: int) -> bool:
+        """Returns whether a process sees the runtime directory of these namespaces."""
         return os.path.isdir(f"/proc/{pid}/root{self._run}")
 
     def _is_locked(self) -> bool:

@@ -59,6 +59,7 @@ class ApiRelay:
         task.add_done_callback(lambda _: writer.close())
 
     async def _relay(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        """Copies data both ways between the client and the first coordinator that accepts a connection."""
         for address in self._coordinators():
             host, _, port = address.rpartition(":")
             try:

@@ -36,10 +36,12 @@ class ExecOutput:
         self._room.set()
 
     async def close(self) -> None:
+        """Stops reading, and signals the end of the output to the receiver."""
         await cancel_all(self._pumps)
         self._chunks.put_nowait(None)
 
     async def _pump(self, is_stderr: bool, read: Callable[[], Awaitable[bytes]]) -> None:
+        """Reads one stream into the queue, pausing while it is full, and marks the end after the last."""
         while data := await read():
             while self._chunks.qsize() >= _CHUNKS_MAX and self._rest_bytes <= 0:
                 self._room.clear()

@@ -67,6 +67,7 @@ class OomOrder:
 
 
 def _adjust(roots: Iterable[int], *, is_batch: bool, beside_batch: bool) -> None:
+    """Sets `oom_score_adj` of every process in the trees, according to their relation to a batch."""
     for pid in process_trees.members(roots):
         with contextlib.suppress(OSError, ValueError):  # it has exited, or Android denies the call
             file = Path(f"/proc/{pid}/oom_score_adj")

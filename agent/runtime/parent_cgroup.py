@@ -66,6 +66,7 @@ class ParentCgroup:
         return f"the agent cannot write cgroups at {nearest[0]}"
 
     def bounds(self) -> Bounds:
+        """Reads the cgroup's current memory, process and CPU limits."""
         memory_bytes = _number(self._memory_limit)
         pids = _number(self._pids / "pids.max")
         return Bounds(memory_bytes if memory_bytes < _NO_LIMIT_BYTES else 0, pids, quota_millis(self._cpu))
@@ -96,10 +97,12 @@ class ParentCgroup:
         return (group / "cpu.weight", 1, 100) if self._is_unified else (group / "cpu.shares", 2, 1024)
 
     def _set_idle(self, idle: bool) -> None:
+        """Sets the cgroup's CPU priority to idle or back to normal."""
         file, low, normal = self._priority()
         file.write_text(str(low if idle else normal))
 
     def _limit_cpu(self, limit_millis: int, own_limits: Mapping[str, int]) -> None:
+        """Sets the parent's CPU quota; on cgroup v1, it first caps the children's quotas to fit."""
         if self._is_unified:
             (self._cpu / "cpu.max").write_text(f"{_quota_us(limit_millis) if limit_millis else 'max'} {_PERIOD_US}")
             return
@@ -148,6 +151,7 @@ class ParentCgroup:
         (self._pids / "pids.max").write_text(str(min([lent, *(most * 3 // 4 for most in kernel if most)])))
 
     def _create(self, directory: Path, controller: str) -> None:
+        """Creates the cgroup directory, enabling the controller at each level on cgroup v2."""
         parent = self._mount if self._is_unified else self._mount / controller
         if not (parent / "cgroup.procs").exists():  # a directory created here would not be a cgroup
             raise FileNotFoundError(f"no cgroup hierarchy with the {controller} controller is mounted at {parent}")

@@ -138,6 +138,7 @@ class RouterRuntime:
 
     @staticmethod
     def _source(runtime: Runtime) -> Source:
+        """Returns the kind of source that the runtime runs: image, module or process."""
         return next((source for source, name in _OWN_RUNTIME.items() if name == runtime.name), Source.IMAGE)
 
     def _holding(self, replica_id: str) -> Runtime:
@@ -148,6 +149,7 @@ class RouterRuntime:
         return runtime
 
     async def list(self) -> Sequence[SandboxView]:
+        """Returns the sandboxes of all runtimes, or raises `PartialListing` if only some answer."""
         views: list[SandboxView] = []
         silent: dict[Runtime, CloudlessError] = {}
         answers = await asyncio.gather(*map(_views, self._runtimes))
@@ -251,6 +253,7 @@ class RouterRuntime:
             await runtime.update_files(_narrowed(sandbox, self._source(runtime)))
 
     async def over_limit(self, sandbox: Sandbox) -> str:
+        """Returns which storage limit the replica has exceeded according to its runtime, if any."""
         runtime = self._holding(sandbox.replica_id)
         return await runtime.over_limit(_narrowed(sandbox, self._source(runtime)))
 
@@ -266,6 +269,7 @@ class RouterRuntime:
         queue: asyncio.Queue[RuntimeEvent | Exception | None] = asyncio.Queue()
 
         async def pump(runtime: Runtime) -> None:
+            """Forwards a runtime's events to the queue until they end or it is full, then queues the end."""
             end: Exception | None = None
             try:
                 async for event in runtime.events():

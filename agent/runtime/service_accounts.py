@@ -112,10 +112,12 @@ class ServiceAccounts:
                 account.renewal.cancel()
 
     def close(self) -> None:
+        """Releases the service accounts of all replicas."""
         for replica_id in tuple(self._accounts):
             self.release(replica_id)
 
     def _fabric(self) -> TokenSource:
+        """Returns the source of service account tokens, or raises an error if there is none."""
         if self.fabric is None:
             raise FailedPrecondition("this runtime has no source of service account tokens", reason=_UNAVAILABLE)
         return self.fabric

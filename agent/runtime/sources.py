@@ -121,6 +121,7 @@ def _config_map(sandbox: Sandbox, name: str, *, optional: bool) -> ConfigMapData
 
 
 def _check_text(variable: str, value: str) -> None:
+    """Raises an error if the variable's value contains a zero byte."""
     if "\0" in value:
         what = f"the config map value of environment variable {variable} contains a zero byte; mount it as a volume"
         raise FailedPrecondition(what, reason=BAD_ENVIRONMENT)

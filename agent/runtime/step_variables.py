@@ -113,6 +113,7 @@ async def prepared(sandbox: Sandbox, directory: StepDirectory, read_input: ReadI
 
 
 async def _prepared_for_batch(sandbox: Sandbox, directory: StepDirectory) -> Sandbox:
+    """Creates the batch's pipes, and returns the sandbox with the variable for their directory."""
     try:
         await asyncio.to_thread(batch_shell.make_pipes, directory.path)
     except OSError as error:

@@ -205,7 +205,7 @@ class Session:
                 await live.link.goodbye(reason)
 
     async def _after_end(self, failures: int) -> int:
-        """Handles a broken link, and returns the new count of consecutive failures."""
+        """Clears an ended link, backs off if needed, and returns the new count of consecutive failures."""
         live = self._live
         if live is None or not live.task.done():
             return failures

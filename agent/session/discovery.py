@@ -96,9 +96,11 @@ class Discovery:
         return self.finder.addresses() if choice.PEERS in self._methods and session.connected else ()
 
     def _own_addresses(self) -> Sequence[str]:
+        """Returns this device's IP addresses, or its multicast source address if none is found."""
         return addresses(System.here(), bridge=self._config.runtime.bridge) or (multicast_source(),)
 
     def _listen(self, stack: contextlib.ExitStack) -> None:
+        """Binds the mesh's UDP port to take coordinators' calls, and logs a warning if that fails."""
         try:
             socket = self._socket = bind(self._config.mesh.listen)
         except OSError as error:
@@ -121,14 +123,17 @@ class Discovery:
         return public_key_sha256(load_key_pem(self._credentials().key_pem).public_key())
 
     async def _verify(self, address: str) -> bool:
+        """Returns whether a coordinator of this fabric answers at the address."""
         own = self._credentials()
         host_network.reach([address])
         return bool(await coordinator_at(address, roots_pem=own.bundle_pem, trust_domain=own.trust_domain))
 
     async def _on_localhost(self) -> Sequence[str]:
+        """Returns the localhost addresses to try, derived from the known coordinators' addresses."""
         return choice.on_localhost(self.finder.addresses())
 
     async def _from_peers(self) -> Sequence[str]:
+        """Asks the overlay's peers for the coordinators' addresses."""
         overlay = self._network.overlay
         return () if overlay is None else await overlay.ask_for_coordinators()
 

@@ -73,6 +73,7 @@ class Finder:
             await asyncio.sleep(1.0)  # bounds the handshakes that replayed calls can cause
 
     async def _search(self, session: Session, method: str, source: Source) -> None:
+        """Tries the source's addresses with backoff whenever the session is disconnected, forever."""
         searches = 0
         while True:
             await session.wait_disconnected()

@@ -73,6 +73,7 @@ class DeviceWatch:
             self.refresh()
 
     async def _scan_gpus(self) -> bool:
+        """Rescans the GPUs in a thread, and returns the result of the scan."""
         async with self._describing:
             return await asyncio.to_thread(self._gpus.scan)
 
@@ -83,6 +84,7 @@ class DeviceWatch:
         return any(info.name == unsandboxed.RUNTIME and info.available for info, _ in await self._runtimes())
 
     def take_release(self, status: ReleaseStatus) -> None:
+        """Stores the release status, and refreshes the device description."""
         self._release = status
         self.refresh()
 

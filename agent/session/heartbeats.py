@@ -61,6 +61,7 @@ class Heartbeats:
         return LEADERLESS if since_s is not None and now_s - since_s > _LEADERLESS_S else ""
 
     def welcomed(self, welcome: pb.Welcome) -> None:
+        """Adopts the heartbeat interval and leader status from the coordinator's Welcome."""
         self._interval_s = max(_INTERVAL_MS_MIN, welcome.heartbeat_interval_ms or _INTERVAL_MS_DEFAULT) / 1000
         self._learn_interval(welcome.next_heartbeat_ms)
         self.heard()
@@ -71,6 +72,7 @@ class Heartbeats:
         self._heard_s = _now_s()
 
     def acknowledged(self, ack: pb.HeartbeatAck) -> None:
+        """Updates the leader status, the interval and the round-trip time from a heartbeat's ack."""
         self._learn_leader(leaderless=ack.leaderless)
         self._learn_interval(ack.next_heartbeat_ms)
         sent_s = self._beats_sent.pop(ack.sequence, None)
@@ -116,6 +118,7 @@ class Heartbeats:
                 next_s = _now_s()
 
     def _learn_leader(self, *, leaderless: bool) -> None:
+        """Records since when the coordinator has had no leader, or clears that time."""
         if not leaderless:
             self._leaderless_since_s = None
         elif self._leaderless_since_s is None:
@@ -129,6 +132,7 @@ class Heartbeats:
             self._hurry.set()
 
     def _next_stretch_s(self) -> float:
+        """Returns the seconds by which the requested interval exceeds the normal one."""
         return max(self._asked_s - self._interval_s, 0.0)
 
 

@@ -209,6 +209,7 @@ class Link:
             await self.close()
 
     async def _serve(self) -> None:
+        """Runs the receiver, the heartbeats and all reporting tasks until receiving ends."""
         async with asyncio.TaskGroup() as group:
             helpers = [
                 group.create_task(self._heartbeats.run(self._send)),
@@ -235,6 +236,7 @@ class Link:
         await self.stream.close()
 
     async def goodbye(self, reason: str) -> None:
+        """Sends Goodbye with the reason, and closes the link."""
         await self._send(pb.ConnectRequest(goodbye=pb.Goodbye(reason=reason)))
         await self.close()
 
@@ -296,6 +298,7 @@ class Link:
         return self._report_sequence
 
     async def _report_volumes(self) -> None:
+        """Sends the volume reports each time they change, forever."""
         volumes, version = self._services.volumes, 0
         while volumes is not None:
             await volumes.wait_beyond(version)
@@ -304,23 +307,27 @@ class Link:
             await self._send(pb.ConnectRequest(volumes=pb.VolumeReport(volumes=observations)))
 
     async def _report_generation(self) -> None:
+        """Sends the guard's generation each time it advances, forever."""
         while (guard := self._services.guard) is not None:
             self._generation = await guard.generation.beyond(self._generation)
             await self._send(pb.ConnectRequest(generation=self._generation))
 
     async def _report_access(self) -> None:
+        """Sends each new report of the access service, forever."""
         access, report = self._services.access, None
         while access is not None:
             report = await access.next_report(report)
             await self._send(pb.ConnectRequest(access=report))
 
     async def _report_ingress(self) -> None:
+        """Sends each new ingress report, forever."""
         ingress, report = self._services.ingress, None
         while ingress is not None:
             report = await ingress.next_report(report)
             await self._send(pb.ConnectRequest(ingress=report))
 
     async def _report_ports(self) -> None:
+        """Sends each new report of the node ports, forever."""
         next_report, report = self._services.next_port_report, None
         while next_report is not None:
             report = await next_report(report)
@@ -338,6 +345,7 @@ class Link:
             await self._send(pb.ConnectRequest(device=device))
 
     async def _report_endpoints(self) -> None:
+        """Sends the node's network endpoints at first and each time they change, forever."""
         network = self._services.network
         if network is None:
             return
@@ -351,6 +359,7 @@ class Link:
             await self._endpoints_changed.wait()
 
     async def _send_notes(self) -> None:
+        """Sends the queued messages as they arrive, forever."""
         while True:
             await self._send(await self._notes.get())
 

@@ -97,6 +97,7 @@ class Connection:
         return list((await self._ask(self._stub.ListHeldImages, pb.ListHeldImagesRequest(references=references))).held)
 
     async def imported_image(self, reference: str) -> pb.GetImportedImageResponse:
+        """Asks the coordinator for its record of the image imported under this reference."""
         request = pb.GetImportedImageRequest(reference=reference)
         answer: pb.GetImportedImageResponse = await self._ask(self._stub.GetImportedImage, request)
         return answer
@@ -174,6 +175,7 @@ class Connection:
 
     @property
     def _sites(self) -> site_pb2_grpc.SiteServiceStub:
+        """Returns a gRPC stub of the site service on this connection."""
         from cloudless.api.v1 import site_pb2_grpc  # most nodes never need it
 
         return site_pb2_grpc.SiteServiceStub(self._channel)  # type: ignore[no-untyped-call]

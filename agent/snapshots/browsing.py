@@ -64,6 +64,7 @@ def _page(files: Sequence[pb.SnapshotFile], start: int) -> pb.ListSnapshotFilesR
 
 
 def _bytes_of(repository: Repository, root: Root, entry: Entry) -> Iterator[bytes]:
+    """Yields a file's content from the repository, with zeros for its holes."""
     if not stat.S_ISREG(entry.mode):
         raise InvalidArgument(f"{damage.shown(entry)[-200:]!r} is not a file", reason="NotAFile")
     end = 0

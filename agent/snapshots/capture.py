@@ -97,6 +97,7 @@ class _Capture:
         self._compacted: Reference | None = None
 
     def build_on(self, parent: Reference | None, *, compact: bool) -> None:
+        """Makes the snapshot incremental to its parent, unless there is none or it is corrupt."""
         if parent is not None:
             with contextlib.suppress(Corrupt):  # falls back to a full snapshot, without a parent
                 self.unchanged.match(self.writer.build_on(parent, compact=compact), self.writer, self.cache)
@@ -205,6 +206,7 @@ class _Capture:
     def _write(
         self, lines: Sequence[bytes], pieces: Sequence[Piece | ListedChunk], own_files: Mapping[str, bytes]
     ) -> Reference:
+        """Writes the snapshot's file list and root, saves the file cache, and returns the reference."""
         self.progress.files, self.progress.size_bytes = len(lines) - 1, sum([piece.size for piece in pieces])
         amounts = {"files": self.progress.files, "size_bytes": self.progress.size_bytes}
         snapshot = self.writer.finish_list(lines, pieces, own_files, self.about and replace(self.about, **amounts))
@@ -216,6 +218,7 @@ class _Capture:
         return not self.unchanged.has(status) and self._uploaded(status) is None
 
     def _uploaded(self, status: os.stat_result) -> Sequence[Piece] | None:
+        """Returns the pieces of a file that is unchanged and already in the repository, or None."""
         return self._present(self.cache.get(status) if status.st_size else ())
 
     def _present(self, pieces: Sequence[Piece] | None) -> Sequence[Piece] | None:

@@ -74,6 +74,7 @@ class Watch:
         return taken
 
     def _mark(self, events: int) -> None:
+        """Adds a fanotify mark for these events on the whole file system."""
         linux.checked(linux.libc.fanotify_mark(self._group, _ADD_FILESYSTEM, ctypes.c_uint64(events), self._top, None))
 
     def _keep_draining(self) -> None:
@@ -96,6 +97,7 @@ class Watch:
                 return
 
     def _parse(self, events: bytes) -> None:
+        """Adds the inodes and names in a buffer of fanotify events to the recorded changes."""
         changes, start = self._changes, 0
         while start < len(events):
             length, _, _, header, mask, _, _ = _EVENT.unpack_from(events, start)
@@ -132,6 +134,7 @@ def open_for_writing(device: int) -> set[int]:
 
 
 def _written_inode(process: str, descriptor: str) -> list[int]:
+    """Returns, in a list, the inode that a process's descriptor has open for writing, if any."""
     link = f"/proc/{process}/fd/{descriptor}"
     if not os.lstat(link).st_mode & stat.S_IWUSR or not os.readlink(link).startswith("/"):
         return []

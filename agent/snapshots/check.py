@@ -196,6 +196,7 @@ def _mend(
 
 
 def _read(tree: Tree, entry: Entry, piece: Piece) -> bytes:
+    """Reads a piece's range from the volume's current file, or returns no bytes if that fails."""
     with unless_changed(), tree.opened(entry.parents, entry.name) as file:
         return Disk(file, direct=False).read(piece.offset, piece.size) or b""
     return b""

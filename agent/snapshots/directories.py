@@ -56,6 +56,7 @@ class _Tree(Tree):
         self.denied: list[str] = []
 
     def names(self, path: Parents) -> list[bytes]:
+        """Lists a directory, or records it as denied and returns no names."""
         try:
             return super().names(path)
         except PermissionError:
@@ -127,6 +128,7 @@ class _Capture:
         self.flipped: list[str] = []
 
     def entries(self) -> list[Entry]:
+        """Walks the directory, uploads its files' contents, and returns the snapshot's entries."""
         self.progress.begin("copying")
         entries: list[Entry] = []
         linked: dict[tuple[int, ...], int] = {}  # the index of each file's first entry
@@ -241,6 +243,7 @@ def _shown(path: Parents) -> str:
 
 
 def _gap(what: str, paths: list[str]) -> str:
+    """Returns the message that names the files which the snapshot lacks, and why."""
     named = ", ".join(ascii(path[-80:]) for path in paths[:_NAMED_MAX]) + (", ..." if paths[_NAMED_MAX:] else "")
     return f"{len(paths)} file(s) {what}, and are missing or of an earlier time: {named}"
 

@@ -45,6 +45,7 @@ def boot_id() -> str:
 
 
 def is_before(status: os.stat_result, barrier_ns: int) -> bool:
+    """Returns whether a file's ctime is certainly earlier than the barrier."""
     whole_seconds = status.st_ctime_ns % _SECOND_NS == 0  # as in ext4 with small inodes
     return status.st_ctime_ns + (_SECOND_NS if whole_seconds else 0) < barrier_ns
 
@@ -76,6 +77,7 @@ class FileCache:
         return self._files.get(inode)
 
     def get(self, status: os.stat_result) -> Sequence[Piece] | None:
+        """Returns a file's cached pieces if its size and times are unchanged, or None."""
         known = self._known(status.st_ino)
         return known[1] if known is not None and known[0] == _stamp(status) else None
 

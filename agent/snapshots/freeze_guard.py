@@ -45,6 +45,7 @@ def _read_line() -> bytes:
 
 
 def _serve(descriptor: int) -> None:
+    """Freezes the file system for each request on stdin, thaws it, and reports whether it held."""
     while request := _read_line():
         limit_s, started_s = float(request), time.monotonic()
         try:

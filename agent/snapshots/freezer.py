@@ -85,6 +85,7 @@ class Freezer:
         answered.register(self._answers)
 
         def check() -> None:
+            """Raises `_Thawed` if the guard has already ended the freeze."""
             if answered.poll(0):
                 raise _Thawed
 
@@ -103,6 +104,7 @@ class Freezer:
                 )
 
     def _ask(self, request: bytes) -> tuple[str, str]:
+        """Sends a request to the guard and returns its status and value; thaws and raises if it has died."""
         with contextlib.suppress(BrokenPipeError):
             self._requests.write(request)
         status, _, value = self._answers.readline().decode().strip().partition(" ")

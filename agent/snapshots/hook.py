@@ -41,6 +41,7 @@ async def run(hook: SnapshotHook, runtime: Runtime, mask: ReplicaMask, *, replic
             stack.push_async_callback(session.close)
 
             async def read() -> None:
+                """Collects the hook's output until it ends."""
                 with contextlib.suppress(CloudlessError):
                     async for _, data in session.output():
                         output.add(data)

@@ -120,6 +120,7 @@ class Listing:
         return known[1]
 
     def _walk(self) -> None:
+        """Lists the whole tree again, and starts a fanotify watch if the tree is large."""
         for table in (self.statuses, self.targets, self._children, self._paths, self._links):
             table.clear()
         limit = UNWATCHED_MAX if self._may_watch and not self._frozen else None

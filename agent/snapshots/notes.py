@@ -36,6 +36,7 @@ def check(notes: Mapping[str, bytes]) -> None:
 
 
 def write(tree: Tree, notes: Mapping[str, bytes]) -> None:
+    """Writes the given note files into the volume, and deletes the others."""
     for name in _NAMES:
         if name in notes:
             with open(tree.open((), name.encode(), os.O_WRONLY | os.O_CREAT | os.O_TRUNC), "wb") as file:

@@ -120,6 +120,7 @@ class Clones:
             return self._clones.pop(inode, None)
 
     def release(self, inode: int) -> None:
+        """Removes an inode's clone, and closes it."""
         if (clone := self.take(inode)) is not None:
             os.close(clone)
 

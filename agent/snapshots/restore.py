@@ -181,6 +181,7 @@ class _Restore:
         return missing
 
     def _can_stay(self, entry: Entry, status: os.stat_result) -> bool:
+        """Returns whether an existing entry can be reused: its link target or hard link is still right."""
         if entry.link is not None:
             first = self.entries[entry.link]
             return status.st_ino == self.second.status(first.parents, first.name).st_ino
@@ -189,6 +190,7 @@ class _Restore:
         return status.st_ino not in self._taken  # two names that were hard links may be separate files by now
 
     def _make(self, entry: Entry, directory: int) -> Sequence[Piece]:
+        """Creates an entry or reuses a spare file for it, and returns the pieces still to be written."""
         is_file = stat.S_ISREG(entry.mode) and entry.link is None
         if is_file and (spare := self._spares.pop(tuple(entry.pieces), None)) is not None:
             os.rename(spare, entry.name, src_dir_fd=self.second.directory((_SPARE,)), dst_dir_fd=directory)

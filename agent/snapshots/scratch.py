@@ -65,10 +65,12 @@ class _Selection(Repository):
         self._entries, self._pause = entries, pause
 
     def entries(self, root: Root) -> list[Entry]:
+        """Returns the selected entries instead of the snapshot's whole list."""
         self.chunk_sizes(root)  # a restore finds the chunks through `root`
         return list(self._entries)
 
     def fetch(self, sizes: Mapping[str, int], locations: Mapping[str, Location]) -> Iterator[tuple[str, bytes]]:
+        """Yields the downloaded chunks, and pauses after each pack's worth of data."""
         size_bytes = 0
         for chunk_id, data in super().fetch(sizes, locations):
             yield chunk_id, data

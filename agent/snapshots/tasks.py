@@ -163,6 +163,7 @@ class VolumeTasks:
             self._busy.pop(owner).set()
 
     async def _work(self, task: VolumeTask, progress: Progress) -> None:
+        """Runs one task by its kind: a sync round, a prune, a restore, a check, a scrub or a capture."""
         if task.send is not None or task.receive is not None:
             await self._run_round(task, progress)
             return
@@ -275,6 +276,7 @@ class VolumeTasks:
                 await self._report(task, VolumeTaskState.RUNNING, progress)
 
     async def _report(self, task: VolumeTask, state: VolumeTaskState, progress: Progress) -> bool:
+        """Reports a task's state and progress to the coordinator, and returns whether it was recorded."""
         current = self.volumes.tasks.get(task.id, task)
         if reading := current.capture or current.send:
             progress.epoch = reading.epoch

@@ -57,6 +57,7 @@ class Unchanged:
         self._kept: dict[int, Kept] = {}  # by inode
 
     def key(self, path: Parents, status: os.stat_result) -> bytes:
+        """Returns a hash of an entry's path, inode, size and times."""
         stamp = status.st_ino, status.st_size, status.st_atime_ns, status.st_mtime_ns, status.st_ctime_ns
         return xxh3_128_digest(b"%d %d %d %d %d " % stamp + b"/".join(path), self._record.seed)
 

@@ -123,6 +123,7 @@ class StandIn:
         return state
 
     def _evict(self) -> None:
+        """Ends the stand-in at the other end of the connection, if there is one."""
         if self._connection is not None:
             _end(self._connection)
 

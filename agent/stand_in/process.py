@@ -94,6 +94,7 @@ class Program:
 
     @contextlib.asynccontextmanager
     async def _serving(self) -> AsyncIterator[None]:
+        """Serves the node's network from the handed-over state during the block, then saves its paths."""
         network = await self._network()
         network.stand_in(self._state.residents)
         network.serve(self._state.paths)

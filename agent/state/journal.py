@@ -225,6 +225,7 @@ class Journal:
             return None
 
     def _decode_set(self, data: bytes) -> tuple[int, tuple[Assignment, ...], Lease | None, tuple[AssignedVolume, ...]]:
+        """Verifies and decodes the stored assignments into revision, assignments, lease and volumes."""
         if data.startswith(b"%s %d " % (_MAGIC, _SIGNED)) and self._grants is not None:
             payload = unframe(data, fabric=self._fabric, version=_SIGNED)
             granted = self._grants.granted(_message(session_pb2.SignedAssignments, payload))
@@ -240,6 +241,7 @@ class Journal:
         return self._grants.renewal(message).lease if self._grants is not None else None
 
     def _set_aside(self, path: Path) -> Path:
+        """Renames a damaged file to `.broken-1`, rotating older copies, and returns its new path."""
         for number in range(_BROKEN_KEPT, 0, -1):
             aside = path.with_name(f"{path.name}.broken-{number}")
             if number == _BROKEN_KEPT:
@@ -274,6 +276,7 @@ class Journal:
             self._mark_facts_unsaved()
 
     def forget(self, replica_id: str) -> None:
+        """Drops the replica's container facts, and schedules a write of the facts file."""
         if self._facts.pop(replica_id, None) is not None:
             self._mark_facts_unsaved()
 
@@ -352,6 +355,7 @@ class Journal:
         writing.result()
 
     async def _write_newest(self, name: str) -> None:
+        """Writes the file's latest pending content, and keeps it pending if the write fails."""
         async with self._writing:
             newest = self._unsaved.pop(name, None)
             if newest is None:  # the file was written meanwhile

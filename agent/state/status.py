@@ -76,6 +76,7 @@ class StatusReports:
         self._changed.set()
 
     def set_assigned(self, replica_id: str, assigned: bool) -> None:
+        """Records whether the replica is still assigned, and sweeps the entries if it is not."""
         entry = self._entries.get(replica_id)
         if entry is not None:
             entry.assigned = assigned
@@ -123,6 +124,7 @@ class PacedReader:
         self._refilled_at_s = 0.0  # when the bucket is full again
 
     async def wait_beyond(self, version: int) -> None:
+        """Waits for a newer version of the reports, and then for the rate limit."""
         await self._reports.wait_beyond(version)
         interval_s = min(self._reports.count * _INTERVAL_S_PER_REPLICA, _INTERVAL_S_MAX)
         now_s = asyncio.get_running_loop().time()

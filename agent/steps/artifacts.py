@@ -103,11 +103,13 @@ class Artifacts:
             stack.callback(unpacker.abandon)
 
             def feed(data: bytes) -> None:
+                """Passes data to the unpacker, and raises ValueError if decompressed data exceeds the limit."""
                 unpacker.feed(data)
                 if compressed and unpacker.report.bytes > _UNPACKED_BYTES_MAX:
                     raise ValueError(f"they have more than {_UNPACKED_BYTES_MAX // 2**30} GiB")
 
             def write(data: bytes) -> None:
+                """Decompresses data if necessary, and passes it to the unpacker."""
                 pieces = frames.decompress(data) if frames else _inflate(inflater, data) if compressed else (data,)
                 for piece in pieces:
                     feed(piece)
@@ -125,6 +127,7 @@ class Artifacts:
         spans: list[str | Exception] = []
 
         def parts() -> Iterator[tuple[int, bytes]]:
+            """Packs the contents into numbered parts and yields those, recording each content's span or error."""
             for content in contents:
                 try:
                     for piece in content:

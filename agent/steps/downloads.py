@@ -44,6 +44,7 @@ class StepInputs:
     files: Mapping[str, str]
 
     def name_of(self, url: str) -> str:
+        """Returns an object's name below the run's URL, or raises InvalidArgument if it is outside."""
         if not url.startswith(self.run_url) or ".." in url.split("/"):
             raise _missing(f"{url[:200]} is not below {self.run_url}")
         return url.removeprefix(self.run_url)
@@ -64,6 +65,7 @@ def _missing(what: str) -> InvalidArgument:
 
 
 def _place_files(objects: Objects, inputs: StepInputs, path: str) -> None:
+    """Downloads the files of one earlier step from the bucket into the step's input directory."""
     base = [INPUT_FILES, *_segments(path)]
     os.close(_made(inputs.directory, base))
     if not (url := inputs.files[path]):
@@ -109,9 +111,11 @@ def write(directory: str, segments: Sequence[str], pieces: Iterable[bytes], *, m
 
 
 def _whole_input(objects: Objects, inputs: StepInputs) -> str:
+    """Returns the step's input with each reference to a large value replaced by that value."""
     bytes_left = limits.LARGE_BYTES_MAX - len(inputs.text)
 
     def read(reference: large.Reference) -> str:
+        """Downloads a referenced large value within the size limit, and returns its JSON text."""
         nonlocal bytes_left
         data = bytearray()
         for piece in objects.download(inputs.name_of(reference.url)):

@@ -99,6 +99,7 @@ class JobCheckpoints:
             return "" if isinstance(error, CloudlessError) and error.reason in _UNWANTED else str(error)
 
     async def _save(self, replica_id: str, step: StepAttempt, saving: _Saving) -> None:
+        """Uploads a step's checkpoint, and registers it with the coordinator, retrying while it can."""
         from cloudless.api.v1.artifact_pb2 import SaveStepCheckpointRequest
 
         group = artifacts.step_group(step.run, step.token, step.key)

@@ -82,6 +82,7 @@ def unmasked_fields(spec: WorkloadSpec) -> frozenset[str]:
 
 
 def _redacted(value: object, redact: Callable[[str], str], unmasked: Collection[str] = ()) -> object:
+    """Returns a JSON value with its secrets masked, except under the top-level keys in `unmasked`."""
     if isinstance(value, dict):
         kept = {key: item for key, item in value.items() if key in unmasked}
         return {redact(key): _redacted(item, redact) for key, item in value.items() if key not in kept} | kept
@@ -132,7 +133,10 @@ def output_files(directory: Path) -> Iterator[tuple[str, BinaryIO]]:
 
 @contextlib.contextmanager
 def _regular(name: str, parent: int | None, *, what: str, reason: str) -> Iterator[BinaryIO]:
+    """Opens a file and yields it, or raises InvalidArgument if it is a link or not regular."""
+
     def check(found: os.stat_result) -> None:
+        """Raises InvalidArgument unless the status is that of a regular file with a single link."""
         # A hard link could be to a file that the program cannot read.
         if not stat.S_ISREG(found.st_mode) or found.st_nlink > 1:
             raise InvalidArgument(f"{what} is a link or not a regular file", reason=reason)

@@ -95,6 +95,7 @@ class StepReporter:
                 await self._download(sandbox, step, tell)
 
     async def _download(self, sandbox: Sandbox, step: StepAttempt, tell: Callable[[str, str], None]) -> None:
+        """Downloads a step's input and earlier steps' files, and reports a failure if they are invalid."""
         from cloudless.agent.steps import downloads  # few nodes need it
 
         replica_id = sandbox.replica_id
@@ -121,6 +122,7 @@ class StepReporter:
             raise InvalidArgument("the input is an object, but the job names no bucket", reason="BadInput")
 
         async def once() -> None:
+            """Makes one attempt to download the item's object into its directory."""
             location = await self._location(REPLICA_KEY_PREFIX + assignment.replica_id, bucket.name, "")
             order = {"key": item.object, "etag": item.etag, "directory": str(directory), "path": path}
             await self._transfers.do("object", location, order)
@@ -190,10 +192,12 @@ class StepReporter:
             await asyncio.to_thread(write_atomic, path, text.encode(), mode=0o444)
 
     def _stop_saving(self, replica_id: str) -> None:
+        """Cancels the task that saves a running replica's checkpoints."""
         if replica_id in self._running:
             self._running.pop(replica_id)[0].cancel()
 
     async def _report(self, assignment: Assignment, step: StepAttempt, status: ReplicaStatus) -> None:
+        """Stores an ended step's output and files, or its checkpoint, and reports the result."""
         replica_id = assignment.replica_id
         sandbox = _sandbox(assignment)
         result = pb.ReportStepResultRequest(replica_id=replica_id, status=to_proto(status, types_pb2.ReplicaStatus))
@@ -250,6 +254,7 @@ class StepReporter:
             result.problem, result.problem_message, result.output_stored = error.reason, error.message, True
 
     async def _store_files(self, replica_id: str, step: StepAttempt, directory: Path) -> int:
+        """Uploads a step's output files to its bucket, and returns their number."""
         count = await asyncio.to_thread(lambda: sum(1 for _ in outputs.output_files(directory)))
         if count:
             async with self._file_uploads:
@@ -273,6 +278,7 @@ class StepReporter:
         check = pb.GetStepInputRequest(replica_id=replica_id, check_only=True)
 
         async def once() -> None:
+            """Makes one upload attempt, after checking for files that the step's attempt is not superseded."""
             # All attempts use the same keys for their files. This raises if the attempt has been superseded.
             if directory is not None:
                 await _retried(lambda: self.call("GetStepInput", check))
@@ -294,10 +300,12 @@ class StepReporter:
             log.info("step.logs_not_saved", replica=assignment.replica_id, cause=str(error) or "it took too long")
 
     async def _save_logs(self, assignment: Assignment, step: StepAttempt) -> None:
+        """Sends the masked tails of a step's logs to the coordinator, and uploads the logs to its bucket."""
         replica_id, names = assignment.replica_id, step_jobs.logged_containers(assignment.spec)
         mask, tail_bytes = ReplicaMask(replica_id, assignment).ending, step_jobs.tail_bytes(len(names))
 
         def read(path: Path, bytes_max: int) -> tuple[bytes, int]:
+            """Returns the end of a log with secrets masked, and the number of bytes omitted."""
             data, omitted = outputs.read_log(path, bytes_max)
             return mask(data.decode(errors="surrogateescape")).encode(errors="surrogateescape"), omitted
 
@@ -327,6 +335,7 @@ class StepReporter:
 
 
 def _require_input(directory: Path) -> None:
+    """Raises InvalidArgument if the step ended before its input file was written."""
     if not os.path.lexists(directory / INPUT):
         what = f"the program ended before it had its input; with {step_jobs.EARLY_VARIABLE} it must wait for that file"
         raise InvalidArgument(what, reason="InputNotRead")

@@ -22,6 +22,7 @@ _lock = threading.Lock()
 
 
 def _do(order: dict[str, Any], data: Sequence[bytes]) -> None:
+    """Performs one order: an upload, the download of one object, or the download of a step's inputs."""
     with _lock:  # otherwise the first transfers would each read the model of the API
         bucket = S3Directory(S3Location(**order["location"]))
     with contextlib.closing(bucket):

@@ -94,5 +94,6 @@ class Transfers:
             process.kill()
 
     async def _end(self, process: asyncio.subprocess.Process) -> None:
+        """Kills the transfer process, and waits for it to exit."""
         self._kill(process)
         await process.wait()

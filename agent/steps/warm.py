@@ -119,6 +119,7 @@ class WarmReplicas:
             await asyncio.wait([task])
 
     def _end(self, replica_id: str) -> None:
+        """Marks a replica as inactive, and cancels the task that feeds it."""
         self._active.discard(replica_id)
         if (task := self._feeding.pop(replica_id, None)) is not None:
             task.cancel()

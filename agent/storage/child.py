@@ -69,6 +69,7 @@ class Child:
         return 1024 * sum(map(int, _MEMORY_KIB.findall(status)))
 
     async def refresh_metrics(self) -> None:
+        """Asks the process for its metrics, and waits a limited time for the answer."""
         self._answered.clear()
         if self._write(orders.METRICS):
             await wait_for_event(self._answered, _METRICS_TIMEOUT_S)
@@ -97,6 +98,7 @@ class Child:
         return report.answer
 
     async def stop(self) -> None:
+        """Closes the process's input, and kills it if it does not exit in time."""
         self._input.close()
         try:
             await asyncio.wait([self.ended], timeout=_STOP_TIMEOUT_S)
@@ -106,6 +108,7 @@ class Child:
                     self._process.kill()
 
     def _write(self, line: bytes) -> bool:
+        """Writes a line to the process, or returns False if its input is closed or backed up."""
         transport = self._input.transport
         if transport.is_closing() or transport.get_write_buffer_size() > _UNREAD_BYTES_MAX:
             return False
@@ -113,6 +116,7 @@ class Child:
         return True
 
     async def _read(self) -> int:
+        """Applies the process's reports until its output ends, and returns its exit status."""
         async for line in self._output:
             with contextlib.suppress(msgspec.DecodeError):
                 report = msgspec.json.decode(line, type=Report)

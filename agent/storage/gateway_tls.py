@@ -100,6 +100,7 @@ class GatewayTls:
         return expires_at_ms
 
     def _load_files(self, certificate: str, key: str) -> None:
+        """Loads the operator's certificate and key into a new TLS context, if the files have changed."""
         try:
             changed = [os.stat(path).st_ctime_ns for path in (certificate, key)]
             if changed != self._files_changed:
@@ -114,6 +115,7 @@ class GatewayTls:
             ) from None
 
     def _choose(self, connection: Any, _name: str | None, _context: ssl.SSLContext) -> None:
+        """Switches the connection to the current TLS context, as the SNI callback."""
         if self._current is not None:
             connection.context = self._current
 

@@ -188,6 +188,7 @@ class StorageLauncher:
             self._local.clear()
 
     def _report(self, problem: str) -> None:
+        """Stores the current problem, and calls the change callback if it differs."""
         if problem != self._problem:
             self._problem = problem
             self._changed()
@@ -214,6 +215,7 @@ class StorageLauncher:
             return ""
 
     async def _open_local(self) -> None:
+        """Opens the local S3 listeners on loopback and on each subnet's gateway address."""
         await self._local_socket(LOOPBACK, "127.0.0.1")
         if self.subnets is not None:
             for subnet in sorted({*self.subnets.own, *self.subnets.used}):
@@ -287,6 +289,7 @@ class StorageLauncher:
                 await cancel_all([process.ended])
 
     def _orders(self, facts: NodeFacts) -> Orders:
+        """Builds the process's orders: credentials, coordinators, capacity and advertised addresses."""
         config, bound = self._config.storage, self._bound
         addresses: tuple[str, ...] = ()
         if CHUNKS in bound:

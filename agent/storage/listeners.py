@@ -59,6 +59,7 @@ def listen(data_dir: Path, role: str, address: str) -> socket.socket:
 
 
 def _first_free(host: str, ports: Sequence[int], *, free_bind: bool) -> socket.socket:
+    """Returns a socket that listens on the first of the ports that is not in use."""
     for port in ports[:-1]:
         try:
             return open_listener(host, port, free_bind=free_bind)

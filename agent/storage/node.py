@@ -120,6 +120,7 @@ class StorageNode:
         return self._gateway
 
     def _s3_connection(self) -> asyncio.Protocol:
+        """Returns the protocol for a new S3 connection, loading the gateway on first use."""
         with self._activity:
             return (self._gateway or self._load_gateway()).connection()
 
@@ -180,6 +181,7 @@ class StorageNode:
                 self._store.save_usage()
 
     async def _maintain(self, repair: RepairWorker) -> None:
+        """Waits for the first response of a coordinator, and then runs the repair worker."""
         await self._answered.wait()
         await repair.run()
 
@@ -240,6 +242,7 @@ class StorageNode:
         return HolderState(store.disk_id, store.directory.sizes, store.directory.trash.sizes, store.full, done)
 
     def _report(self) -> pb.ConnectStorageRequest:
+        """Returns this node's status report for the coordinator: disk, usage, reachability and endpoints."""
         orders = self._orders
         report = pb.ConnectStorageRequest(
             machine=self._setup.machine, unreached=self._prober.unreached, reached=self._prober.reached
@@ -259,7 +262,7 @@ class StorageNode:
         return report
 
     def _take(self, response: pb.ConnectStorageResponse) -> None:
-        """Handles a coordinator's response: starts due snapshots, and installs a new gateway certificate."""
+        """Starts the due snapshots and installs a new gateway certificate from a coordinator's response."""
         self._answered.set()
         for bucket in () if self.resting else response.snapshots_due:
             if bucket not in self._snapshots and len(self._snapshots) < _SNAPSHOTS_MAX:

@@ -62,6 +62,7 @@ class OnDemand:
         raise Unavailable("the node's storage process has stopped", reason="StorageStopped")
 
     def metrics(self) -> list[Metric]:
+        """Returns the process's metrics continued across its runs, with the standby's gauges."""
         families = continued(self._metrics, self.child.metrics if self.child is not None else "")
         gauges = self._standby.gauges() if self._standby is not None else {}
         for family in families:
@@ -70,6 +71,7 @@ class OnDemand:
         return families
 
     async def _run(self) -> str:
+        """Alternates between the process and standby, and returns the cause once the process fails."""
         cause = "role assigned"
         try:
             while True:

@@ -65,6 +65,7 @@ class Prober:
         return self._due_s.get(node_id, 0.0) - asyncio.get_running_loop().time() > INTERVAL_S - 3 * RETRY_S
 
     async def _check(self, node_id: str) -> None:
+        """Pings a holder, counts consecutive failures, and requests a report when its status changes."""
         cause = ""
         try:
             async with self._slots, asyncio.timeout(_TIMEOUT_S):

@@ -47,6 +47,7 @@ class _OwnMetrics:
     """Collects the metrics that the agent does not export itself."""
 
     def collect(self) -> Iterator[Metric]:
+        """Yields the registry's storage and S3 metrics only."""
         return (
             metric for metric in REGISTRY.collect() if metric.name.startswith(("cloudless_storage_", "cloudless_s3_"))
         )
@@ -108,7 +109,7 @@ async def _run() -> None:
             _send(Report(number=call.number, error=(error.code, error.message, error.reason, error.remedy)))
 
     async def listen() -> None:
-        """Handles the agent's lines until the end of the input: metrics requests, calls and orders."""
+        """Reads stdin to its end, answering metrics requests, starting calls and applying orders."""
         calls = TaskSet()
         async for line in lines:
             if line == orders.METRICS:

@@ -98,6 +98,7 @@ class StorageSession:
             await cancel_all((reading, writing))
 
     async def _read(self, connection: Connection, call: Any) -> None:
+        """Applies each message of the session's stream, and raises when the stream ends."""
         try:
             while (message := await call.read()) is not grpc.aio.EOF:
                 self._heard_s = asyncio.get_running_loop().time()

@@ -128,6 +128,7 @@ class Standby:
         self._tasks[-1].add_done_callback(ended)
 
     def _report(self) -> pb.ConnectStorageRequest:
+        """Returns the handed-over report, updated with current reachability, addresses and refusal."""
         report: pb.ConnectStorageRequest = pb.ConnectStorageRequest.FromString(self._handover.report)
         report.ClearField("csr_der")
         report.unreached[:], report.reached[:] = self._prober.unreached, self._prober.reached
@@ -142,6 +143,7 @@ class Standby:
             self.need("bucket snapshot")
 
     async def _until_maintenance(self, holder: HolderState) -> None:
+        """Polls for repair orders until work is due, and then requests the storage process."""
         done, backoff, loop = holder.schedule, Backoff(first_s=0.5, max_s=30.0), asyncio.get_running_loop()
         request = PollRepairRequest(wait=True, batch=done.batch, sweep=done.sweep, scrub=done.scrub_request)
         while True:
@@ -157,6 +159,7 @@ class Standby:
                 return
 
     async def _until_disk_changes(self, holder: HolderState) -> None:
+        """Returns once the disk's ID or its being full differs from the handover, or cannot be read."""
         root = Path(self._setup.data_dir) / layout.DIRECTORY
 
         def unchanged() -> bool:

@@ -69,6 +69,7 @@ class MapView:
         )
 
     async def wait_for_ticket(self, above: int) -> None:
+        """Requests reports until the upload ticket exceeds `above`, and raises Unavailable on timeout."""
         try:
             async with asyncio.timeout(_TICKET_TIMEOUT_S):
                 while self.ticket <= above:
@@ -89,6 +90,7 @@ class MapView:
         return self._clients.get(key, "")
 
     def _take_map(self, changes: pb.StorageMap) -> None:
+        """Applies a full or incremental storage map to the holders and the clients' keys."""
         holders = {} if changes.full else dict(self.holders)
         if changes.full:
             self.keys.clear()

@@ -125,6 +125,7 @@ class Subsystems:
         return f"{ANDROID} cgroups" if cause and self._node.conditions.is_phone else cause
 
     async def _until_replica(self) -> None:
+        """Waits until the supervisor has recorded its first replica report."""
         await self._node.supervisor.reports.wait_beyond(0)
 
     async def _until_volumes(self) -> None:

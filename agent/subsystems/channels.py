@@ -57,12 +57,14 @@ class Channels:
         return [self._close_at_exit]
 
     async def _close_at_exit(self) -> None:
+        """Waits until it is cancelled, and then closes the channel server."""
         try:
             await asyncio.Event().wait()
         finally:
             await self.server.close()
 
     def _why_no_blobs(self) -> str:
+        """Returns why this node does not serve image blobs to its peers, or an empty string."""
         node = self._node
         return why_not_serving(
             neighbours=node.config.registries.neighbours,
@@ -73,6 +75,7 @@ class Channels:
 
     @contextlib.asynccontextmanager
     async def _open_volume(self, asked: session_pb2.CopyOpen) -> AsyncIterator[Path]:
+        """Yields a volume's data directory, and pins the volume for the duration of the copy."""
         node = self._node
         async with (
             node.supervisor.volumes.copying(asked.volume_uid, asked.volume, upload=asked.upload),

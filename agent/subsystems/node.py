@@ -136,13 +136,17 @@ class Node:
 
     @cached_property
     def trust(self) -> TrustFollower:
+        """Builds the trust follower, which shortens the lease if the node is removed from the fabric."""
+
         def on_removed() -> None:
+            """Shortens the lease, and records that the node is no longer a member."""
             self.lease_tracker.shorten()
             self._learn_membership(is_member=False)
 
         return TrustFollower(self.tunnel, on_removed=on_removed)
 
     def _learn_membership(self, *, is_member: bool) -> None:
+        """Tells the owner's component and the offline keeper whether the node is a member."""
         self.owner.learn_membership(is_member=is_member)
         self.keeper.learn_membership(is_member=is_member)
 
@@ -218,6 +222,8 @@ class Node:
         self.device.refresh()
 
     def device_jobs(self) -> list[Job]:
+        """Returns the jobs that watch the device's network, missing runtimes and conditions."""
+
         def moved() -> None:
             """Reconnects the session and tells the overlay, after the device has changed networks."""
             # The old connection may be dead, and its timeout comes after the node is declared unreachable.
@@ -333,6 +339,7 @@ class Node:
 
     @cached_property
     def router(self) -> RouterRuntime:
+        """Builds the runtime that routes each replica's calls to one of the node's runtimes."""
         steps, cpu_priority = self.subsystems.steps, self.subsystems.cpu_priority
         return RouterRuntime(
             (),
@@ -517,6 +524,7 @@ class Node:
     @cached_property
     def session(self) -> Session:
         def on_established(address: str) -> None:
+            """Remembers the coordinator's address, and records that the node is a member."""
             self.discovery.finder.established(address)
             self._learn_membership(is_member=True)
 
@@ -564,6 +572,7 @@ class Node:
         )
 
     def _learn_log_archive(self, enabled: bool) -> None:
+        """Records whether logs are archived, and tells the logs subsystem if it is loaded."""
         self.archives_logs = enabled
         if (logs := self.subsystems.logs.loaded) is not None:
             logs.archive.learn(enabled)

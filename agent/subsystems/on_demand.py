@@ -31,6 +31,7 @@ class DiskOnDemand:
         return self._disk().sample_interval_s
 
     def assign(self, volumes: Sequence[AssignedVolume]) -> None:
+        """Passes the assigned volumes to the subsystem, or keeps them if it cannot be loaded."""
         part = self._volumes.if_possible() if volumes else self._volumes.loaded
         self._untold = volumes if part is None else None
         if part is not None:

@@ -123,6 +123,7 @@ class Subsystem(Generic[PartT]):
         backoff = Backoff(first_s=1.0, max_s=_RETRY_S_MAX)
 
         def recovered() -> None:
+            """Resets the backoff, and clears the job's reported failure."""
             backoff.reset()
             self.report(job, "")
 
@@ -142,6 +143,7 @@ class Subsystem(Generic[PartT]):
             await asyncio.sleep(backoff.fail())
 
     def _off(self) -> FailedPrecondition:
+        """Returns the error that says why the subsystem is off on this node."""
         return FailedPrecondition(
             f"the subsystem {self.name} is off on this node: {self.why_off}",
             reason=OFF,

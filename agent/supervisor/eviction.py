@@ -228,6 +228,7 @@ class PressureWatch:
         )
 
     def _evictable(self) -> dict[str, Assignment]:
+        """Returns the assignments of the running replicas whose phase allows eviction, by replica id."""
         running = (
             (key, assignment, self.supervisor.reports.get(key))
             for key, assignment in sorted(self.supervisor.running().items())
@@ -300,6 +301,7 @@ class PressureWatch:
 
 
 def _is_unlimited(container: Container) -> bool:
+    """Returns whether the container is marked unlimited and has no memory limit."""
     return container.resources.unlimited and not container.resources.limits.memory_bytes
 
 

@@ -157,6 +157,7 @@ class EffectExecutor:
         self.post(replica_id, event)
 
     def _report(self, replica_id: str, local: LocalReplica, status: ReplicaStatus) -> None:
+        """Stores the replica's status report, and updates its trace and the container metrics."""
         assignment = local.state.assignment
         if assignment is not None:
             self.reports.put(replica_id, replace(status, runtime=self.runtime_name(assignment.spec)))
@@ -179,6 +180,7 @@ class EffectExecutor:
             self._report(replica_id, local, status)
 
     async def _operate(self, replica_id: str, local: LocalReplica, operation: m.Operation) -> None:
+        """Runs a runtime operation after withdrawing traffic or preparing the image, and posts the result."""
         if isinstance(operation, m.StopContainer | m.RemoveSandbox):
             await self.freezer.settled(replica_id)
         if isinstance(operation, m.StopContainer):  # withdraw it from traffic before stopping it
@@ -202,10 +204,12 @@ class EffectExecutor:
         """
 
         def tell(reason: str, message: str) -> None:
+            """Posts an `ImageAwaited` event with the reason, if the replica is still current."""
             if self.replicas.get(replica_id) is local:
                 self._post_redacted(replica_id, m.ImageAwaited(operation.container, reason, message))
 
         async def prepare() -> m.OperationFailed | None:
+            """Prepares the image, then waits for volumes, GPUs and routes; returns the failure, if any."""
             failure = await self.runner.prepare_image(operation, tell=tell, parent=local.trace.parent)
             if failure is None and operation.assignment.volumes and self.volumes is not None:
                 await self.volumes.admit(lambda: local.state.assignment, tell=tell)

@@ -27,6 +27,7 @@ async def until_stopped(runtime: Runtime, *, ready: asyncio.Event, connected: Ca
 
 
 async def _runs_containers(runtime: Runtime) -> bool:
+    """Returns whether any container is running, or true if the runtime is unavailable."""
     try:
         sandboxes = await runtime.list()
     except Unavailable:

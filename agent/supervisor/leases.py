@@ -159,6 +159,7 @@ class LeaseTracker:
             await self._save(save)
 
     def _check_expiry(self, assignments: Iterable[Assignment], on_change: Callable[[], None]) -> None:
+        """Updates the set of replicas with expired leases, and logs and signals any change."""
         now = tuple(sorted(item.replica_id for item in assignments if self.expired(item)))
         if now == self._expired:
             return
@@ -191,6 +192,7 @@ class LeaseTracker:
             await self._save(save)
 
     async def _save(self, save: Callable[[TimePoint], Awaitable[None]]) -> None:
+        """Persists the current time point if there is a lease, and doubles the delay to the next save."""
         if self.lease is None:
             return
         self._saved_at_ms = self._boottime()

@@ -73,6 +73,7 @@ class NodeLimits:
         await self.evict(f"its owner lends {format_bytes(lent.memory_bytes)}, and replicas use {used_bytes // 2**20}Mi")
 
     async def _set(self, resource: str, limit: Callable[[int], None], amount: int) -> None:
+        """Applies a changed, non-zero limit in a thread, and reports success or a permanent failure."""
         if amount in (0, self._applied[resource]):
             return
         try:

@@ -149,6 +149,7 @@ class OperationRunner:
         return None
 
     async def _call(self, replica_id: str, operation: m.Operation, known: Assignment | None) -> m.Event:
+        """Performs the operation on the runtime, and returns the event that reports its success."""
         runtime = self.runtime
         match operation:
             case m.EnsureSandbox(assignment):

@@ -196,6 +196,7 @@ class NetworkProber:
                 limit.reschedule(asyncio.get_running_loop().time() + limit_ms / 1000)
 
             async def drain() -> None:
+                """Reads the command's output to its end, keeping the tail."""
                 async for _, data in session.output():
                     tail.add(data)
 

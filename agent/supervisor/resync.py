@@ -75,6 +75,7 @@ class Resyncer:
             group.create_task(self._resync_periodically())
 
     async def _follow_events(self) -> None:
+        """Marks replicas dirty on runtime events, and resubscribes and resyncs when the stream fails."""
         backoff = Backoff(first_s=_RETRY_DELAY_S_MIN, max_s=_RETRY_DELAY_S_MAX)
         loop = asyncio.get_running_loop()
         while True:
@@ -99,6 +100,7 @@ class Resyncer:
             self.resync()
 
     async def _list_when_wanted(self) -> None:
+        """Lists the runtime whenever replicas are dirty, and posts what it observed, retrying on errors."""
         backoff = Backoff(first_s=_RETRY_DELAY_S_MIN, max_s=_RETRY_DELAY_S_MAX)
         rest: asyncio.TimerHandle | None = None  # retries the replicas that a partial listing did not cover
         while True:

@@ -55,5 +55,6 @@ class StorageWatch:
 
 
 def _is_limited(spec: WorkloadSpec) -> bool:
+    """Returns whether any container or ephemeral volume of the spec has a storage limit."""
     layers = any(container.resources.limits.storage_bytes for container in all_containers(spec))
     return layers or any(volume.ephemeral and volume.ephemeral.size_limit_bytes for volume in spec.volumes)

@@ -229,6 +229,7 @@ class Supervisor:
             return True
 
     async def _take_renewal(self, renewal: Renewal) -> None:
+        """Adopts a renewed lease, and first saves it to the journal if that is worthwhile."""
         if self._lease_tracker.worth_saving(renewal.lease, (self._assignments or {}).values()):
             try:
                 await self._journal.save_lease(renewal)
@@ -308,6 +309,7 @@ class Supervisor:
         self.evict(replica_id, "Evicted", f"the device is paused: {cause}")
 
     def _apply_hold(self) -> None:
+        """Posts the current hold state to each replica that is held or should be."""
         for replica_id, local in sorted(self._replicas.items()):
             wanted = self._hold_on(local.state.assignment)
             if isinstance(wanted, m.Held) or local.state.held:
@@ -451,6 +453,7 @@ class Supervisor:
             self._post(replica_id, m.Unassigned("Unassigned"))
 
     def _drop(self, replica_id: str) -> None:
+        """Forgets the replica: ends its trace, cancels its timer and deletes its saved facts."""
         local = self._replicas.pop(replica_id)
         local.trace.end("Gone")
         if local.timer is not None:
@@ -476,6 +479,7 @@ class Supervisor:
         self.volumes.replicas_changed()
 
     def _step(self, replica_id: str, event: m.Event) -> None:
+        """Advances the replica's state machine by one event, executes the effects and resets its timer."""
         local = self._replicas.get(replica_id)
         if local is None:
             return
@@ -506,19 +510,23 @@ class Supervisor:
         return local.trace.parent if local else None
 
     def _remember(self, replica_id: str, facts: tuple[m.ContainerFacts, ...]) -> None:
+        """Stores the replica's container facts in memory and in the journal."""
         self._facts[replica_id] = facts
         self._journal.remember(replica_id, facts)
 
     def _resyncing(self) -> None:
+        """Refreshes the host port routing, and marks every replica dirty."""
         self._port_router.refresh()
         for replica_id in list(self._replicas):
             self._post(replica_id, m.MarkedDirty())
 
     def _operations_ended(self, replica_id: str) -> int | None:
+        """Returns how many of the replica's operations have ended, or `None` if it is unknown."""
         local = self._replicas.get(replica_id)
         return local.operations_ended if local else None
 
     def _listed_all(self, views: Mapping[str, SandboxView], gone: frozenset[str]) -> None:
+        """Reconciles the replicas with a full runtime listing, and marks the supervisor ready."""
         self._unclaimed = frozenset()
         self._reconcile(frozenset(views) - gone, views)
         if not self.ready.is_set():

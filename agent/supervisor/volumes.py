@@ -126,6 +126,7 @@ class Volumes:
         self._changed.clear()
 
     def _verdict_changed(self) -> None:
+        """Calls the callbacks for changed epochs and changed replicas."""
         self.epochs_changed()
         self.replicas_changed()
 
@@ -223,6 +224,7 @@ class Volumes:
         return self._reports
 
     async def wait_beyond(self, version: int) -> None:
+        """Waits until the version of the volume reports exceeds the given one."""
         while self.version <= version:
             self._reported.clear()
             await self._reported.wait()
@@ -259,6 +261,7 @@ class Volumes:
         """Runs the rollback guard, and keeps the volumes' marks current, until cancelled."""
 
         async def scanned() -> tuple[Mapping[str, AssignedVolume], Mapping[str, StoredVolume]]:
+            """Waits for the next scan to end, and returns the assigned and the stored volumes."""
             self._scan_ended.clear()
             await self._scan_ended.wait()
             return self._assigned, self._stored
@@ -270,6 +273,7 @@ class Volumes:
                     group.create_task(self.guard.keep_marks(self.disk.mark, scanned=scanned))
 
     def _interval_s(self, disk: VolumeDisk) -> float | None:
+        """Returns the time between disk samples, or `None` if there are no volumes."""
         if not self._assigned and not self._stored:
             return None
         return disk.sample_interval_s if self._assigned else _IDLE_SAMPLE_S
@@ -315,6 +319,7 @@ class Volumes:
         return bool(newer)
 
     def _report(self) -> None:
+        """Rebuilds the volume reports, publishes a new version if they changed, and notifies replicas."""
         found = (
             rules.observation(self._assigned.get(uid), self._stored.get(uid), error=self._error(uid))
             for uid in sorted({*self._assigned, *self._stored})
@@ -343,6 +348,7 @@ class Volumes:
         return "", ""
 
     def _unusable(self, uid: str, name: str) -> tuple[str, str]:
+        """Returns the reason and message for why replicas cannot use the volume."""
         if not self._scanned:
             return rules.VOLUME_UNAVAILABLE, f"volume {name} has not been opened yet"
         return rules.unusable(name, self._assigned.get(uid), self._stored.get(uid), error=self._error(uid))

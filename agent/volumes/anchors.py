@@ -92,6 +92,7 @@ def opened(path: str, anchor: Anchor | None) -> Iterator[tuple[int, Anchor]]:
 
 
 def _require_mounted(path: str, point: str, anchor: Anchor | None) -> None:
+    """Raises Absent if the path belongs below a mount point at which nothing is mounted."""
     for expected in _configured() if anchor is None else [anchor.point]:
         if is_within(path, expected) and len(expected) > len(point):
             raise Absent(f"the disk of {path} is not mounted at {expected}; it is used again once it is")
@@ -107,6 +108,7 @@ def _configured() -> list[str]:
 
 
 def _identified(descriptor: int, mount: Mount) -> Anchor:
+    """Returns a mount's anchor, with the file system's id or UUID if it has a stable one."""
     if mount.type in _STABLE_FSID:
         return Anchor(mount.point, fsid=f"{os.fstatvfs(descriptor).f_fsid:x}")
     if mount.type == "xfs":

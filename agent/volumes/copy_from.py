@@ -203,6 +203,7 @@ def note_copied_by_hand(root: int, ledger: Ledger) -> bool:
 
 
 def forget(ledger: Ledger, name: str) -> None:
+    """Removes a file name from every entry of the ledger."""
     for files in ledger.values():
         files.pop(name, None)
 
@@ -228,6 +229,7 @@ def locked(data: Path) -> Iterator[None]:
 
 
 def write_ledger(data: Path, ledger: Ledger) -> None:
+    """Syncs the volume's file system, and then writes the ledger beside its data."""
     linux.sync_filesystem(str(data))
     write_private(data.parent / LEDGER, json.dumps(ledger).encode())
 

@@ -88,6 +88,7 @@ class ExternalVolumes:
         return volume is not None and _place(volume).read_only
 
     def written_paths(self) -> list[str]:
+        """Returns the paths of the assigned directory volumes that are not read-only."""
         directories = (volume.directory for volume in (self._assigned or {}).values())
         return [directory.path for directory in directories if directory is not None and not directory.read_only]
 
@@ -100,6 +101,7 @@ class ExternalVolumes:
         return self._mounts / uid / MAPPED / replica_id
 
     def all_mapped(self) -> list[Path]:
+        """Returns the paths of all ID-mapped mounts of the external volumes."""
         directories = [self._mounts / uid / MAPPED for uid in list(self._records)]
         return [directory / name for directory in directories if directory.exists() for name in os.listdir(directory)]
 
@@ -114,6 +116,7 @@ class ExternalVolumes:
         return found
 
     def create(self, volume: AssignedVolume) -> None:
+        """Creates a volume's private directory and record, unless the record exists."""
         with self._lock:
             if not (self.directory(volume.uid) / _RECORD).exists():
                 for directory in (self._root.parent, self._root, self.directory(volume.uid)):
@@ -167,6 +170,7 @@ class ExternalVolumes:
         return replace(found, opening=condition is None, error=known.error, absent=known.absent, warning=known.warning)
 
     def _watch(self, volume: AssignedVolume, record: _Record) -> None:
+        """Starts a new `ExternalMount` for a volume in place of any earlier one, and records its location."""
         uid, place = volume.uid, _place(volume)
         if uid in self._watched:
             self._watched[uid].close()
@@ -175,6 +179,7 @@ class ExternalVolumes:
             self._write(uid, replace(record, place=repr(place), is_writable=not place.read_only))
 
         def remember(anchor: Anchor) -> None:
+            """Stores the anchor in the volume's record."""
             with self._lock:
                 self._write(uid, replace(self._record(uid), anchor=anchor))
 
@@ -208,6 +213,7 @@ class ExternalVolumes:
         return required(self.access).volume_path(place.path, writes=not place.read_only)
 
     def _release(self, uid: str) -> None:
+        """Stops watching a volume and unmounts it in a thread, waiting only a limited time."""
         if (watched := self._watched.pop(uid, None)) is not None:
             watched.close()
         # The last unmount of a share waits for its server.
@@ -236,6 +242,7 @@ class ExternalVolumes:
 
 
 def _place(volume: AssignedVolume) -> VolumeDirectory | VolumeShare:
+    """Returns the volume's directory or share specification."""
     place = volume.directory or volume.share
     assert place is not None
     return place

@@ -94,6 +94,7 @@ class ExternalMount:
             self._changed.notify_all()
 
     def _unanswered(self) -> Condition:
+        """Returns the condition that says that the directory or share does not answer."""
         return Condition(f"{self.place} does not answer", absent=self._condition is not None and self._condition.absent)
 
     def _run(self) -> None:
@@ -133,6 +134,7 @@ class ExternalMount:
             return Condition(str(error))
 
     def _bind(self, real: str) -> None:
+        """Bind-mounts the directory unless it is mounted, and raises Absent if it has been replaced."""
         target = self.directory / DATA
         with anchors.opened(real, self.anchor) as (descriptor, anchor):
             if anchor != self.anchor:

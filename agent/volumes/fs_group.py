@@ -50,6 +50,7 @@ def apply(root: Path, gid: int) -> None:
 
 
 def _change(descriptor: int, gid: int) -> None:
+    """Sets a file's group and adds the group's permission bits, unless it is a symbolic link."""
     status, path = os.fstat(descriptor), f"/proc/self/fd/{descriptor}"
     if stat.S_ISLNK(status.st_mode):
         return

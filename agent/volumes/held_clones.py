@@ -75,6 +75,7 @@ def receive(channel: socket.socket) -> Held:
 
 
 def hold(mount: Path, held: Held) -> None:
+    """Replaces the clones held for a mount, and starts the thread that closes them later."""
     release(mount)
     with _lock:
         if held.is_busy:
@@ -110,6 +111,7 @@ def _size_bytes(held: Held) -> int:
 
 
 def _watch() -> None:
+    """Periodically closes the clones that may not stay open, until none is held."""
     while True:
         time.sleep(_WATCH_INTERVAL_S)
         with _lock:
@@ -122,6 +124,7 @@ def _watch() -> None:
 
 
 def _may_stay(mount: Path) -> bool:
+    """Returns whether a mount's clones may stay open; marks it as busy under a heavy write load."""
     held, until_s, load = _held[mount]
     clone, now_s = next(iter(held.clones.values())), time.monotonic()
     with contextlib.suppress(OSError):

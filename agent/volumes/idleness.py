@@ -55,6 +55,7 @@ class Idleness:
             threading.Thread(target=self._list, args=(directories,), name="volume-idleness", daemon=True).start()
 
     def _list(self, directories: Mapping[str, Path]) -> None:
+        """Updates the fingerprint of each volume's files, and sets the time of the next listing."""
         began_s = time.monotonic()
         try:
             self._seen = {uid: seen for uid, seen in self._seen.items() if uid in directories}
@@ -64,6 +65,7 @@ class Idleness:
             self._next_s = max(began_s + INTERVAL_S, began_s + 10 * (time.monotonic() - began_s))
 
     def _list_one(self, uid: str, directory: Path) -> None:
+        """Fingerprints a volume's files, and records since when they have been unchanged."""
         before, now_s = self._seen.get(uid), time.monotonic()
         if before is not None and not before[0] and now_s - before[2] < _TOO_LARGE_S:
             return

@@ -124,6 +124,7 @@ def _save(data: Path, found: Progress) -> None:
 
 
 def _discard(data: Path) -> None:
+    """Deletes an import's progress file and staging directory."""
     (data.parent / _PROGRESS).unlink(missing_ok=True)
     sync_directory(data.parent)
     discard(data.parent / _STAGING)
@@ -140,6 +141,7 @@ def _require_replaceable(data: Path, may_replace: bool) -> None:
 
 
 def _changed() -> FailedPrecondition:
+    """Returns the error for an import whose source changed, or that was taken over or cancelled."""
     return FailedPrecondition(
         "the source has changed, or another command has taken over or cancelled the import",
         reason="ImportChanged",

@@ -86,6 +86,7 @@ def apply(data: Path, digests: Mapping[str, str]) -> tuple[list[str], list[str]]
 
 
 def _check(staging: int, digests: Mapping[str, str], ledger: Ledger) -> None:
+    """Raises FailedPrecondition if a staged file has another digest or the ledger is too large."""
     if any(digest not in (copy_from.stored(staging, name) or ()) for name, digest in digests.items()):
         raise FailedPrecondition("a file changed while it was read", reason="SourceChanged", remedy="apply again")
     if digests and len(json.dumps(ledger)) > _LEDGER_BYTES_MAX:
@@ -108,5 +109,6 @@ def _is_same(staging: int, staged: str, root: int, name: str) -> bool:
 
 
 def _delete(root: int, name: str, ledger: Ledger) -> bool:
+    """Deletes a file or directory if the ledger permits it, and returns whether it did."""
     is_directory = DIRECTORY in (copy_from.stored(root, name) or ())
     return copy_from.may_delete(root, ledger, name) and copy_from.move(None, "", root, name, is_directory=is_directory)

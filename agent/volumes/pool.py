@@ -97,6 +97,7 @@ class Pool:
                 self._keeper.start()
 
     def close(self) -> None:
+        """Unmounts the pool's file system."""
         with self._lock:
             self._keeper = None
             images.unmount(self.directory)

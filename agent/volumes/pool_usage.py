@@ -35,6 +35,7 @@ class Usage:
             threading.Thread(target=self._measure, args=(uids,), name="volume-usage", daemon=True).start()
 
     def _measure(self, uids: Sequence[str]) -> None:
+        """Measures each thin volume with `du`, and sets the time of the next measurement."""
         started_s = time.monotonic()
         try:
             paths = [str(self._pool.path(uid)) for uid in uids]

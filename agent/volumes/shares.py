@@ -123,6 +123,7 @@ def _option_values(share: VolumeShare) -> dict[str, str]:
 
 
 def _kernel_options(share: VolumeShare) -> list[str]:
+    """Returns the share's options, without those that are mount flags or implied."""
     return [option for option in share.options if option not in _FLAGS and option not in _IMPLIED]
 
 

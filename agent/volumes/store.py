@@ -290,6 +290,7 @@ class VolumeStore:
                 images.unmount(directory)
 
     def _scan(self) -> list[StoredVolume]:
+        """Removes unfinished volumes, and returns the state of all volumes, including external ones."""
         # Only `create` and `delete` leave such directories, and their caller does not scan meanwhile.
         for leftover in self.root.glob(f"{_UNFINISHED}*"):
             with contextlib.suppress(OSError):
@@ -454,6 +455,7 @@ class VolumeStore:
             images.remove(self.root / uid / _OWN)
 
     def _discard_from_pool(self, uid: str) -> None:
+        """Deletes a volume's directory from the pool, and the pool itself if it is then empty."""
         self._pool.discard(uid)
         with self._pool_users:
             self._pool.remove_if_empty()
@@ -485,6 +487,7 @@ class VolumeStore:
             filesystems.bind(self._pool.path(uid), target)
 
     def _grow(self, uid: str, size_bytes: int, in_use: bool) -> None:
+        """Grows a volume's image and file system, or moves an unused thin volume out of the pool."""
         with self._locks[uid]:
             if self._records.get(uid).filesystem == filesystems.POOL:
                 if in_use:

@@ -42,6 +42,7 @@ class WatchedStore:
         self.sample_interval_s = store.sample_interval_s
 
     def assign(self, volumes: Sequence[AssignedVolume]) -> None:
+        """Records the assigned volumes, and passes them to the store."""
         self._assigned = {volume.uid: volume for volume in volumes}
         self._store.assign(volumes)
 
@@ -88,6 +89,7 @@ class WatchedStore:
         self._failed_at_s.pop(uid, None)
 
     def _require_no_scan(self) -> None:
+        """Raises OSError if a scan is still outstanding, which means that a disk does not answer."""
         if self._scan is not None:
             raise OSError(errno.EIO, "a disk of this node does not answer")
 
@@ -117,6 +119,7 @@ class WatchedStore:
         return found
 
     def _count_failures(self) -> None:
+        """Records the time of each volume's new failure, and updates the set of failing volumes."""
         failing = {
             volume.uid
             for volume in self._found

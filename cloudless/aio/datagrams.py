@@ -112,6 +112,7 @@ class UdpSocket:
         return end
 
     def _address(self, endpoint: Endpoint) -> tuple[str, int]:
+        """Returns the endpoint as a socket address, with IPv4 mapped to IPv6 on an IPv6 socket."""
         host, port = endpoint
         return (f"::ffff:{host}", port) if self.v6 and ":" not in host else (host, port)
 

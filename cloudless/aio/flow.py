@@ -25,6 +25,7 @@ class Pace:
         self._recent_bytes = 0
 
     def arrived(self, count: int, *, now_s: float) -> None:
+        """Records received bytes, and sets the window to the recently received amount, within bounds."""
         self._arrivals.append((now_s, count))
         self._recent_bytes += count
         while self._arrivals[0][0] < now_s - QUEUE_S:

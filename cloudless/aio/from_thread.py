@@ -20,6 +20,7 @@ def blocking(function: Callable[[A], Coroutine[object, object, R]]) -> Iterator[
     loop, lock, running, is_open = asyncio.get_running_loop(), threading.Lock(), set[Future[R]](), True
 
     def call(argument: A) -> R:
+        """Runs the coroutine function on the loop and blocks for its result; raises once closed."""
         with lock:
             if not is_open:
                 raise CancelledError

@@ -55,6 +55,7 @@ def _not_dropped(unraisable: UnraisableHookArgs) -> None:
 
 
 def _interrupt_again(main_thread: int) -> None:
+    """Sleeps briefly, and then interrupts the main thread again."""
     time.sleep(_AGAIN_S)
     again(main_thread)
 

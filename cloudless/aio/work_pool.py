@@ -77,6 +77,7 @@ class _Switching:
 
     @contextmanager
     def often(self) -> Iterator[None]:
+        """Shortens the interpreter's thread switch interval while any such block is active."""
         with self._guard:
             if not self._working:
                 self._usual_s = sys.getswitchinterval()
@@ -101,6 +102,7 @@ class _Pool:
         self._running: dict[str, asyncio.Future[Any]] = {}
 
     async def run(self, share: str, work: Callable[[], T], size_bytes: int) -> T:
+        """Runs `work` in a thread once it is the share's turn, and returns its result."""
         async with self._turns.take(share, size_bytes):
             # A thread cannot be cancelled, so abandoned work still occupies the share.
             if (abandoned := self._running.get(share)) is not None:

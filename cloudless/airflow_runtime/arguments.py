@@ -23,6 +23,7 @@ _JOB = 'in executor_config["cloudless"]'
 
 
 def _all(treatment: Treatment, names: str) -> dict[str, Treatment]:
+    """Maps each of the whitespace-separated names to the same treatment."""
     return dict.fromkeys(names.split(), treatment)
 
 

@@ -46,6 +46,7 @@ def dag_run(dag: Any, run_id: str, run_type: str, time: Any, stored: tuple[Any, 
 
 
 def _interval(dag: Any, timetable: Any, time: Any, *, scheduled: bool) -> Any:
+    """Returns the data interval of a run at `time`, which is empty if the timetable has no window."""
     if timetables.is_listed(timetable):
         return timetables.interval(dag, timetable, time, scheduled=scheduled)
     has_window = getattr(timetable, "interval", None) or hasattr(timetable, "_interval")

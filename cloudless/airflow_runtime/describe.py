@@ -77,6 +77,8 @@ def _file_of(module: object) -> str:
 
 
 def _limit_time() -> None:
+    """Sets an alarm that exits the process if importing a file takes too long."""
+
     def expire(*_: object) -> None:
         raise SystemExit(f"importing the file takes more than {_IMPORT_S} s")
 
@@ -90,6 +92,7 @@ def _record_places(name: str, position: int) -> None:
 
     @functools.wraps(method)
     def recording(*args: object, **kwargs: object) -> object:
+        """Calls the wrapped method, after recording its caller's file and line and any Airflow 2 arguments."""
         if len(args) > position and (place := _place(traceback.walk_stack(sys._getframe()))):
             _places.setdefault(id(args[position]), (args[position], place))
         if kwargs.keys() & {"schedule_interval", "timetable"} or (name == "__init__" and WRITTEN_FOR in os.environ):
@@ -112,6 +115,7 @@ def _at(item: object, file: str) -> tuple[str, int]:
 
 
 def _error(error: BaseException, otherwise: tuple[str, int]) -> dict[str, object]:
+    """Describes an import error as JSON: its file and line, its message, and any missing module."""
     at = _place(reversed(list(traceback.walk_tb(error.__traceback__)))) or otherwise
     if isinstance(error, SyntaxError) and error.filename and os.path.exists(error.filename):
         at = os.path.relpath(error.filename), error.lineno or 1
@@ -195,6 +199,7 @@ def _timetable(dag: Any) -> dict[str, object]:
 
 
 def _mappers(timetable: Any) -> dict[str, object]:
+    """Describes a timetable's partition mappers, or names the custom one that is not supported."""
     try:
         own = [
             (_condition(asset), partitions.described(mapper))
@@ -206,6 +211,7 @@ def _mappers(timetable: Any) -> dict[str, object]:
 
 
 def _condition(asset: object) -> dict[str, object]:
+    """Describes an asset, or a nested any/all condition on assets, as JSON."""
     if hasattr(asset, "objects"):
         return {"any" if type(asset).__name__ == "AssetAny" else "all": [_condition(part) for part in asset.objects]}
     names = {name: getattr(asset, name, "") for name in ("name", "uri")}

@@ -26,6 +26,7 @@ class Conflict(RuntimeError):
 
 @cache
 def _connection() -> tuple[Any, Any]:
+    """Returns the API's descriptor pool and a TLS gRPC channel, or raises without a service account."""
     if "CLOUDLESS_TOKEN_FILE" not in os.environ:
         raise RuntimeError(f"the task reaches beyond its own run, and has no service account; {_ACCOUNT}")
     pool = descriptor_pool.DescriptorPool()
@@ -58,6 +59,7 @@ def call(service: str, name: str, /, **fields: Any) -> Any:
 
 
 def _translated(error: Any) -> Exception:
+    """Converts a gRPC error into a LookupError, a Conflict or a RuntimeError."""
     if error.code() is grpc.StatusCode.PERMISSION_DENIED:
         return RuntimeError(f"{error.details()}; {_ACCOUNT}")
     kinds = {"NOT_FOUND": LookupError, "ABORTED": Conflict, "ALREADY_EXISTS": Conflict}

@@ -45,6 +45,7 @@ def guarded(work: Callable[[Callable[[int], None]], int], *, timeout_s: float = 
     received: set[int] = set()
 
     def on_signal(number: int, _: object) -> None:
+        """Records a signal and forwards it to the child, turning an alarm into SIGKILL."""
         received.add(number)
         with contextlib.suppress(ProcessLookupError):
             os.kill(child, signal.SIGKILL if number == signal.SIGALRM else number)
@@ -76,6 +77,7 @@ def interrupt_on_stop(error: BaseException) -> None:
     before, own = signal.getsignal(signal.SIGTERM), os.getpid()
 
     def interrupt(number: int, frame: FrameType | None) -> None:
+        """Marks the task as stopped, calls the previous handler and raises the error; a fork just exits."""
         if os.getpid() != own:  # a worker that the task has forked
             os._exit(STOPPED)
         _stopped.set()

@@ -82,6 +82,7 @@ def _record(reads: set[str], provided: set[str]) -> None:
         return get_variable(self, name)
 
     def recording_names(self: Variables) -> list[str]:
+        """Returns the variables' names, and records that the files depend on all variables."""
         reads.update(("key:*", "env:AIRFLOW_VAR_*"))
         return names(self)
 

@@ -48,6 +48,7 @@ class _StandIn(type):
     _of: tuple[str, str]  # a module, and a name in it; without one, the module's top package
 
     def _real(cls) -> Any:
+        """Imports and returns the real module or class that this stand-in replaces."""
         module, name = cls._of
         found = importlib.import_module(module)
         return getattr(found, name) if name else sys.modules[module.partition(".")[0]]
@@ -68,6 +69,7 @@ def lazily() -> Iterator[None]:
     real = builtins.__import__
 
     def imported(name: str, globals: Any = None, locals: Any = None, fromlist: Any = (), level: int = 0) -> Any:
+        """Replaces `__import__`: returns a lazy stand-in for a deferred import, or else imports normally."""
         importer = globals.get("__name__") if globals and not level else None
         found = importer and _stand_in(importer, name, fromlist or ())
         return found or real(name, globals, locals, fromlist, level)

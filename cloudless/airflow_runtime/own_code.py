@@ -19,6 +19,7 @@ from .environment import ASTRONOMER
 
 class _Loader(SourceFileLoader):
     def get_code(self, fullname: str) -> CodeType:
+        """Compiles a module from its source in the image, and puts that source into the line cache."""
         source = importlib.util.decode_source(_in_image(self.path).read_bytes())
         # Tracebacks show these lines, and operators send them to other interpreters.
         linecache.cache[self.path] = (len(source), None, source.splitlines(keepends=True), self.path)
@@ -34,6 +35,7 @@ class _Finder:
         self._directory, self._written = directory, FileFinder(directory, (SourceFileLoader, [".py"]))
 
     def find_spec(self, name: str, target: ModuleType | None = None) -> ModuleSpec | None:
+        """Finds a module in the image first, and otherwise in the project's directory."""
         stem = os.path.join(self._directory, name.rpartition(".")[2])
         for path in (os.path.join(stem, "__init__.py"), f"{stem}.py"):
             if _in_image(path).is_file():

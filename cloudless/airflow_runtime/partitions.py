@@ -87,11 +87,13 @@ def _mapper(mapper: Any) -> dict[str, object]:
 
 
 def _format(mapper: Any) -> str:
+    """Returns a time mapper's output format, or the ISO format for any other mapper."""
     timed = _kind(mapper, "").startswith("StartOf")
     return str(mapper.output_format or mapper.default_output_format) if timed else "%Y-%m-%dT%H:%M:%S"
 
 
 def _windowed(mapper: Any, field: str) -> dict[str, object]:
+    """Describes a mapper's upstream mapper, with its window under the key `field`."""
     window, kind = mapper.window, _kind(mapper.window, "Window")
     if kind == "Segment":
         return _mapper(mapper.upstream_mapper) | {field: sorted(window._segments)}

@@ -81,17 +81,20 @@ class ProjectFiles:
         self._running.close()
 
     def _is_outdated(self, record: dict[str, Any], version: Version) -> bool:
+        """Returns whether the workspace's project files need an update from this version."""
         if _is_older(record, version):
             return not version.is_whole and any(name not in record["files"] for name in self._shipped())
         return bool(record["version"] != version.image or version.applied_ms > record.get("applied", 0))
 
     def _record(self) -> dict[str, Any]:
+        """Reads the JSON record of the installed version and files, or returns an empty one."""
         try:
             return dict(json.loads((self._own / "files-1.json").read_bytes()))
         except FileNotFoundError:
             return {"version": None, "seen": [], "files": {}, "obsolete": []}
 
     def _store(self, record: dict[str, object]) -> None:
+        """Writes the record of the installed files atomically."""
         (partial := self._own / "partial.json").unlink(missing_ok=True)
         with partial.open("w", encoding="utf-8") as file:
             json.dump(record, file)
@@ -100,6 +103,7 @@ class ProjectFiles:
         partial.replace(self._own / "files-1.json")
 
     def _update(self, record: dict[str, Any], version: Version) -> None:
+        """Installs a version's changed files, removes withdrawn ones, and updates the record."""
         files, shipped = record["files"], list(self._shipped())
         if is_older := _is_older(record, version):  # of single files, which those of another DAG had displaced
             shipped = [name for name in shipped if name not in files]
@@ -140,6 +144,7 @@ class ProjectFiles:
         return _size_and_mtime(target)
 
     def _remove_unchanged(self, name: str, files: dict[str, list[Any]]) -> None:
+        """Deletes an installed file and its record, unless it was modified after its installation."""
         if files[name][1:] == (found := _size_and_mtime(self._target / name)):
             if found:
                 (self._target / name).unlink()
@@ -156,9 +161,11 @@ class ProjectFiles:
             yield here, [name for name in (*names, *links) if not os.path.ismount(self._target / here / name)]
 
     def _shipped(self) -> Iterator[str]:
+        """Walks the project's directory in the image, and yields the relative path of each file."""
         return (str(directory / name) for directory, names in self._walk() for name in names)
 
     def _make_directories(self) -> None:
+        """Creates the project's directories in the workspace, setting aside any file in their way."""
         for directory, _ in self._walk():
             if os.path.lexists(target := self._target / directory) and not target.is_dir():
                 self._set_aside(str(directory))
@@ -197,6 +204,7 @@ class ProjectFiles:
 
 
 def _is_older(record: dict[str, Any], version: Version) -> bool:
+    """Returns whether this version is another image that was applied before the recorded one."""
     return bool(version.image != record.get("newest") and version.applied_ms < record.get("applied", 0))
 
 

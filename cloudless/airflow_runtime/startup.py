@@ -55,6 +55,7 @@ def _reading_settings_once(load: Any) -> Any:
     read: dict[str, Any] = {}
 
     def loaded(stream: Any, Loader: object) -> Any:  # noqa: N803
+        """Loads YAML with the fast loader, and parses Airflow's config template only once."""
         fast = getattr(yaml, "CSafeLoader", Loader) if Loader is yaml.SafeLoader else Loader
         if not (name := str(getattr(stream, "name", ""))).endswith("/config_templates/config.yml"):
             return load(stream, fast)

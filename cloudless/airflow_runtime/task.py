@@ -158,6 +158,7 @@ def _call_back_task(own: Supervisor, cause: str, *, retried: bool) -> None:
 
 
 def _failed(code: str, message: str) -> dict[str, Any] | None:
+    """Returns a step output with an error code and a redacted, truncated message."""
     return {"error": {"code": code, "message": redact(message)[:2000]}}
 
 
@@ -250,6 +251,7 @@ def _unsuccessful(state: Any, error: BaseException | None, xcom: dict[str, objec
 
 
 def _execute(own: Supervisor, log: Any) -> tuple[Any, Any, Any, BaseException | None]:
+    """Runs the task through any deferrals, and returns its instance, context, state and error."""
     ti, context = _instance(own)
     task = ti.task
     children.listen(own)
@@ -277,6 +279,7 @@ def _prepare_waits(own: Supervisor) -> None:
     execute = task_runner._execute_task
 
     def prepared(context: object, ti: Any, log: object) -> Any:
+        """Prepares a sensor's poking and the stop signal's handler, and then executes the task."""
         if not ti._ti_context_from_server.next_method:
             poking.prepare(ti.task, own.wait, own.output["xcom"])
         guard.interrupt_on_stop(AirflowTaskTerminated("the task was cancelled, or its node stopped it"))

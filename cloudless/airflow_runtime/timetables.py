@@ -131,6 +131,7 @@ def _runs(timetable: Any, start: Any, end: Any = None) -> Iterator[Any]:
 
 
 def _start(dag: Any, time: Any) -> object:
+    """Returns the DAG's start date, or else the start of the year of `time`."""
     return bounds(dag)[0] or time.start_of("year")
 
 

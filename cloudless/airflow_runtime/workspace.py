@@ -153,6 +153,7 @@ def in_shared_memory() -> list[str]:
 
 
 def failure(error: OSError) -> str:
+    """Returns the message, with a remedy, for an error in using the workspace."""
     remedy = f"see `cloudlessctl describe volume {layout.VOLUME}`; if it is full, remove files or lend more disk space"
     return f"cannot use the workspace: {error}; {remedy}"
 

@@ -18,6 +18,7 @@ class Report:
     left_out_count: int = 0
 
     def leave_out(self, path: str, why: str) -> None:
+        """Counts a skipped entry, and records its path and reason unless too many are named already."""
         self.left_out_count += 1
         if len(self.left_out) < NAMED_MAX:
             clean = path.encode("utf-8", "replace").decode()[:512]

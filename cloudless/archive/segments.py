@@ -119,6 +119,7 @@ class _Cutter:
         return segment
 
     def _start(self, entry: Entry) -> None:
+        """Appends the entry's tar header, and sets the number of content bytes to expect."""
         self._data += header(entry)
         self._part_bytes = self._left_bytes = entry.size
 

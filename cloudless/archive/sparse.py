@@ -23,6 +23,7 @@ class Sparse:
         return sum(length for _, length in self.ranges)
 
     def is_ordered(self) -> bool:
+        """Returns whether the ranges ascend without overlap, and end within the file's size."""
         end = 0
         for offset, length in self.ranges:
             if offset < end:

@@ -239,8 +239,7 @@ class Decoder:
                             yield DONE
 
     def _take(self, collected: bytes) -> Entry | None:
-        """Processes a collected header, extended header or map block, and returns the entry that it completes, if
-        any."""
+        """Decodes a collected header, extended header or map block, and returns any completed entry."""
         if self._map is not None:
             self._map.add(collected)
             return self._mapped(self._map)
@@ -257,6 +256,7 @@ class Decoder:
         return self._header(collected)
 
     def _header(self, block: bytes) -> Entry | None:
+        """Verifies and parses a header block, and returns its entry, or None if more blocks are needed."""
         if sum(block[:148]) + 8 * 32 + sum(block[156:]) != _number(block[148:156], "checksum"):
             raise BadArchive("bad header checksum: the data is not a tar archive, or is damaged")
         kind, size = block[156:157], _number(block[124:136], "size")
@@ -280,6 +280,7 @@ class Decoder:
         return self._start_content(found.entry()) if found.is_complete else None
 
     def _start_content(self, entry: Entry) -> Entry:
+        """Prepares to read the entry's content, and returns the entry, with size 0 unless it is a file."""
         self._content, self._skip = entry.size, len(padding(entry.size))
         self._in_file = entry.kind is Kind.FILE
         return entry if self._in_file else replace(entry, size=0)
@@ -365,6 +366,7 @@ class _Map:
             raise BadArchive(f"a sparse file has more than {RANGES_MAX} ranges")
 
     def entry(self) -> Entry:
+        """Returns the entry with its completed sparse map, and raises BadArchive if that is inconsistent."""
         sparse = Sparse(self._size, tuple(zip(self._numbers[::2], self._numbers[1::2], strict=False)))
         if self._size > _SIZE_MAX or not sparse.is_ordered() or sparse.stored_bytes != self._stored_bytes:
             raise BadArchive("the map of a sparse file is damaged")
@@ -377,6 +379,7 @@ class _Map:
         self.is_complete = not fields[-1]
 
     def _add_lines(self, block: bytes) -> None:
+        """Parses a block of a sparse map in the decimal-line format, and notes when the map is complete."""
         self._stored_bytes -= BLOCK
         *lines, self._digits = (self._digits + block).split(b"\n")
         for line in lines:

@@ -207,6 +207,7 @@ class Unpacker:
             raise
 
     def _complete(self) -> None:
+        """Finishes the file being written and counts it, or records it as skipped if that fails."""
         file = self._file
         if file is None:
             return
@@ -312,6 +313,7 @@ class Unpacker:
             self._held = None
 
     def _skip_entry(self, path: str, error: OSError) -> None:
+        """Records the entry as skipped if the error concerns only that entry, and otherwise raises it."""
         if error.errno not in _ENTRY_ERRORS:
             raise error
         why = "a link or a file of another type is in the way" if error.errno in (errno.ELOOP, errno.ENOTDIR) else ""
@@ -380,6 +382,7 @@ class _File:
             view, self._offset, self._left = view[count:], self._offset + count, self._left - count
 
     def complete(self) -> None:
+        """Sets the file's final size and metadata, renames it into place, and closes it."""
         try:
             if self._entry.sparse is not None or self._finds_holes:
                 os.ftruncate(self._descriptor, self.size if self._entry.sparse is None else self._entry.sparse.size)
@@ -502,6 +505,7 @@ def _copy(source: str, name: str, *, source_parent: int, parent: int) -> None:
 
 
 def _temporary(name: str) -> str:
+    """Returns a hidden, random temporary file name derived from `name`."""
     return f".{name.encode('utf-8', 'replace').decode()[:40]}.{secrets.token_hex(8)}.cloudless"
 
 

@@ -145,6 +145,7 @@ def run(
 
 
 def _check(command: Sequence[str], options: MapOptions) -> None:
+    """Raises InvalidArgument if the command or its options are not valid for a batch."""
     for _, message, remedy in batches.violations(definition.command_of(command, options)):
         raise InvalidArgument(message, reason="BadCommand", remedy=remedy)
     if options.at_most_once and options.retries:
@@ -213,6 +214,7 @@ def visibility(
     excluded = tuple(os.path.join(os.path.abspath(excluded_path), "") for excluded_path in options.exclude)
 
     def is_visible(path: str) -> bool:
+        """Returns whether items may see a path: it is not excluded, a merged output or a results directory."""
         if os.path.join(path, "").startswith(excluded) or (merged is not None and merged.is_made(path)):
             return False
         return not (_is_results_directory(path) or (results is not None and path == os.path.abspath(results)))

@@ -211,6 +211,7 @@ class Driver:
         return max(0, window - (len(self._open) - len(self._todo)))
 
     def _activity(self, text: str) -> None:
+        """Reports the current activity and the summary to the observer."""
         self._observer.activity(self._summary, text)
 
     def _period_s(self) -> float:

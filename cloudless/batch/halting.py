@@ -25,6 +25,7 @@ class Policy(NamedTuple):
     is_percent: bool
 
     def _threshold(self, summary: MapSummary) -> int:
+        """Returns the number of items at which the batch halts, from a count or a percentage."""
         return max(
             1, math.ceil((summary.total - summary.earlier) * self.limit / 100) if self.is_percent else self.limit
         )

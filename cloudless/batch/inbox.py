@@ -73,6 +73,7 @@ class Inbox:
             shutil.rmtree(self._directory / group, ignore_errors=True)
 
     def remove(self) -> None:
+        """Deletes the whole inbox directory, and its parent if that is then empty."""
         shutil.rmtree(self._directory, ignore_errors=True)
         with contextlib.suppress(OSError):
             self._directory.parent.rmdir()

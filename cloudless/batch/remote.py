@@ -91,6 +91,7 @@ class Remote:
         sending: deque[Future[Any]] = deque()
 
         def send(parts: Sequence[tuple[int, bytes]]) -> None:
+            """Uploads parts in a thread pool, a limited number at a time, and reports the progress."""
             for number, data in parts:
                 if len(sending) >= _PARTS_AT_ONCE:
                     sending.popleft().result()
@@ -140,6 +141,7 @@ class Remote:
         return relayed
 
     def delete(self, names: Sequence[str]) -> None:
+        """Deletes the named artifacts from the local inbox and from the coordinators."""
         if self.inbox is not None:
             self.inbox.delete(names)
         for start in range(0, len(names), _NAMES_MAX):

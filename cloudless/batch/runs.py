@@ -84,6 +84,7 @@ def start(remote: Remote, items: list[Item], group: str, *, on_demand: bool = Fa
 
 
 def _listed(remote: Remote) -> list[run_pb2.WorkflowRun]:
+    """Returns all runs of the batch's workflow, oldest first."""
     request = run_pb2.ListWorkflowRunsRequest(
         namespace=remote.namespace, workflow=remote.workflow, oldest_first=True, page_size=1000
     )

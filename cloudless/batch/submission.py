@@ -98,6 +98,7 @@ class Submitter:
         self.is_defined = True
 
     def _with_environments(self, each: BatchCommand, requirements: packages.Requirements) -> BatchCommand:
+        """Builds the batch's packages and programs, and returns the command with them and their variables."""
         from cloudless.batch.software import (  # most batches need neither, and they are slow to import
             environments,
             targets,

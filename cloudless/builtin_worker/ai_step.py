@@ -107,6 +107,7 @@ async def _ask(
 
 
 def _refuses_schema(request: dict[str, object], answer: Response) -> bool:
+    """Returns whether the response is an error about the request's `response_format` schema."""
     is_refusal = answer.status in (400, 422, 500) and "response_format" in request
     return is_refusal and _ABOUT_SCHEMA.search(_error_of(answer)) is not None
 
@@ -128,6 +129,7 @@ def _adapt(request: dict[str, Any], answer: Response) -> bool:
 
 
 def _completion(task: Task, answer: Response, who: str) -> tuple[str, Mapping[str, object], str]:
+    """Returns the text, usage and finish reason of a chat completion, or raises Failed."""
     if not answer.complete:
         raise Failed("ValueTooLarge", f"the response of {who} is larger than 1 MiB; set maxTokens", incident=True)
     with contextlib.suppress(ValueError, LookupError, TypeError, AttributeError, RecursionError):

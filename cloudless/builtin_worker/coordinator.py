@@ -59,4 +59,5 @@ class Coordinator:
         return grpc.aio.secure_channel(self._environment["CLOUDLESS_API"], credentials, options=options)
 
     def _read(self, variable: str) -> bytes:
+        """Returns the contents of the file that the environment variable names."""
         return Path(self._environment[variable]).read_bytes()

@@ -62,6 +62,7 @@ class Response:
             return self.body.decode("utf-8", "replace")
 
     def failure(self, who: str, *, code: str = "", detail: str = "") -> Failed:
+        """Returns the `Failed` error for this status, with its permanence and Retry-After delay."""
         message = f"{who} answered {self.status} {httpx.codes.get_reason_phrase(self.status)}".rstrip()
         return Failed(
             code or f"Http{self.status}",
@@ -139,6 +140,7 @@ class OutboundClient:
     async def _once(
         self, method: str, url: httpx.URL, headers: Mapping[str, str], body: bytes | None, limit_bytes: int, who: str
     ) -> Response:
+        """Sends one request without following redirects, and reads at most `limit_bytes` of the response."""
         request = httpx.Request(
             method,
             url,

@@ -32,11 +32,13 @@ def without_patterns(schema: object) -> object:
 
 
 def _with_pattern(schema: object) -> list[dict[str, Any]]:
+    """Returns the subschemas that have a `pattern`."""
     parts = (part for _, part in schemas.subschemas(schema) if isinstance(part, dict))
     return [part for part in parts if isinstance(part.get("pattern"), str)]
 
 
 def _plain(found: re.Match[str]) -> str:
+    """Rewrites a matched regex escape or character set without shorthand classes or needless escapes."""
     if (escaped := found[1]) is None:
         return _ESCAPE.sub(_plain_in_set, found[0])
     if escaped in _CLASSES:
@@ -45,6 +47,7 @@ def _plain(found: re.Match[str]) -> str:
 
 
 def _plain_in_set(found: re.Match[str]) -> str:
+    """Rewrites an escape inside a character set as plain characters or a hex escape, if it can."""
     if found[1] == "-":
         return r"\x2d"
     return _CLASSES.get(found[1]) or (found[1] if found[1] in _PLAIN_IN_SET else found[0])

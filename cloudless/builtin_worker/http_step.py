@@ -42,6 +42,7 @@ def _encoded(body: object, headers: dict[str, str]) -> bytes:
 
 
 def _decoded(answer: Response) -> object:
+    """Returns the body parsed as JSON if its type says so, else as text, or None if it is empty."""
     if _is_json(answer.headers.get("content-type", "")):
         with contextlib.suppress(InvalidArgument):
             return json_values.decode(json_values.canonical(answer.text, "the body"))

@@ -88,5 +88,6 @@ def _dataset(text: str, namespace: str) -> dict[str, Any]:
 
 
 def _facet(name: str, /, **fields: Any) -> dict[str, Any]:
+    """Returns an OpenLineage facet: the fields, with the producer and the schema's URL."""
     url = f"{_SPEC}/facets/{_FACET_VERSIONS[name]}/{name}.json#/$defs/{name}"
     return {"_producer": PRODUCER, "_schemaURL": url, **fields}

@@ -40,6 +40,7 @@ async def execute(task: Task, outside: OutboundClient) -> None:
 
 
 def _lines(*parts: str) -> str:
+    """Joins the non-empty parts with newlines."""
     return "\n".join(part for part in parts if part)
 
 
@@ -54,6 +55,7 @@ async def _post(task: Task, message: TaskMessage, outside: OutboundClient) -> No
 
 
 def _payload(url: str, message: TaskMessage) -> dict[str, Any]:
+    """Returns the webhook's JSON body, in the format of the chat service that the URL belongs to."""
     service = found.name if (found := service_of(url)) else ""
     whole = {"title": "", "text": _lines(message.title, message.text), "link": message.link}
     if service == "discord" and not url.partition("?")[0].rstrip("/").endswith("/slack"):

@@ -56,6 +56,7 @@ async def execute(task: Task, outside: OutboundClient) -> Any:
 
 
 def _result(task: Task, response: dict[str, object], failure: Failed | None) -> object:
+    """Applies the connector's result and error expressions: returns variables, or raises Failed."""
     given, now_ms = task.input, int(time.time() * 1000)
     if failure is None:
         variables = connectors.result_variables(
@@ -112,6 +113,7 @@ async def _send(task: Task, request: Mapping[str, object], outside: OutboundClie
 
 
 async def _authorization(login: Mapping[str, str], outside: OutboundClient) -> str:
+    """Returns the Authorization header's value, first fetching an OAuth token if the type needs one."""
     if login["type"] == "basic":
         return _basic(login.get("username", ""), login.get("password", ""))
     if login["type"] == "bearer":
@@ -159,6 +161,7 @@ def _encoded(body: object, headers: dict[str, str]) -> bytes:
 
 
 def _shown(answer: Response) -> dict[str, Any]:
+    """Returns the response as a dict of status, reason, headers without Set-Cookie, and body."""
     names = (name.decode() for name, _ in answer.headers.raw if name.lower() != b"set-cookie")
     headers, reason = {name: answer.headers[name] for name in names}, httpx.codes.get_reason_phrase(answer.status)
     return {"status": answer.status, "reason": reason, "headers": headers, "body": _decoded(answer)}

@@ -48,6 +48,7 @@ class Task:
 
     @cached_property
     def _forms(self) -> list[str]:
+        """Returns each secret's plain, URL-encoded, JSON-escaped and base64 forms, longest first."""
         forms = set()
         for value in self.secrets.values():
             if len(value) >= _SECRET_CHARS_MIN:

@@ -34,6 +34,7 @@ _ENDED: Final = frozenset({"TaskNotFound", "AttemptEnded"})
 
 
 async def _rest(task: Task, outside: OutboundClient) -> Any:
+    """Runs the task with Camunda's REST connector, and returns its output."""
     from cloudless.builtin_worker import rest_connector  # only connectors need FEEL
 
     return await rest_connector.execute(task, outside)
@@ -101,6 +102,7 @@ class Worker:
             await asyncio.sleep(backoff.fail())
 
     async def _serve(self, leased: pb.BuiltinTask) -> None:
+        """Runs a leased task while renewing its lease, and reports its result or that it was abandoned."""
         work, lease = asyncio.create_task(self._attempt(leased)), asyncio.create_task(self._renew(leased))
         try:
             await asyncio.wait((work, lease), return_when=asyncio.FIRST_COMPLETED)
@@ -128,6 +130,7 @@ class Worker:
             await self._call("RenewBuiltinTask", pb.RenewBuiltinTaskRequest(task=leased.task))
 
     async def _attempt(self, leased: pb.BuiltinTask) -> pb.SettleBuiltinTaskRequest:
+        """Fetches the task's secrets, runs it, and returns the request that reports its outcome."""
         task = Task(json_values.decode(leased.input_json), leased.task.key, leased.task.attempt)
         try:
             if leased.has_secrets:

@@ -61,6 +61,7 @@ class Search:
                 yield Bypass(guard, way, known)
 
     def describe(self, bypass: Bypass) -> str:
+        """Returns a message that says what a bypass opens to whom, and which guard admits fewer."""
         guard, way, known = bypass
         names = [workload.metadata.labels.get(COMPOSE_SERVICE) for workload in self.place.workloads(way.backend)]
         what = f"service {names[0]}" if names and names[0] else way.backend

@@ -107,6 +107,7 @@ class _Result:
         return self._merged(self._before.linked(kind, namespace, link), self._put.linked(kind, namespace, link))
 
     def _merged(self, stored: Iterable[Resource], put: list[Resource]) -> Iterable[Resource]:
+        """Merges the stored resources that the change does not write with those that it puts, by key."""
         staying = (resource for resource in stored if resource.key not in self._written)
         return heapq.merge(staying, put, key=lambda resource: resource.key) if put else staying
 

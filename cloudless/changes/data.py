@@ -94,6 +94,7 @@ def _mounts(workload: Resource | None) -> dict[tuple[str, str], _Mount]:
 
 
 def _volumes(workload: Resource) -> set[str]:
+    """Returns the names of the volumes that a workload mounts."""
     return {mount.data.volume for mount in _mounts(workload).values() if mount.data} - {""}
 
 

@@ -98,6 +98,7 @@ def _ahead_of_images(change: Change) -> Iterator[Finding]:
 
 
 def _targets(resource: Resource) -> set[tuple[object, ...]]:
+    """Returns the (service, port) pairs of an ingress, or the (workload, port) pairs of a service."""
     if resource.kind == "Ingress":
         return {(rule.service, rule.port) for rule in resource.spec.rules}
     return {(resource.spec.workload, port.target_port) for port in resource.spec.ports}

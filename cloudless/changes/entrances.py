@@ -35,6 +35,7 @@ def new_entrances(change: Change) -> Iterator[Entrance]:
 
 
 def _routes(ingress: Resource | None) -> set[tuple[str, str, str]]:
+    """Returns the host, path and service of each route of an ingress."""
     return {(route.host, route.path, route.service) for route in routes_of(ingress.spec)} if ingress else set()
 
 

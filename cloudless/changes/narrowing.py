@@ -113,6 +113,7 @@ def to_remember(before: Stored, app: Resource) -> str:
 
 
 def _remembered_marks(app: Metadata) -> dict[str, str]:
+    """Returns the marks in an app's `RESTRICTED_BY` annotation, by name."""
     pairs = (pair.partition("=") for pair in app.annotations.get(RESTRICTED_BY, "").split(","))
     return {name: mark for name, _, mark in pairs if mark}
 

@@ -202,8 +202,10 @@ def _outside_app(change: Change, old: Resource, new: Resource | None) -> Iterato
 
 
 def _directory(resource: Resource) -> str:
+    """Returns the directory of the resource's Compose project, or an empty string."""
     return resource.metadata.annotations.get(COMPOSE_DIRECTORY, "")
 
 
 def _repositories(workload: Resource) -> set[str]:
+    """Returns the image repositories of a workload's containers."""
     return {repository(container.image) for container in workload.spec.containers}

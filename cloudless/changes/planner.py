@@ -89,4 +89,5 @@ def _uses_host_ports(spec: WorkloadSpec) -> bool:
 
 
 def _has_images(spec: WorkloadSpec) -> bool:
+    """Returns whether every container names an image."""
     return all(container.image for container in spec.containers)

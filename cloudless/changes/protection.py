@@ -67,6 +67,7 @@ def is_restricted(ingress_spec: object) -> bool:
 
 
 def _declared(resource: Resource | None) -> set[str]:
+    """Returns the names of the settings that the resource's `DECLARED` annotation lists."""
     return set(resource.metadata.annotations.get(DECLARED, "").split(",")) - {""} if resource else set()
 
 
@@ -189,6 +190,7 @@ def lasts(old: Resource, new: Resource) -> bool:
 
 
 def findings(change: Change) -> Iterator[Finding]:
+    """Yields findings for reduced protection, and notes for settings kept although the source omits them."""
     intent = change.intent
     for old, new in change.replaced(*KINDS):
         if old.kind != "Ingress" and new is not None and (effects := list(_reductions(old, new))):

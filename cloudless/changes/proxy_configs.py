@@ -93,8 +93,10 @@ def _opened(
 
 
 def _address(route: Resource) -> str:
+    """Returns the host and path of an ingress's first rule, or its name if it has no rules."""
     return "".join(f"{rule.host or 'any host'}{rule.path}" for rule in route.spec.rules[:1]) or str(route)
 
 
 def _addresses(routes: Sequence[Resource]) -> str:
+    """Returns the distinct addresses of the routes as a short list for a message."""
     return listed(list(dict.fromkeys(map(_address, routes))), _NAMED_MAX)

@@ -168,6 +168,7 @@ class _Comparison:
 
 
 def password_users(state: Stored, namespace: str, secret: str) -> list[str]:
+    """Returns the names of the ingresses that use a secret for basic authentication."""
     ingresses = state.linked("Ingress", namespace, ("Secret", secret))
     return [
         str(ingress) for ingress in ingresses if ingress.spec.basic_auth and ingress.spec.basic_auth.secret == secret

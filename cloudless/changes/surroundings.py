@@ -38,22 +38,26 @@ class Surroundings:
                     self.former[way.host][way.path] = self._guard(way, volumes)
 
     def get(self, thing: str) -> Resource | None:
+        """Returns the namespace's resource that `kind/name` refers to, or None."""
         kind, _, name = thing.partition("/")
         return self.state.get((kind.title(), self.namespace, name))
 
     def _linked(self, kind: str, links: Iterable[tuple[str, str]]) -> list[Resource]:
+        """Returns the resources of a kind that have any of the links, sorted by key."""
         found = {
             resource.key: resource for link in set(links) for resource in self.state.linked(kind, self.namespace, link)
         }
         return [found[key] for key in sorted(found)]
 
     def _ways(self, key: Key) -> dict[str, list[Way]]:
+        """Returns the ways in that a resource opens, grouped by host."""
         by_host = defaultdict[str, list[Way]](list)
         for way in ways_of(self.state.get(key), self.state.get, self._configs):
             by_host[way.host].append(way)
         return by_host
 
     def _routes(self, host: str) -> dict[str, list[Way]]:
+        """Returns the ways in of all ingresses for a host, grouped by path."""
         by_path = defaultdict[str, list[Way]](list)
         for ingress in self._linked("Ingress", [(HOST, host)]):
             for way in self.ways(ingress.key).get(host, ()):
@@ -65,6 +69,7 @@ class Surroundings:
         return [way for end in range(len(path), 0, -1) for way in self.routes(host).get(path[:end], ())]
 
     def _workloads(self, backend: str) -> list[Resource]:
+        """Returns the workloads behind a `service/NAME` or `workload/NAME` backend."""
         if (found := self.get(backend) if backend.startswith(("service/", "workload/")) else None) is None:
             return []
         return [found] if found.kind == "Workload" else list(behind(self.state, found))
@@ -111,6 +116,7 @@ class Surroundings:
         return first.app or first.project
 
     def _guard(self, way: Way, more: Iterable[str] = ()) -> HostGuard:
+        """Returns the guard of a route: its address, audience and owner, and the resources that it serves."""
         ingress, serves, app = way.resource, {*self.reached(way.backend), *more}, self.owner(way)
         serves |= {name.replace("volume", "snapshot", 1) for name in serves if name.startswith("volume/")}
         by_hand = protection.by_hand(ingress)
@@ -147,6 +153,7 @@ class Surroundings:
         return bool(self.former) or has_stored_guards(self.state, self.namespace)
 
     def guarded_hosts(self, things: Iterable[str]) -> set[str]:
+        """Returns the former hosts, and those whose present or remembered routes guard these resources."""
         links = [(GUARDED, name) for name in things]
         live = (host for ingress in self._linked("Ingress", links) for host in self.ways(ingress.key))
         return {*self.former, *live, *(record.metadata.name for record in self._linked(AUDIENCE, links))}

@@ -103,6 +103,7 @@ def _node_ports(service: Resource) -> Iterator[Way]:
 
 
 def _host_ports(workload: Resource) -> Iterator[Way]:
+    """Yields a way in for each host port of a workload, or a single one if it uses the host's network."""
     if (context := workload.spec.security_context) is not None and context.host_network:
         yield Way(PORT, workload, "each port that it listens on", str(workload), Audience(), str(workload))
         return

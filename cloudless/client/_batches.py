@@ -32,6 +32,7 @@ class _Calls(Observer):
         log.log(logging.WARNING if text.startswith(("warning:", "note:")) else logging.INFO, "%s", text)
 
     def result(self, result: MapResult) -> None:
+        """Passes the result to `on_result`, and raises InvalidArgument if that returns a coroutine."""
         if self._on_result is not None and inspect.iscoroutine(returned := self._on_result(result)):
             returned.close()
             raise _not_awaited()

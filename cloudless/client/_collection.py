@@ -67,6 +67,7 @@ class Collection(Generic[T]):
         left_ms: Callable[[], int] | None,
         **fields: Any,
     ) -> Feed:
+        """Returns a resumable watch of the kind, and raises FailedPrecondition if it has no watch RPC."""
         rpc = rpcs().get(f"Watch{self.kind.plural_name}")
         if rpc is None:
             raise FailedPrecondition(f"{self.kind.plural} cannot be watched", reason="NoWatch", remedy="list them")
@@ -116,6 +117,7 @@ class Collection(Generic[T]):
     def _query(
         self, rpc: Rpc[object, object], namespace: str | None, all_namespaces: bool, selector: str, **fields: object
     ) -> Any:
+        """Returns the RPC's request with the namespace and label selector set."""
         if namespace and all_namespaces:
             raise InvalidArgument("both namespace and all_namespaces are given", remedy="leave out one of them")
         request = rpc.request(**fields)

@@ -17,6 +17,7 @@ _WHOLE_ENTRY: Final = 2**31  # a sequence number after every event of a log entr
 
 
 def query(default: str, namespace: str | None, all_namespaces: bool, type_prefix: str, resource: str) -> dict[str, Any]:
+    """Returns the filter fields of an events request, using `default` if no namespace is given."""
     if namespace and all_namespaces:
         raise InvalidArgument("both namespace and all_namespaces are given", remedy="leave out one of them")
     namespace = "" if all_namespaces else namespace or default
@@ -29,6 +30,7 @@ def items(asked: Mapping[str, Any], limit: int) -> Steps[list[Event]]:
 
 
 def watch(asked: Mapping[str, Any], limit: int, timeout_s: float | None) -> Steps[None]:
+    """Emits the last `limit` events and then each new one, catching up after interruptions."""
     left_ms = time_limit(timeout_s)
     listed = yield call("ListEvents", limit=limit or 1, **asked)
     place = (listed.revision, _WHOLE_ENTRY)  # the index and sequence number up to which everything was emitted

@@ -12,6 +12,7 @@ from cloudless.resources.ingress.model import Ingress
 
 
 def wait(ingresses: Collection[Ingress], name: str, namespace: str | None, timeout_s: float) -> Steps[Ingress]:
+    """Returns the ingress once it has no error and nothing pending, or raises at the timeout."""
     if not name:
         raise InvalidArgument("the ingress's name is empty")
     feed = ingresses.feed(namespace, False, "", time_limit(timeout_s))

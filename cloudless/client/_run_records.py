@@ -123,6 +123,7 @@ def from_json(text: str) -> Any:
 
 @cache
 def _readers(cls: Any, descriptor: Any) -> list[Callable[[Any], Any]]:
+    """Returns, for each field of the dataclass, a function that reads it from a message."""
     return [_reader(field.name, descriptor.fields_by_name.get(field.name)) for field in dataclasses.fields(cls)]
 
 

@@ -53,6 +53,7 @@ def history(namespace: str, id: int, step: str) -> Steps[list[WorkflowRunRecord]
 
 
 def watch(namespace: str, id: int, timeout_s: float | None) -> Steps[None]:
+    """Emits the run each time it changes, until it has finished."""
     feed = _feed(run_pb2.WatchWorkflowRunRequest(namespace=namespace, id=id), time_limit(timeout_s), revision=0)
     latest = None
     while latest is None or not latest.finished:
@@ -63,6 +64,7 @@ def watch(namespace: str, id: int, timeout_s: float | None) -> Steps[None]:
 
 
 def wait(namespace: str, id: int, timeout_s: float, *, check: bool) -> Steps[WorkflowRun]:
+    """Returns the run once it has finished; with `check`, raises unless it succeeded."""
     try:
         run = decode((yield from _outcome(namespace, id, time_limit(timeout_s))), WorkflowRun)
     except DeadlineExceeded:
@@ -134,5 +136,6 @@ def decide(task: HumanTask, comment: str, *, approved: bool) -> Steps[None]:
 
 
 def _task_call(method: str, task: HumanTask, **fields: object) -> Call:
+    """Returns the call of `method` whose request identifies the human task."""
     # The key keeps an old object from naming another task, after a restore has used the numbers again.
     return call(method, namespace=task.namespace, run_id=task.run_id, token=task.token, key=task.key, **fields)

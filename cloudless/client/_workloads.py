@@ -75,6 +75,7 @@ def wait_deleted(workloads: Collection[Workload], name: str, namespace: str | No
 
 
 def _until_empty(feed: Feed, field: str) -> Steps[None]:
+    """Follows the feed until it is synced and no resource in it is left."""
     present: set[str] = set()
     synced = False
     while present or not synced:

@@ -72,6 +72,7 @@ def put_document(
 
 
 def _check_schemas(document: Document) -> Steps[None]:
+    """Raises if the coordinators' schema is too old for the document."""
     if document.required_schema():
         members = (yield from rpc.ListCoordinators.steps(rpc.ListCoordinators.request())).coordinators
         check_schemas(members, document, program=_PROGRAM)

@@ -66,6 +66,7 @@ def leaves(cls: type, attributes: tuple[str, ...] = (), path: tuple[str, ...] = 
 
 
 def _kind_of(name: str, hint: Any) -> Kind:
+    """Infers a setting's value type from its name's unit suffix or its type hint."""
     for ending, kind in (("_ms", kinds.DURATION), ("_bytes", kinds.SIZE), ("_millis", kinds.CPUS)):
         if name.endswith(ending):
             return kind

@@ -129,6 +129,7 @@ def _check_push_url(text: str) -> None:
 
 
 def _is_advertised(text: str) -> bool:
+    """Returns whether the text is a host, or a host with a port that may be 0."""
     return _is_host_port(text, lowest=0) or _is_host(text.removeprefix("[").removesuffix("]"))
 
 
@@ -142,6 +143,7 @@ def _rule(metavar: str, is_valid: Callable[[Any], object], rule: str) -> Kind:
 
 
 def _optional(kind: Kind) -> Kind:
+    """Returns a copy of the value type that also accepts empty text."""
     return Kind(kind.metavar, lambda text: kind.check(text) if text else None)
 
 

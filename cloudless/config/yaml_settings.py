@@ -74,6 +74,7 @@ def _value(leaf: Leaf, node: Node) -> object:
 
 
 def _texts(node: Sequence) -> list[str]:
+    """Returns the text of each item in the list, and raises ValueError for an empty item."""
     # A list that lost its only item must not become the empty one, which often means "all".
     if any(map(_is_null, node.items)):
         raise ValueError("an item of the list has no value; write one, or remove the item")

@@ -76,6 +76,7 @@ async def _may(exchange: Exchange, group: tuple[str, ...]) -> bool:
 
 
 async def namespaces(exchange: Exchange) -> web.Response:
+    """Responds with the namespaces of the user's bindings, plus all in use for a `*` binding."""
     user = await ask(exchange.api, "WhoAmI")
     names = {binding.namespace for binding in user.bindings}
     if "*" in names:

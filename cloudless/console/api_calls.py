@@ -85,6 +85,7 @@ async def serve(exchange: Exchange) -> web.StreamResponse:
 
 
 async def _stream(exchange: Exchange, route: Route, message: Any) -> web.StreamResponse:
+    """Relays a streaming RPC as JSON lines or raw bytes, and signals an error that occurs midway."""
     request = exchange.request
     response = web.StreamResponse(headers={**DATA_HEADERS, "Content-Type": route.plain or "application/x-ndjson"})
     try:

@@ -64,6 +64,7 @@ async def read_body(request: web.BaseRequest, bytes_max: int) -> bytes:
 
 
 def check_encoding(request: web.BaseRequest) -> None:
+    """Raises `InvalidArgument` if the request has a `Content-Encoding` header."""
     if "Content-Encoding" in request.headers:
         raise InvalidArgument("the body must be uncompressed", reason="BodyCompressed")
 

@@ -56,6 +56,7 @@ class LocalHost:
         self.transport.timeout_hint = "--request-timeout gives it more time"
 
     def new_key(self) -> str:
+        """Creates and returns a one-time login key, and records its hash and expiry."""
         key = secrets.token_urlsafe(32)
         self._key_expiries_ms[_digest(key)] = self._clock.monotonic_ms() + KEY_TTL_MS
         return key
@@ -70,6 +71,7 @@ class LocalHost:
         return name in (ADDRESS, "localhost")
 
     async def log_in(self, request: web.BaseRequest, secret: str) -> str:
+        """Consumes a one-time login key, and returns the id of a new session."""
         expires_at_ms = self._key_expiries_ms.pop(_digest(secret), None)
         if expires_at_ms is None or self._clock.monotonic_ms() > expires_at_ms:
             raise Unauthenticated(
@@ -88,6 +90,7 @@ class LocalHost:
         raise sessions.not_logged_in()
 
     async def api(self, request: web.BaseRequest, credential: str) -> Api:
+        """Returns this host as the API if the credential is a known session, or raises an error."""
         if credential not in self._sessions:
             raise sessions.not_logged_in()
         return self
@@ -115,6 +118,7 @@ class LocalHost:
             stream.cancel()
 
     def _rotated(self, credentials: Credentials) -> None:
+        """Replaces the host's credentials with the rotated ones."""
         self.credentials = credentials
 
 

@@ -57,6 +57,7 @@ async def methods(host: Host, _request: web.BaseRequest) -> web.Response:
 
 
 async def log_in(host: Host, request: web.BaseRequest) -> web.Response:
+    """Logs in by key, token, OIDC code or password, sets the session cookie and returns a CSRF token."""
     form = await read_form(request, Login)
     offered = {"key": form.key, "token": form.token, "oidc": form.code, "password": form.password}
     given = {method: text for method, text in offered.items() if text}
@@ -99,6 +100,7 @@ async def offer_key(exchange: Exchange) -> web.Response:
 
 
 async def _new_key(name: str) -> dict[str, str]:
+    """Returns a new TOTP key and its QR code."""
     key = totp.new_key()
     return {"key": key, "qrCode": await asyncio.to_thread(qr_code, totp.uri(key, name=name[:63]))}
 

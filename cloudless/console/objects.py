@@ -45,6 +45,7 @@ async def listing(exchange: Exchange) -> web.Response:
 
 
 def _entry(element: Any) -> dict[str, Any]:
+    """Converts an S3 `Contents` element to a dict with key, size, modification time and ETag."""
     try:
         return {
             "key": unquote_plus(element.findtext("Key", "")),
@@ -90,12 +91,14 @@ async def snapshot_link(exchange: Exchange) -> web.Response:
 
 
 def _link(exchange: Exchange, place: dict[str, object]) -> web.Response:
+    """Responds with a short-lived download URL whose ticket is bound to the session."""
     text = json.dumps([exchange.credential, time.time() + LINK_S, place], ensure_ascii=False)
     ticket = sessions.seal(exchange.host.secret(), _LINK, sessions.cookie(exchange.request, sessions.SESSION), text)
     return answer({"url": f"/console/download?ticket={ticket}"})
 
 
 async def download(host: Host, request: web.BaseRequest) -> web.StreamResponse:
+    """Checks the link's ticket, and streams the object or snapshot path as an attachment."""
     cookie = sessions.cookie(request, sessions.SESSION)
     text = sessions.unseal(host.secret(), _LINK, cookie, request.query.get("ticket", ""))
     credential, expires_at_s, place = json.loads(text or '["", 0, {}]')

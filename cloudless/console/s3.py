@@ -91,6 +91,7 @@ async def read_xml(response: aiohttp.ClientResponse) -> Any:
 
 
 async def _refusal(response: aiohttp.ClientResponse) -> CloudlessError:
+    """Converts an S3 error response to the matching `CloudlessError`."""
     error = await read_xml(response)
     code, message = error.findtext("Code", "")[:80], error.findtext("Message", "")[:500]
     return _ERRORS.get(response.status, FailedPrecondition)(message or code, reason=code)
@@ -118,4 +119,5 @@ async def _access(exchange: Exchange, namespace: str, bucket: str) -> tuple[list
 
 @lru_cache(maxsize=1)
 def _tls(bundle: str) -> ssl.SSLContext:
+    """Returns a client TLS context that trusts the bundle and the system's CAs."""
     return client_context(ca_pem=with_system_cas(bundle))

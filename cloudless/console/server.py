@@ -44,6 +44,7 @@ def _lazy(module: str, function: str) -> _Handler:
     """Returns a handler that imports `module` on use and calls its `function`."""
 
     async def handle(exchange: Exchange) -> web.StreamResponse:
+        """Imports the route's module on demand and calls its handler."""
         handler: _Handler = getattr(await _module(module), function)
         return await handler(exchange)
 
@@ -97,6 +98,7 @@ class Console:
         return is_page and request.method in ("GET", "HEAD")
 
     async def handle(self, request: web.BaseRequest) -> web.StreamResponse:
+        """Routes the request, and converts any error to an error response."""
         try:
             return await self._route(request)
         except CloudlessError as error:

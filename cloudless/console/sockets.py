@@ -80,6 +80,7 @@ class Sockets:
 
 
 async def _first_frame(socket: web.WebSocketResponse) -> str:
+    """Returns the first text frame, or raises the not-logged-in error if none arrives in time."""
     with suppress(TimeoutError):
         async with asyncio.timeout(_HELLO_TIMEOUT_S):
             if (frame := await socket.receive()).type is WSMsgType.TEXT:

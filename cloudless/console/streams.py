@@ -58,6 +58,7 @@ async def run(exchange: Exchange, socket: web.WebSocketResponse, _hello: Hello) 
 
 
 async def _keep_alive(socket: web.WebSocketResponse) -> None:
+    """Sends an empty JSON object periodically until the connection fails."""
     with suppress(ConnectionError):
         while True:
             await asyncio.sleep(_KEEPALIVE_S)
@@ -75,6 +76,7 @@ class _Relay:
         self._sending = asyncio.Lock()
 
     async def run(self, exchange: Exchange, target: str) -> None:
+        """Relays one stream to the WebSocket in batches, and then sends its end frame with any error."""
         end: dict[str, Any] = {"id": self._number, "end": True}
         timer = asyncio.create_task(self._flush_soon())
         try:
@@ -89,6 +91,7 @@ class _Relay:
             timer.cancel()
 
     async def _read(self, exchange: Exchange, target: str) -> None:
+        """Calls the streaming RPC at the target URL, and batches its messages for the WebSocket."""
         path, _, query = target.partition("?")
         route, request = api_calls.request_of("GET", URL.build(path=path, query_string=query, encoded=True))
         if not api_calls.is_stream(route):
@@ -107,6 +110,7 @@ class _Relay:
                     turn_ends = time.monotonic() + _TURN_S
 
     async def _flush_soon(self) -> None:
+        """Flushes the batch shortly after each time that messages arrive, until the connection fails."""
         with suppress(ConnectionError):
             while True:
                 await self._waiting.wait()

@@ -55,6 +55,7 @@ class FairQueue(Generic[K]):
         return None if namespace is None else self._pop_from(namespace)
 
     def _pop_from(self, namespace: str) -> K:
+        """Removes and returns a namespace's oldest item, and moves that namespace to the back of the queue."""
         queue = self._queues.pop(namespace)
         item = queue.popitem(last=False)[0]
         if queue:

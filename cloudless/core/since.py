@@ -41,6 +41,7 @@ def members_since(schema: int, *names: str) -> Callable[[E], E]:
     """Returns a decorator that records the schema that introduced these members of an enum."""
 
     def declare(cls: E) -> E:
+        """Registers the named enum members as introduced in this schema, and returns the class."""
         _MEMBERS.setdefault(cls, {}).update({cls[name]: schema for name in names})
         return cls
 
@@ -68,6 +69,7 @@ class DeclaredField:
 
 @cache
 def declared_fields(cls: type) -> tuple[DeclaredField, ...]:
+    """Returns each dataclass field with the schema that introduced it, its default and its stored types."""
     hints = field_hints(cls, include_extras=True)
     found = []
     for field in dataclasses.fields(cls):
@@ -124,6 +126,7 @@ class _Finders(dict[type, Callable[[Any], int]]):
         ]
 
         def find(value: object) -> int:
+            """Returns the newest schema that a value's non-default fields and nested values use."""
             newest = 0
             for name, since, default in newer:
                 if since > newest and getattr(value, name) != default:

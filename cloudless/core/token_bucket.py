@@ -41,11 +41,13 @@ class TokenBuckets:
         return self._buckets[key].left(now) if key in self._buckets else self._burst
 
     def take(self, key: str, now: float) -> bool:
+        """Takes one token from a key's bucket if it has one, and returns whether it did."""
         if has_one := self.left(key, now) >= 1:
             self.charge(key, 1, now)
         return has_one
 
     def charge(self, key: str, amount: float, now: float) -> None:
+        """Deducts an amount from a key's bucket, and evicts the least recently used bucket at the limit."""
         self._buckets[key] = self._buckets.pop(key, TokenBucket(burst=self._burst, period=self._period))
         self._buckets[key].charge(amount, now)
         if len(self._buckets) > self._keys_max:

@@ -48,5 +48,6 @@ def _wrapper(key: str, parameters: Mapping[str, Any]) -> Any:
 
 
 def _set_function(cached: Any, function: Callable[..., Any]) -> None:
+    """Copies a function's metadata onto a cached placeholder that does not have it yet."""
     if cached.__module__ == __name__:
         functools.update_wrapper(cached, function)

@@ -76,6 +76,7 @@ class Guard:
 
 
 def _record_of(name: str) -> Path:
+    """Returns the path of the local file that marks a cluster as open."""
     return state.directory_of("dask") / f"{name}.open"
 
 

@@ -112,6 +112,7 @@ class Cluster(DaskCluster):
 
     def __await__(self) -> Generator[Any, None, Self]:
         async def started() -> Self:
+            """Starts the cluster unless it has been started, closes it on failure, and returns it."""
             if self.status == Status.created:
                 try:
                     await self._start()
@@ -123,6 +124,7 @@ class Cluster(DaskCluster):
         return started().__await__()
 
     async def _start(self) -> None:
+        """Starts the local scheduler, the hub and the pool's thread, and waits until the pool is ready."""
         self.status, stack = Status.starting, self._stack
         self._event_loop = asyncio.get_running_loop()
         stack.enter_context(silence_logging_cmgr(logging.WARNING))
@@ -169,6 +171,7 @@ class Cluster(DaskCluster):
                 self._on_loop(self._close())
 
     def _update_worker_status(self, op: str, msg: object) -> None:
+        """Applies a worker update from the scheduler, records which workers have arrived, and wakes the pool."""
         super()._update_worker_status(op, msg)
         self._pool.arrived |= self.observed & self._pool.names()
         self._pool.wake()
@@ -177,10 +180,12 @@ class Cluster(DaskCluster):
         return asyncio.run_coroutine_threadsafe(work, self._event_loop)
 
     async def _connect(self, address: str, start: control_pb2.PortForwardStart) -> None:
+        """Waits until the scheduler listens, and then opens the link to a worker."""
         await self._listening.wait()
         await self._hub.connect(address, start)
 
     def _note(self, text: str) -> None:
+        """Writes a message to the cluster's log and to the logger, as a warning if it is marked so."""
         self._log(text)
         log.log(logging.WARNING if text.startswith(("warning:", "note:")) else logging.INFO, "%s", text)
 
@@ -236,6 +241,7 @@ class Cluster(DaskCluster):
 
 
 def _give_up(cause: str) -> None:
+    """Raises Unavailable with the given cause."""
     raise Unavailable(cause)
 
 

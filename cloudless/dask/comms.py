@@ -109,6 +109,7 @@ class Backend(registry.Backend, core.Connector):
         task.add_done_callback(self._tasks.discard)
 
     def accept(self, channel: Channel, peer: str) -> None:
+        """Serves an incoming channel in a new task, or closes it if there is no listener."""
         if self._listener is None:
             channel.close()
         else:

@@ -33,6 +33,7 @@ class Hub:
         opened.set_running_or_notify_cancel()
 
         def forward() -> None:
+            """Opens the port forward, reports the outcome to `opened`, and relays until it ends."""
             with contextlib.closing(relay):
                 try:
                     relay.open(start)

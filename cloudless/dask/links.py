@@ -91,6 +91,7 @@ class Link:
         return channel
 
     def write(self, number: int, kind: int, data: bytes | memoryview = b"") -> None:
+        """Writes one frame for a channel, unless the link is closed."""
         if not (self._is_closed or self.writer.is_closing()):
             self.writer.write(_HEADER.pack(number, kind, len(data)) + data)
 

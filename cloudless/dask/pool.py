@@ -138,6 +138,7 @@ class Pool:
         return time.monotonic() >= self._ready_s or not any(worker.is_placed or has_idle_node for worker in coming)
 
     def _end_finished(self) -> None:
+        """Removes the workers that have finished or were dismissed, and reports their failures."""
         live = set(runs.live(self._remote))
         for worker in list(self._workers.values()):
             name = name_of(worker.port)
@@ -172,6 +173,7 @@ class Pool:
                 worker.link.add_done_callback(functools.partial(self._on_link_end, worker))
 
     def _on_link_end(self, worker: _Worker, link: Future[None]) -> None:
+        """Schedules a worker's removal after a short grace period, if its link ended without an error."""
         if not link.cancelled() and link.exception() is None:
             worker.end_s = time.monotonic() + _LAST_WORDS_S
             self.wake()
@@ -196,6 +198,7 @@ class Pool:
             self._retiring = self._retire(limit)
 
     def _start(self) -> None:
+        """Starts one worker as a new run, on a random port that no other worker uses."""
         port = secrets.choice(sorted(set(_PORTS) - {worker.port for worker in self._workers.values()}))
         key = secrets.token_hex(12)
         page = runs.start(self._remote, [batches.Item(str(port), 1, key)], f"in-{key}")

@@ -98,6 +98,7 @@ def _installation_directories() -> tuple[str, ...]:
 
 
 def _own_modules() -> Iterator[tuple[str, ModuleType]]:
+    """Yields the name and module of each loaded module that belongs to the user's program."""
     for name, module in list(sys.modules.items()):
         file = inspect.getattr_static(module, "__file__", None)  # getattr would load a lazy module
         is_special = name.partition(".")[0] in ("__main__", "__mp_main__", "cloudless", "sitecustomize")

@@ -84,6 +84,7 @@ def _providers(modules: Collection[str]) -> dict[str, list[str]]:
 
 
 def _lines_of(stated: packages.Requirements) -> Iterator[str]:
+    """Yields the requirement lines that are listed directly or in the requirements, project or lock file."""
     yield from stated.listed
     if stated.file is None:
         return

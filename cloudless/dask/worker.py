@@ -54,6 +54,7 @@ class _Output(io.TextIOWrapper):
         self._worker, self._descriptor, self._rest = worker, descriptor, ""
 
     def write(self, text: str) -> int:
+        """Sends complete lines to the caller as a `print` event, and discards the main thread's output."""
         # A task's own client prints what others have sent, in this thread. To send that again would never end.
         if threading.current_thread() is threading.main_thread():
             return len(text)
@@ -92,6 +93,7 @@ class _Routes:
         _exit()
 
     async def _open_channel(self, address: str) -> Channel:
+        """Opens a channel to a worker: directly if it is on this node, and otherwise through the caller."""
         node, port = self.backend.get_address_host_port(address)
         if node != self._node or not port:
             return self.caller.result().open(address)
@@ -152,6 +154,7 @@ async def _work(name: str, listener: socket.socket, memory_bytes: int) -> None:
 
 
 def _no_cluster(*_: Any, **__: Any) -> NoReturn:
+    """Raises RuntimeError, because a task must not start a cluster."""
     raise RuntimeError("a task cannot start a cluster; create it in a function that only the caller runs")
 
 

@@ -48,6 +48,7 @@ def find_app(deployed: Deployed, namespace: str, project: str) -> app_pb2.App | 
 
 
 def _selector(project: str) -> str:
+    """Returns the label selector of a Compose project's resources."""
     return f"{COMPOSE_PROJECT}={label_value(project)}"
 
 
@@ -121,6 +122,7 @@ def adopted_names(
     workloads = list(deployed.listed("Workload", here, UNLABELLED))
 
     def is_taken(name: str) -> bool:
+        """Returns whether a service or workload that is not being deleted has this name."""
         stored = (found for kind in ("Service", "Workload") for found in deployed.listed(kind, here, ""))
         return any(found.metadata.name == name and not getattr(found, "deleting", False) for found in stored)
 

@@ -41,6 +41,7 @@ class Fabric:
         self.show(text)
 
     def listed(self, kind: str, keys: Iterable[tuple[str, str]], label: str) -> Iterator[Any]:
+        """Yields the resources of a kind that match a label selector, in the namespaces of `keys`."""
         names = WORKLOAD if kind == WORKLOAD.name else registered(kind)
         method = getattr(rpc, f"List{names.plural_name}")
         for namespace in sorted({namespace for namespace, _ in keys}):
@@ -111,6 +112,7 @@ class Fabric:
 
         @cache
         def recorded() -> dict[str, str]:
+            """Returns the Compose content annotation of each volume that is not being deleted, by name."""
             volumes = (volume for volume in self.listed("Volume", [(self.namespace, "")], "") if not volume.deleting)
             return {volume.metadata.name: volume.metadata.annotations.get(COMPOSE_CONTENT, "") for volume in volumes}
 

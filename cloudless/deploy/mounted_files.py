@@ -57,18 +57,21 @@ def findings(fabric: Fabric, read: Parsed, *, mirrored: Collection[str], is_prev
 
 
 def new_differences(namespace: str, volume: str, kept: Sequence[str], left: Sequence[str]) -> Iterator[Finding]:
+    """Yields one warning if any of a volume's files differ from their source."""
     if what := differences.described(kept, left):
         message, remedy = f"volume/{volume} {what}", differences.how_to_settle(namespace, volume, [*kept, *left])
         yield Finding(Reason.FILES_DIFFER.value, Level.WARNING.value, "Volume", namespace, volume, message, remedy)
 
 
 def comparison(workload: str, copy: CopiedFiles, lookup: Lookup) -> session_pb2.FileComparison:
+    """Builds the request that compares a workload's copied files with a volume's, by digest."""
     digests = dict(_digests(copy.files, lookup))
     is_whole = copy.is_whole and copy.paths <= digests.keys()
     return session_pb2.FileComparison(workload=workload, digests=digests, deleted=copy.deleted, whole=is_whole)
 
 
 def _digests(files: Volume, lookup: Lookup) -> Iterator[tuple[str, str]]:
+    """Yields the path and digest of each file that inline content, config maps and secrets provide."""
     if files.config is not None:
         for path, text in files.config.files.items():
             yield path, upload_digest(text.encode(), files.config.default_mode)
@@ -85,6 +88,7 @@ def _digests(files: Volume, lookup: Lookup) -> Iterator[tuple[str, str]]:
 
 
 def _values(config_map: ConfigMapSpec) -> dict[str, bytes]:
+    """Returns a config map's text and binary values as bytes, by key."""
     if config_map is None:
         return {}
     texts = {key: text.encode() for key, text in config_map.data.items()}

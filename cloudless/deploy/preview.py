@@ -59,6 +59,7 @@ class Listed:
         return self._index(kind, namespace).linked(kind, namespace, link)
 
     def _record(self, key: Key) -> object:
+        """Fetches one record with a Get call, or from its kind's list if that is cheaper or the only way."""
         fabric, scope = self._deployed, key[:2]
         self._gets[scope] += 1
         if (
@@ -71,6 +72,7 @@ class Listed:
         return _if_known(lambda: fabric.get(*key))
 
     def _list(self, kind: str, namespace: str) -> dict[str, Any]:
+        """Returns the records of a kind in a namespace by name, listing them only once."""
         if (kind, namespace) not in self._lists:
             records = _if_known(lambda: list(self._records(kind, namespace))) or ()
             self._lists[kind, namespace] = {record.metadata.name: record for record in records}

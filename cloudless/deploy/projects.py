@@ -41,6 +41,7 @@ def _with_app_labels(parsed: Parsed) -> Parsed:
         return parsed
 
     def labelled(document: Document) -> Document:
+        """Returns the document with the app label of its Compose project, if that project is an app."""
         labels = document.metadata.labels
         name = apps.get(labels.get(COMPOSE_PROJECT, ""))
         return (

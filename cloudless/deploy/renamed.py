@@ -55,6 +55,7 @@ def _workloads(fabric: Fabric, app: app_pb2.App) -> Iterator[control_pb2.Workloa
 
 
 def _volumes(workloads: Iterable[control_pb2.WorkloadManifest]) -> set[str]:
+    """Returns the names of the persistent volumes that the workloads use."""
     return {volume.persistent.name for workload in workloads for volume in workload.spec.volumes} - {""}
 
 

@@ -243,6 +243,7 @@ class Deployment:
         return result
 
     def _note_unpulled(self) -> None:
+        """Prints a note for each image that the deployment does not pull again."""
         for note in preview.unpulled(self._before, self._read.manifests):
             self._fabric.note(note)
 
@@ -264,6 +265,7 @@ class Deployment:
             raise error
 
     def _write(self, writes: Writes) -> None:
+        """Writes the prerequisites, the apps, the workloads and then the rest, and records the outcomes."""
         outcomes = self._result.outcomes
         self._add(writes.others(before_workloads=True))
         for app, previewed in zip(self.apps, self._of_apps, strict=True):
@@ -301,6 +303,7 @@ class Deployment:
         return [Outcome("App", namespace, name, answer.changed), *members]
 
     def _show(self, findings: Iterable[Finding]) -> None:
+        """Adds each distinct finding to the result, and shows it to the user."""
         for finding in dict.fromkeys(findings):
             self._result.findings.append(finding)
             self._front_end.show(finding)

@@ -78,6 +78,7 @@ class Api:
         names: dict[tuple[int, ...], str] = {}
 
         def walk(message: Any, path: tuple[int, ...], scope: str) -> None:
+            """Records the full names of a message, its fields and nested messages by descriptor path."""
             full = names[path] = f"{scope}.{message.name}"
             for number, field in enumerate(message.field):
                 names[*path, 2, number] = f"{full}.{field.name}"
@@ -242,6 +243,7 @@ def markdown(api: Api) -> Iterator[str]:
 
 
 def _role(rule: Rule) -> str:
+    """Returns the text that names the role which the rule requires."""
     if rule.role is None:
         return "any user"
     role = rule.role.lower()
@@ -249,6 +251,7 @@ def _role(rule: Rule) -> str:
 
 
 def main() -> None:
+    """Writes the OpenAPI document and the API page from the descriptor set named in the arguments."""
     source, document, page = map(Path, sys.argv[1:])
     api = Api(FileDescriptorSet.FromString(source.read_bytes()))
     document.write_text(json.dumps(openapi(api), indent=1, ensure_ascii=False) + "\n")

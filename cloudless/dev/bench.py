@@ -31,6 +31,7 @@ class Sample:
 
 
 def sample(values: Sequence[float], unit: str = "ms") -> Sample:
+    """Summarizes the values as their median, minimum, 99th percentile and count."""
     ordered = sorted(values)
     last = ordered[min(len(ordered) - 1, round(0.99 * (len(ordered) - 1)))]
     return Sample(statistics.median(ordered), ordered[0], last, len(ordered), unit)
@@ -58,6 +59,7 @@ class Report:
         self._rows: list[dict[str, Any]] = []
 
     def row(self, what: str, value: Sample, *, base: Sample | None = None, bar: str = "", met: bool = True) -> None:
+        """Adds a result row, with its ratio to the base and whether it met its target."""
         ratio = value.median / base.median if base is not None and base.median else None
         self._rows.append({"what": what, **asdict(value), "ratio": ratio, "bar": bar, "met": met if bar else None})
 

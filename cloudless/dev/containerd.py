@@ -237,6 +237,7 @@ class PrivateContainerd:
             shutil.rmtree(self.directory)
 
     def _end(self, signals: tuple[int, ...]) -> None:
+        """Stops containerd with the signals, reaps it, and removes its pid file."""
         process = self.process()
         if process is not None and not end(process, grace_ms=10_000, signals=signals):
             raise ContainerdFailed(f"containerd (process {process.pid}) does not exit")
@@ -246,6 +247,7 @@ class PrivateContainerd:
         self._pid_file.unlink(missing_ok=True)
 
     def _answers(self) -> bool:
+        """Returns whether containerd's socket accepts a connection."""
         with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as probe:
             try:
                 probe.connect(self.address)

@@ -66,6 +66,7 @@ class Progress:
 
     @contextmanager
     def step(self, what: str) -> Iterator[None]:
+        """Prints a progress line for the `with` block, and its duration when it ends."""
         if self._terminal:
             print(f"  .. {what}", end="\r", flush=True)
         began = time.monotonic()
@@ -82,6 +83,7 @@ def why_no_containers() -> str:
 
 
 def fabric() -> LocalFabric:
+    """Returns the demo's `LocalFabric`, without starting it."""
     daemon = containerd.PrivateContainerd(DIRECTORY / "containerd")
     usable = not why_no_containers()
     DIRECTORY.mkdir(parents=True, exist_ok=True)
@@ -210,6 +212,7 @@ def _pages(local: LocalFabric) -> list[tuple[str, str, str, str]]:
 
 
 def _page_text(page: str) -> str:
+    """Returns the start of an HTML page's text, without its tags and title."""
     body = re.sub(r"<title>.*?</title>|<[^>]*>", " ", page, flags=re.DOTALL)
     return " ".join(body.split())[:72]
 

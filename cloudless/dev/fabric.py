@@ -195,6 +195,7 @@ class LocalFabric:
         return code
 
     def _remember(self, processes: dict[str, ProcessId]) -> None:
+        """Atomically writes the ids of the started processes to their file."""
         self.directory.mkdir(parents=True, exist_ok=True)
         temporary = self._processes.with_suffix(".tmp")
         temporary.write_text(json.dumps({name: dataclasses.asdict(known) for name, known in processes.items()}))
@@ -306,6 +307,7 @@ class LocalFabric:
         """Waits for a coordinator that reports itself as the leader, and returns its id."""
 
         def leading() -> str:
+            """Returns the id of the coordinator that reports itself as leader, or an empty string."""
             for coordinator_id in self.coordinators():
                 try:
                     if self.status(coordinator_id, timeout_s=_PROBE_S).role == "leader":
@@ -320,6 +322,7 @@ class LocalFabric:
         """Returns when exactly these coordinators vote."""
 
         def voters() -> bool:
+            """Returns whether the leader's voters are exactly the expected coordinators."""
             views = self.status(self.leader(timeout_s=timeout_s)).coordinators
             return sorted(view.coordinator.id for view in views if view.role in ("leader", "voter")) == sorted(ids)
 
@@ -366,6 +369,7 @@ class LocalFabric:
         return self.directory / f"{self.coordinator_process(coordinator_id)}.token"
 
     def _known_addresses(self, coordinator_id: str) -> dict[str, str]:
+        """Saves and returns the coordinator's last listen addresses, or an empty dict."""
         name = self.coordinator_process(coordinator_id)
         saved = self.directory / f"{name}-addresses.json"
         listening = self.coordinator_data(coordinator_id) / "listen.json"
@@ -420,6 +424,7 @@ class LocalFabric:
             raise FailedPrecondition(f"{plan.name} was not completely removed: {done.stderr.strip()}")
 
     def purge_flags(self, plan: AgentPlan, data: Path) -> dict[str, str]:
+        """Returns the agent's flags that locate its data directory and runtime resources."""
         return {
             "data-dir": str(data),
             "runtime-containerd-address": self.containerd_address or "/nonexistent",
@@ -473,6 +478,7 @@ class LocalFabric:
         unless `poll_s` is given: give it when the wait is measured."""
 
         def check_running() -> None:
+            """Raises an error with the end of its log if the child process has exited."""
             child = self._children.get(process)
             if child is not None and child.poll() is not None:
                 tail = self.log_file(process).read_text(errors="replace").strip().splitlines()[-5:]

@@ -29,6 +29,7 @@ An empty value is always accepted. Fields below an ignored or refused field shar
 
 
 def pages() -> dict[str, str]:
+    """Returns the Markdown of the Kubernetes and Compose field references by file name."""
     kinds = {**kubernetes_fields.KINDS, "any other kind": kubernetes_fields.OTHER_KINDS}
     kubernetes = ["## Kinds", "", *_rows("Kind", kinds), *_sections(kubernetes_fields.ROOTS)]
     return {

@@ -140,6 +140,7 @@ def _layer(binaries: Sequence[Path], files: Mapping[str, bytes | str]) -> bytes:
         made: set[str] = set()
 
         def directory(name: str) -> None:
+            """Adds the directory and its missing parents to the layer."""
             if not name or name in made:
                 return
             directory(name.rpartition("/")[0])
@@ -147,6 +148,7 @@ def _layer(binaries: Sequence[Path], files: Mapping[str, bytes | str]) -> bytes:
             layer.addfile(_entry(name, mode=0o1777 if name == "tmp" else 0o755, type=tarfile.DIRTYPE))
 
         def file(name: str, content: bytes, mode: int) -> None:
+            """Adds the file and its missing parent directories to the layer."""
             directory(name.rpartition("/")[0])
             made.add(name)
             layer.addfile(_entry(name, size=len(content), mode=mode), io.BytesIO(content))

@@ -100,6 +100,7 @@ def _variable(label: str, metric: str) -> dict[str, object]:
 
 
 def _panels(rows: Mapping[str, Sequence[Panel]]) -> Iterator[dict[str, object]]:
+    """Yields the JSON of each row heading and panel, laid out on the grid."""
     x = y = height = 0
     for heading, panels in rows.items():
         x, y = 0, y + height
@@ -114,6 +115,7 @@ def _panels(rows: Mapping[str, Sequence[Panel]]) -> Iterator[dict[str, object]]:
 
 
 def _at(x: int, y: int, width: int, height: int) -> dict[str, int]:
+    """Returns a Grafana `gridPos` object."""
     return {"x": x, "y": y, "w": width, "h": height}
 
 
@@ -159,6 +161,7 @@ def _panel(panel: Panel) -> dict[str, object]:
 
 
 def _lines(panel: Panel) -> dict[str, object]:
+    """Returns the line style options of a time series panel."""
     return {
         "fillOpacity": 30 if panel.stacked else 8,
         "showPoints": "never",

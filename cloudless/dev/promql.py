@@ -28,4 +28,5 @@ def rates(metric: str, *by: str, where: str = "") -> dict[str, str]:
 
 
 def _legend(*labels: str) -> str:
+    """Returns a Grafana legend format with a `{{label}}` placeholder for each label."""
     return " ".join(f"{{{{{label}}}}}" for label in labels)

@@ -115,12 +115,14 @@ async def browse(kind: str, hosts: list[str]) -> list[AsyncServiceInfo]:
 
 
 async def _browse(kind: str, hosts: list[str], *, unicast: bool) -> list[AsyncServiceInfo]:
+    """Browses mDNS for a fixed time, and returns the services of this type that it found."""
     services: dict[str, AsyncServiceInfo] = {}
     requests: list[asyncio.Task[bool]] = []
     async with _zeroconf(hosts, unicast=unicast) as querier:
         question = DNSQuestionType.QM
 
         def seen(name: str, state_change: ServiceStateChange, **_: object) -> None:
+            """Starts resolving a newly added service, up to a limit on their number."""
             if state_change is ServiceStateChange.Added and name not in services and len(services) < _SERVICES_MAX:
                 with contextlib.suppress(Exception):  # untrusted input: a malformed name hides only its own service
                     service = services[name] = AsyncServiceInfo(kind, name)

@@ -24,6 +24,7 @@ async def search(
     enough = asyncio.Event()
 
     async def verify(address: str) -> None:
+        """Records the address if a coordinator of the fabric answers there, and signals when enough have."""
         if name := await coordinator_at(
             address, roots_pem=credentials.bundle_pem, trust_domain=credentials.trust_domain
         ):
@@ -35,6 +36,7 @@ async def search(
         await asyncio.gather(*map(verify, choice.to_verify(hints, known=(), jitter=random.random)))
 
     async def run() -> None:
+        """Verifies candidate addresses on localhost, and then those from mDNS if more are needed."""
         if choice.LOCALHOST in methods:
             await verify_all(choice.on_localhost(known))
         if choice.MDNS in methods and choice.any_on_lan(known) and not enough.is_set():

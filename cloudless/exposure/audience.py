@@ -66,6 +66,7 @@ class Audience:
         return " who are also ".join(self._checks()) + origin + excepted
 
     def admits(self, visitor: Visitor) -> bool:
+        """Returns whether a visitor passes all of the audience's network, device and login checks."""
         is_device = visitor.has_device and networks.contains(self.device_networks or ALL, visitor.address)
         is_placed = networks.contains(self.networks, visitor.address) or (self.devices and is_device)
         return (
@@ -144,6 +145,7 @@ class Audience:
 
 @lru_cache(maxsize=256)  # the routes of an ingress usually share one audience
 def _kind(audience: Audience) -> str:
+    """Classifies an audience as nobody, users, anyone, devices or networks."""
     if not (addresses := audience._addresses) and not audience.devices:
         return NOBODY
     if any(audience._checks()):

@@ -22,6 +22,7 @@ _BROAD: Final = {4: 2**31, 6: 2**124}  # half of the addresses that the internet
 
 
 def _span(network: IPv4Network | IPv6Network) -> Span:
+    """Returns a network's half-open range of integers, with IPv6 placed after IPv4."""
     start = int(network.network_address) + (_IPV6_START if network.version == 6 else 0)
     return start, start + network.num_addresses
 

@@ -243,6 +243,7 @@ def usable_among(entries: Sequence[ProxyEntryPoint], *, is_private: bool) -> lis
 
 
 def schemes_of(router: IngressRouter, entries: Iterable[ProxyEntryPoint]) -> set[str]:
+    """Returns the schemes, HTTP or HTTPS, on which the entry points that do not redirect serve a router."""
     serving = (entry for entry in entries if not entry.redirects)
     return {HTTPS if router.tls or entry.tls or entry.port == 443 else HTTP for entry in serving}
 

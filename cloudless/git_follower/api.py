@@ -40,6 +40,7 @@ class Api:
 
 @contextmanager
 def _connected() -> Iterator[tuple[Any, Any]]:
+    """Yields a stub on a new channel and the bearer metadata, converting gRPC errors."""
     credentials = grpc.ssl_channel_credentials(Path(os.environ["CLOUDLESS_CA_FILE"]).read_bytes())
     token = Path(os.environ["CLOUDLESS_TOKEN_FILE"]).read_text().strip()
     options = channel_options(os.environ["CLOUDLESS_TRUST_DOMAIN"])

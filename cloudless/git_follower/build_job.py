@@ -39,6 +39,7 @@ def fetch(api: Api, directory: Path, private: Path) -> None:
     """Checks out the commit, and writes the build script, the apply request and the secrets to mask."""
 
     def attempt() -> None:
+        """Checks out the assigned commit, and writes the build script, the plan and the secrets to mask."""
         assigned = api.call("WaitForGitWork", pb.WaitForGitWorkRequest()).work
         if not assigned:
             raise FailedPrecondition("the app no longer needs this build")

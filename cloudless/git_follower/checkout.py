@@ -64,6 +64,7 @@ class Checkout(Workstation):
         return "\0" not in str(path) and Path(os.path.realpath(path)).is_relative_to(self.root)
 
     def status(self, path: Path) -> os.stat_result | None:
+        """Returns the path's stat within the checkout; a file that gets variables has a synthetic one."""
         if self._has_variables(path):
             return os.stat_result((stat.S_IFREG | 0o644, 0, 0, 1, os.getuid(), 0, len(self.read(path)), 0, 0, 0))
         return Workstation.status(self, self._within(path))
@@ -72,6 +73,7 @@ class Checkout(Workstation):
         return self._has_variables(path) or self.is_entry(path)
 
     def read(self, path: Path) -> bytes:
+        """Returns the file's bytes, with the app's variables appended if it is the file that gets them."""
         if not self._has_variables(path):
             return self.read_entry(path)
         return (self.read_entry(path) + b"\n" if self.is_entry(path) else b"") + self.variables

@@ -64,6 +64,7 @@ class Poller:
         self._notified_at_ms = work.state.notified_at_ms
 
     def assign(self, work: pb.GitWork | None) -> None:
+        """Replaces the poller's work, and wakes it if the work is new, withdrawn or triggered again."""
         before, self._work = self._work, work
         if work is None or before is None or _trigger(work) != _trigger(before):
             self._woken.set()

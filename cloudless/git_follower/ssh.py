@@ -51,6 +51,7 @@ class PinnedSsh(SSHVendor):
         """Ends the last connection, which dulwich leaves open after some errors."""
 
     def _key(self) -> paramiko.PKey:
+        """Parses the deploy key, and raises InvalidArgument if it is missing or unusable."""
         for kind in _KEY_TYPES:
             with suppress(paramiko.SSHException, ValueError, IndexError):
                 return kind.from_private_key(io.StringIO(self._private_key))

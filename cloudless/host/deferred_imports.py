@@ -38,6 +38,7 @@ def deferred(*names: str) -> Iterator[None]:
 
 
 def _remove_proxy(name: str) -> None:
+    """Removes a module from `sys.modules` if it is still a deferred proxy."""
     with _replacing:
         if isinstance(sys.modules.get(name), _Deferred):
             del sys.modules[name]

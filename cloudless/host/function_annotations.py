@@ -27,6 +27,7 @@ def dropped() -> Iterator[None]:
     execute = SourceFileLoader.exec_module
 
     def execute_and_drop(loader: SourceFileLoader, module: ModuleType) -> None:
+        """Executes a module, and drops its functions' annotations if it is one of Cloudless's own."""
         execute(loader, module)
         if module.__name__.partition(".")[0] in _PACKAGES:
             for function in _functions(module):

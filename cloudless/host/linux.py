@@ -54,6 +54,7 @@ def set_io_priority(thread: int, value: int) -> None:
 
 
 def _ioprio_set_number() -> int:
+    """Returns the system call number of `ioprio_set` on this machine, or raises OSError."""
     machine = os.uname().machine
     key = ("arm" if machine.startswith(("arm", "aarch")) else machine, ctypes.sizeof(ctypes.c_void_p))
     if key not in _IOPRIO_SET:

@@ -48,6 +48,7 @@ def load(module: str) -> ModuleType:
 
 
 def _fetch(pin: str, directory: Path) -> None:
+    """Installs a pinned wheel into a directory with pip, or raises FailedPrecondition."""
     directory.parent.mkdir(parents=True, exist_ok=True)
     with tempfile.TemporaryDirectory(dir=directory.parent) as scratch:
         command = [sys.executable, "-I", "-m", "pip", "install", "--no-deps", "--only-binary=:all:", pin]

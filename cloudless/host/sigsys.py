@@ -36,6 +36,7 @@ def answer_with_enosys() -> object:
 
     @ctypes.CFUNCTYPE(None, ctypes.c_int, ctypes.c_void_p, ctypes.c_void_p)  # type: ignore[untyped-decorator]
     def handler(_number: int, information: int, context: int) -> None:
+        """Sets the result of a system call that seccomp has trapped to -ENOSYS."""
         if ctypes.c_int.from_address(information + _CODE_OFFSET).value == _SYS_SECCOMP:
             ctypes.c_long.from_address(context + offset).value = -errno.ENOSYS
 

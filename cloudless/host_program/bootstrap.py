@@ -90,6 +90,7 @@ def _template(name: str) -> str:
 
 
 def _script(name: str, values: dict[str, str]) -> bytes:
+    """Returns a script template with each `@KEY@` replaced by its value."""
     text = _template(name)
     for key, value in values.items():
         text = text.replace(f"@{key}@", value)

@@ -85,6 +85,7 @@ def _started(system: System, guest: Guest) -> Iterator[None]:
 
 
 def _warn_of_unrecorded(names: Sequence[str], *, own: str) -> None:
+    """Warns about each other guest whose name looks like that of an earlier join."""
     for name in names:
         if name != own and re.fullmatch(r"cloudless-[0-9a-f]{8}", name):
             say(f"warning: {name} looks like the guest of an earlier join, and may still work for its fabric.")
@@ -128,12 +129,14 @@ def agent(system: System, words: Sequence[str]) -> int:
 
 
 def start(system: System) -> int:
+    """Starts the guest, now and at each login."""
     with _started(system, guest_of(system)):
         say("The guest is running, and starts at each login.")
     return 0
 
 
 def stop(system: System) -> int:
+    """Stops the service and the guest, which keeps its data."""
     _stop_service(system)  # first, because that needs neither Lima nor WSL
     guest_of(system).stop()
     say(f"The guest is stopped, and keeps its data. It starts again with `{system.typed} start`.")
@@ -187,6 +190,7 @@ def _start_service(system: System) -> None:
 
 
 def _stop_service(system: System) -> None:
+    """Disables the service, kills its process, and clears its saved state."""
     system.disable_service()
     if process := service.process_of(system.home):
         with suppress(psutil.NoSuchProcess):

@@ -134,6 +134,7 @@ class Guest(ABC):
 def refuse_openings(
     name: str, openings: list[str], *, remedy: str = "`cloudless-host start` repairs the guest's own settings"
 ) -> None:
+    """Raises FailedPrecondition if there is any gap in the guest's isolation from the host."""
     if openings:
         what = f"the guest {name} is not isolated from this computer: {'; '.join(openings)}"
         raise FailedPrecondition(what, reason=NOT_ISOLATED, remedy=remedy)

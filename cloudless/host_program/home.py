@@ -60,6 +60,7 @@ class Home:
 
 
 def _read(path: Path) -> Any:
+    """Returns the parsed content of a JSON file, read up to a size limit."""
     with path.open("rb") as file:
         return json.loads(file.read(_RECORD_BYTES_MAX))
 

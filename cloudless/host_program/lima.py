@@ -74,6 +74,7 @@ class Lima(Guest):
     follows_host_clock = False  # that is a task of Lima's guest agent
 
     def require_tool(self) -> None:
+        """Installs or upgrades Lima with Homebrew if needed and the user agrees, or raises an error."""
         program = find("limactl")
         if program and version_in(output_of([program, "--version"])) >= VERSION_MIN:
             return
@@ -103,6 +104,7 @@ class Lima(Guest):
         """Does nothing, because the template has all settings."""
 
     def start(self) -> None:
+        """Checks the instance's isolation, and unless it runs, enables its autostart and starts it."""
         instance = self._instance()
         remedy = f"remove that from ~/.lima/_config/*.yaml, or with `limactl edit {self.name}`"
         refuse_openings(self.name, openings_in(instance.get("config", {})), remedy=remedy)
@@ -115,6 +117,7 @@ class Lima(Guest):
         output_of(self._limactl("start", self.name), timeout_s=_START_TIMEOUT_S)
 
     def stop(self) -> None:
+        """Stops the instance, by force if necessary, and disables its autostart."""
         try:
             if self.state() == RUNNING:
                 with suppress(CloudlessError):  # a guest that ignores the request is forced next
@@ -131,6 +134,7 @@ class Lima(Guest):
         return self._limactl("shell", "--workdir=/", self.name, "sudo", *words)
 
     def openings(self) -> list[str]:
+        """Returns a description of each gap in the guest's isolation from the Mac."""
         openings = openings_in(self._instance().get("config", {}))
         if "host_loopback" not in self.output_of("nft list tables"):
             openings.append("it reaches the Mac's loopback interface")

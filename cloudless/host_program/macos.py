@@ -43,6 +43,7 @@ class MacOs(System):
         return lima.Lima(name)
 
     def idle_s(self) -> float | None:
+        """Returns the seconds since the user's last input, or None if that is unknown."""
         seconds_since = _seconds_since_event()
         return seconds_since(_HID_SYSTEM_STATE, _ANY_INPUT) if seconds_since else None
 

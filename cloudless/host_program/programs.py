@@ -18,6 +18,7 @@ AGREED: Final = "CLOUDLESS_YES"  # the variable that answers the questions of a 
 
 
 def say(text: str) -> None:
+    """Prints a line to standard output, and flushes it."""
     sys.stdout.write(f"{text}\n")
     sys.stdout.flush()
 

@@ -173,6 +173,7 @@ def _watching(guest: Guest) -> Iterator[list[CloudlessError]]:
     ended = threading.Event()
 
     def watch() -> None:
+        """Checks the guest's isolation periodically, until it records a gap or the watch ends."""
         while not found and not ended.wait(_ISOLATION_INTERVAL_S):
             if opening := opening_of(guest):
                 found.append(opening)

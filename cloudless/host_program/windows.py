@@ -45,6 +45,7 @@ class Windows(System):
         return Wsl(name, self.home.disk)
 
     def idle_s(self) -> float | None:
+        """Returns the seconds since the user's last input, or None if that is unknown."""
         last = _LastInput(size_bytes=ctypes.sizeof(_LastInput))
         if not ctypes.windll.user32.GetLastInputInfo(ctypes.byref(last)):
             return None
@@ -64,6 +65,7 @@ class Windows(System):
         self.launcher.write_text(f'@"{home}\\python\\Scripts\\python.exe" -I "{home}\\{ARCHIVE}" %*\n')
 
     def enable_service(self) -> None:
+        """Registers the service in the user's Run key, and starts it now."""
         command = [str(self.home.directory / r"python\Scripts\pythonw.exe"), "-I", str(self.home.archive), "service"]
         with winreg.CreateKey(winreg.HKEY_CURRENT_USER, RUN_KEY) as key:
             winreg.SetValueEx(key, PROGRAM, 0, winreg.REG_SZ, subprocess.list2cmdline(command))

@@ -59,6 +59,7 @@ class Wsl(Guest):
         self._disk = disk
 
     def require_tool(self) -> None:
+        """Installs or updates WSL if needed and the user agrees; raises an error if it is not usable yet."""
         try:
             version = version_in(output_of(_wsl_command("--version")))
         except CloudlessError:  # without WSL, Windows has a wsl.exe that can only install it
@@ -95,6 +96,7 @@ class Wsl(Guest):
             raise FailedPrecondition("WSL needs a restart", remedy=f"restart Windows, then {AGAIN}")
 
     def configure(self) -> None:
+        """Writes /etc/wsl.conf, masks WSLg and stops the guest, unless it is already configured and isolated."""
         if self.output_of("cat /etc/wsl.conf 2>/dev/null || :") == _CONFIG.strip() and not self.openings():
             return
         self.output_of(writing("/etc/wsl.conf", _CONFIG) + "ln -sf /dev/null /etc/systemd/system/wslg.service; sync")
@@ -113,6 +115,7 @@ class Wsl(Guest):
         return _wsl_command("--distribution", self.name, "--user", "root", "--cd", "/", "--exec", *words)
 
     def openings(self) -> list[str]:
+        """Returns a description of each gap in the guest's isolation from Windows."""
         # The entry in binfmt_misc proves nothing, because all distributions share it.
         if self.output_of('echo "${WSL_INTEROP:-}"'):
             return ["it can start Windows programs"]

@@ -102,6 +102,7 @@ def store_fetched(directory: Path, root: AuthorityRoot, files: Mapping[str, byte
 
 
 def _write_next(directory: Path, root: PrivateKey | None, issuing: PrivateKey) -> None:
+    """Replaces the files of the next root key and the next issuing key."""
     _remove_next(directory)
     if root is not None:
         write_private(directory / NEXT_ROOT_KEY, key_pem(root))

@@ -188,6 +188,7 @@ def server_credentials(certificate: ServerCertificate, *, require_client: bool) 
     """
 
     def configuration(credentials: Credentials) -> grpc.ServerCertificateConfiguration:
+        """Returns the server's TLS key and chain, with the roots for clients if they must authenticate."""
         chain = credentials.chain_pem if require_client else credentials.chain_pem + _pinnable_roots(credentials)
         return grpc.ssl_server_certificate_configuration(
             [(credentials.key_pem, chain)], root_certificates=credentials.bundle_pem if require_client else None
@@ -321,6 +322,7 @@ _ONCE_EXPIRED = {
 
 
 def _explain_refusal(credentials: Credentials, now_ms: int) -> Unauthenticated:
+    """Returns the error for a rejected certificate: expired, not yet valid, or otherwise refused."""
     not_before_ms, expires_at_ms = credentials.not_before_ms, credentials.expires_at_ms
     if not expires_at_ms:
         from cloudless.identity.csr import read_certificate

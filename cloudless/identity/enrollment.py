@@ -185,6 +185,7 @@ async def ask_endpoints(
 
 
 def _is_pinned(root_pem: bytes, claims: TokenClaims) -> bool:
+    """Returns whether the root certificate's SHA-256 is the one in the join token."""
     try:
         root = crypto.load_certificate(crypto.FILETYPE_PEM, root_pem)
         digest = hashlib.sha256(crypto.dump_certificate(crypto.FILETYPE_ASN1, root)).hexdigest()

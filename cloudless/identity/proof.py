@@ -28,6 +28,7 @@ def is_key(shown: bytes, *, key_sha256: str) -> bool:
 
 
 def is_proof(shown: bytes, signature: bytes, cookie: bytes) -> bool:
+    """Returns whether `signature` signs the cookie with the DER-encoded EC public key `shown`."""
     try:
         key = serialization.load_der_public_key(shown)
         if not isinstance(key, ec.EllipticCurvePublicKey):

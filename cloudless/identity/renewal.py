@@ -136,6 +136,7 @@ class Renewer:
             self.on_renewed(fresh)
 
     async def _renew_even_if_unsaved(self) -> None:
+        """Renews the certificate, and uses the new one even if it could not be written to disk."""
         try:
             await self.renew_now()
         except OSError as error:

@@ -169,6 +169,7 @@ def peek(token: str) -> TokenClaims:
 
 
 def _check_addressee(claims: TokenClaims, *, audience: str, issuer: str) -> None:
+    """Raises TokenRefused unless the token has this audience and issuer."""
     if claims.audience != audience:
         raise TokenRefused(
             f"the join token is meant for {claims.audience[:200]!r}, not for {audience!r}",

@@ -27,6 +27,7 @@ def using(manifest: Manifest, pinned: Mapping[str, PinnedImage]) -> Manifest:
 
 
 def spec_using(spec: WorkloadSpec, pinned: Mapping[str, PinnedImage]) -> WorkloadSpec:
+    """Returns the spec with built images replaced by their pinned references and architecture."""
     used = [pinned[container.image] for container in spec.containers if container.image in pinned]
     if not used:
         return spec

@@ -48,6 +48,7 @@ class ConfigInliner:
         return None
 
     def _container(self, namespace: str, container: Container) -> Container:
+        """Returns the container with its config map references replaced by literal variables, if possible."""
         can_escape = container.substitution is Substitution.KUBERNETES
         env: list[EnvVar] = []
         sources = container.env_from
@@ -70,6 +71,7 @@ class ConfigInliner:
         return replace(container, env=tuple(env), env_from=sources)
 
     def _volume(self, namespace: str, volume: Volume) -> Volume:
+        """Returns a config map volume as a volume with inline files if possible, or else unchanged."""
         for projected in volume.projected.config_maps if volume.projected else ():
             self._data(namespace, projected.name, possible=False)
         source = volume.config_map

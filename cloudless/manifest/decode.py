@@ -92,6 +92,7 @@ class Decoder:
         self.empty_values: list[EmptyValue] = []
 
     def report(self, path: str, message: str, remedy: str = "", *, at: tuple[int, int] | None = None) -> None:
+        """Records a problem at the position of a path in the file."""
         line, column = at or self.locate(path)
         self.problems.append(FileProblem(self.file, line, column, path, message, remedy))
 
@@ -149,6 +150,7 @@ class Decoder:
         return getattr(self, f"_{kind.kind}", self._quantity)(kind, node, path)
 
     def _mismatch(self, kind: Type, node: Node, path: str) -> Any:
+        """Reports that a node has the wrong type, and returns MISSING."""
         expected, remedy, _ = _SCALARS[kind.kind]
         self.report(path, f"expected {expected}, got {describe(node)}", remedy)
         return MISSING
@@ -211,6 +213,7 @@ class Decoder:
         return None if node.kind == "null" else node.text.lower() == "true" if node.kind == "bool" else node.text
 
     def _expression(self, kind: Type, node: Scalar, path: str) -> Any:
+        """Decodes an expression as text, and also accepts a YAML boolean."""
         return node.text.lower() if node.kind == "bool" else self._text(kind, node, path)
 
     def _text(self, _kind: Type, node: Scalar, path: str) -> Any:
@@ -220,6 +223,7 @@ class Decoder:
         return MISSING
 
     def _not_text(self, node: Node, path: str) -> None:
+        """Reports that a node is not text, with advice on quoting it."""
         remedy = "write one text"
         if isinstance(node, Scalar):
             remedy = 'write "" for an empty text' if node.kind == "null" else f'quote it: "{node.text[:60]}"'
@@ -237,6 +241,7 @@ class Decoder:
         return int(node.text)
 
     def _seconds(self, kind: Type, node: Scalar, path: str) -> Any:
+        """Decodes a whole number of seconds into milliseconds."""
         read = self._number(kind, node, path)
         return read if read is MISSING else read * 1000
 
@@ -309,6 +314,7 @@ def _is_number(text: str) -> bool:
 
 
 def _keys(cls: type) -> dict[str, Field]:
+    """Returns a class's schema fields by their manifest key and by their snake-case name."""
     table: dict[str, Field] = {}
     for field in schema.fields(cls):
         table.setdefault(field.key, field)
@@ -328,6 +334,7 @@ def suggest(word: str, words: list[str], otherwise: str) -> str:
 
 
 def _asks_for_nothing(node: Node) -> bool:
+    """Returns whether a YAML node is empty, null or false."""
     if isinstance(node, MappingNode | SequenceNode):
         return not node.items
     return node.kind == "null" or (node.kind == "bool" and node.text.lower() == "false")

@@ -36,6 +36,7 @@ class _BoundedDecoder(Decoder):
         self._problems_max = problems_max
 
     def report(self, path: str, message: str, remedy: str = "", *, at: tuple[int, int] | None = None) -> None:
+        """Records a problem, or raises `_TooManyProblems` once the limit is reached."""
         if len(self.problems) >= self._problems_max:
             raise _TooManyProblems
         super().report(path, message, remedy, at=at)
@@ -94,6 +95,7 @@ def _is_bpmn(source: Source) -> bool:
 
 
 def _load(source: Source) -> tuple[list[Node], list[FileProblem]]:
+    """Parses a source's YAML into documents and problems, with Compose's rules if it needs them."""
     documents, problems = load(source.data, source.name)
     if problems and documents and all(map(is_compose, documents)):
         return load_compose(source.data, source.name)

@@ -65,6 +65,7 @@ class DocumentReader:
         self._decoder.report(path, message, remedy)
 
     def report_violations(self, violations: Iterable[Violation]) -> None:
+        """Reports each violation that an earlier problem does not already cover."""
         for violation in self.uncovered(violations):
             self.report(violation.path, violation.message, violation.remedy)
 
@@ -80,4 +81,5 @@ class DocumentReader:
 
 
 def _within(path: str, outer: str) -> bool:
+    """Returns whether a field path is `outer` or lies below it."""
     return path.startswith(outer) and path[len(outer) : len(outer) + 1] in ("", ".", "[")

@@ -47,6 +47,7 @@ def endpoint_of(config: TracingConfig, environment: Mapping[str, str]) -> str:
 
 
 def _log_change(endpoint: str, cause: str) -> None:
+    """Logs that spans are being dropped because of `cause`, or that export works again if it is ""."""
     if cause:
         log.warning("tracing.dropping_spans", endpoint=endpoint, cause=cause, remedy="start the collector")
     else:
@@ -103,6 +104,7 @@ def configure(
     tracing.switch(sampler)
 
     def stop() -> None:
+        """Turns tracing off, and flushes the remaining spans for a limited time."""
         tracing.switch(None)
         flushing = threading.Thread(target=provider.shutdown, name="traces-flush", daemon=True)
         flushing.start()
@@ -123,6 +125,7 @@ def _with_outage_reports(exporter: SpanExporter, endpoint: str, tell: Tell) -> S
         failing = False
 
         def export(self, spans: Any) -> SpanExportResult:
+            """Exports the spans, and reports when exporting begins to fail or recovers."""
             result = exporter.export(spans)
             failing = result is not SpanExportResult.SUCCESS
             if failing != self.failing:
@@ -144,11 +147,13 @@ class _LastMessage(logging.Handler):
 
     @classmethod
     def install(cls) -> _LastMessage:
+        """Makes a new instance the only handler of OpenTelemetry's logger, and returns it."""
         handler = cls(logging.WARNING)
         library = logging.getLogger("opentelemetry")
         library.handlers, library.propagate = [handler], False
         return handler
 
     def emit(self, record: logging.LogRecord) -> None:
+        """Remembers the record's message if it comes from an OpenTelemetry exporter."""
         if record.name.startswith("opentelemetry.exporter"):
             self.last = record.getMessage()

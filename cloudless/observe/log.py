@@ -111,6 +111,7 @@ class _SafePrinter(structlog.PrintLogger):
     caller."""
 
     def msg(self, message: str) -> None:
+        """Prints the message, ignoring errors of a closed or broken stream."""
         with contextlib.suppress(OSError, ValueError):  # ValueError: the file is closed
             super().msg(message)
 

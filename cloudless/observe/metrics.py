@@ -143,6 +143,7 @@ def _path(head: bytes) -> bytes:
 
 
 def _answer(head: bytes, health: Callable[[], bool]) -> tuple[str, str, bytes]:
+    """Returns the status, content type and body of the response to an HTTP request head."""
     path = _path(head)
     if not path:
         return "405 Method Not Allowed", "text/plain", b"only GET\n"

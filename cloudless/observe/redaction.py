@@ -74,6 +74,7 @@ class SecretValues:
         return made
 
     def _index(self, values: Iterable[bytes], *, fragments: bool) -> None:
+        """Builds the lookup sets of the values' plain, base64 and hex forms, and optionally fragments."""
         forms: set[bytes] = set()
         lines: set[bytes] = set()
         digits: set[bytes] = set()  # only whole: their fragments occur among any numbers
@@ -108,6 +109,7 @@ class SecretValues:
             yield from (range(start, start + FRAGMENT_BYTES) for start, window in enumerate(windows) if window in found)
 
     def _fragments_among(self, windows: set[bytes]) -> set[bytes]:
+        """Returns those windows that occur within any form of a secret value."""
         if len(windows) <= _SEARCHES_MAX:
             return {window for window in windows if window in self._fragments}
         found: set[bytes] = set()
@@ -196,6 +198,7 @@ def _escaped(value: bytes) -> set[str]:
 
 
 def _compact(data: bytes) -> bytes:
+    """Returns the data without the bytes that matching ignores."""
     return data.translate(None, _IGNORED)
 
 
@@ -211,6 +214,7 @@ def _decoded(text: str, tokens: re.Pattern[str]) -> tuple[bytes, list[tuple[int,
 
 
 def _bytes_of(token: re.Match[str]) -> bytes:
+    """Returns the bytes that a matched escape or character stands for, or b"" if it is ignored."""
     match token.lastgroup:
         case "byte":
             return bytes([int(token["byte"], 16)])

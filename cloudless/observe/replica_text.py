@@ -32,6 +32,7 @@ def _passwords_of(assignment: Assignment) -> frozenset[bytes]:
 
 @lru_cache(maxsize=128)
 def _indexed(values: frozenset[bytes], *, fragments: bool) -> list[SecretValues]:
+    """Returns a list with one unlisted `SecretValues` for the values, or [] if there are none."""
     return [SecretValues.unlisted(values, fragments=fragments)] if values else []
 
 
@@ -96,6 +97,7 @@ class ReplicaMask:
 
     @cached_property
     def _values(self) -> frozenset[bytes]:
+        """Returns the replica's own secret values and all passwords found for it."""
         own = [value for secret in self._secrets() if secret.replica for value in secret.values]
         return self._passwords.union(own, passwords_within(own))
 
@@ -104,6 +106,7 @@ class ReplicaMask:
         return redaction.forms_of(self._values)
 
     def _without_patterns(self, text: str) -> str:
+        """Redacts the patterns that the replica's workflow step lists, if it has a step."""
         step = self._assignment.spec.step if self._assignment else None
         return without_patterns(text, step.redact) if step else text
 

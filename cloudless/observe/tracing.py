@@ -58,6 +58,7 @@ class Sampler:
         self._at_s = seconds()
 
     def wanted(self) -> bool:
+        """Returns whether to sample: by a random draw against the ratio, and within the rate limit."""
         if self._draw() >= self._ratio:
             return False
         if not self._spans_per_s:

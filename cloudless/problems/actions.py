@@ -33,18 +33,22 @@ def actions_of(problem: Problem, resource: Message | None, facts: Facts) -> tupl
 
 
 def _call(label: str, rpc: str, request: Mapping[str, object], warning: str = "", *, loses: bool = False) -> Action:
+    """Builds an action that describes one API call, without making the call."""
     return Action(label, rpc, json.dumps(request), warning, loses)
 
 
 def _named(problem: Problem, **more: object) -> dict[str, object]:
+    """Returns request fields with the problem's namespace and name, plus `more`."""
     return {"namespace": problem.namespace, "name": problem.name, **more}
 
 
 def _label(title: str, node: str, key: str, warning: str = "") -> Action:
+    """Builds the action that sets a label to `true` on a node."""
     return _call(title, "UpdateNode", {"id": node, "setLabels": {key: "true"}}, warning)
 
 
 def _make_ingress_node(node: str) -> Action:
+    """Builds the action that labels a node as an ingress node."""
     warning = f"Node {node} opens its HTTP and HTTPS ports, serves every ingress, and gets their private keys."
     return _label(f"Serve ingresses on {node}", node, INGRESS_LABEL, warning)
 
@@ -56,6 +60,7 @@ def _candidates(facts: Facts) -> list[str]:
 
 
 def _of_node(problem: Problem, view: control_pb2.NodeView, _: Facts) -> Iterator[Action]:
+    """Yields the actions for a node's problem: approve it, mark it as often off, or drain it."""
     name = problem.name
     if problem.reason == "CertificateExpired":
         warning = f"The device named {name} may rejoin the fabric once. Approve it only if you trust it."
@@ -70,6 +75,7 @@ def _of_node(problem: Problem, view: control_pb2.NodeView, _: Facts) -> Iterator
 
 
 def _of_volume(problem: Problem, volume: volume_pb2.PersistentVolume, facts: Facts) -> Iterator[Action]:
+    """Yields the actions for a volume's problem: repair, scrub, snapshot or fail over."""
     if problem.reason == "FilesDamaged":
         warning = "The damaged blocks are rewritten from its standby or a snapshot."
         yield _call("Repair", "ScrubVolume", _named(problem, action="SCRUB_ACTION_REPAIR"), warning)
@@ -92,6 +98,7 @@ def _can_fail_over(volume: volume_pb2.PersistentVolume, facts: Facts) -> bool:
 
 
 def _of_workload(problem: Problem, workload: types_pb2.Workload, _: Facts) -> Iterator[Action]:
+    """Yields the actions for a workload's problem: roll back, or run again."""
     if problem.reason == "RolloutFailed" and workload.generation > 1:
         request = _named(problem, action="ROLLOUT_ACTION_UNDO")
         yield _call("Roll back", "ControlRollout", request, "Its replicas are replaced with the previous version.")
@@ -100,6 +107,7 @@ def _of_workload(problem: Problem, workload: types_pb2.Workload, _: Facts) -> It
 
 
 def _of_app(problem: Problem, app: app_pb2.App, _: Facts) -> Iterator[Action]:
+    """Yields the actions for an app's problem: update, check, cancel, sync or approve."""
     if problem.reason in ("UpdateAvailable", "UpdateSkipped"):
         warning = "The app stops for a snapshot of its volumes, and starts with the new images."
         yield _call("Update", "UpdateApp", _named(problem), warning)
@@ -115,6 +123,7 @@ def _of_app(problem: Problem, app: app_pb2.App, _: Facts) -> Iterator[Action]:
 
 
 def _of_storage(problem: Problem, _: object, __: Facts) -> Iterator[Action]:
+    """Yields the actions for a storage problem: resume collection or pruning, or remove a node."""
     later = "Do not do this if a newer backup will be restored"
     if problem.reason == "CollectionSuspended":
         warning = f"Chunks that the restored backup does not know are deleted. {later}, or a node has yet to connect."
@@ -140,6 +149,7 @@ def _of_gateway(problem: Problem, _: object, facts: Facts) -> Iterator[Action]:
 
 
 def _of_coordinator(problem: Problem, _: object, facts: Facts) -> Iterator[Action]:
+    """Yields the actions for a coordinator's problem: remove it, or migrate the master key."""
     own = (status for status in facts.coordinators if status.coordinator_id == problem.name)
     if problem.reason == "NotVoting":
         warning = f"Coordinator {problem.name} leaves the cluster, and cannot return with its data."
@@ -163,6 +173,7 @@ def _of_workflow(problem: Problem, pipeline: trigger_pb2.Pipeline, _: Facts) -> 
 
 
 def _of_backup(problem: Problem, _: object, __: Facts) -> Iterator[Action]:
+    """Yields the action that turns on default protection, if that is the problem's next step."""
     if problem.reason == "VolumesUnprotected" and problem.next_step.startswith(TURN_ON):
         warning = "Volumes in all namespaces get a standby and snapshots, which take disk space on other nodes."
         yield _call("Turn on protection", "PutDefaultProtection", {"copies": True}, warning)

@@ -17,6 +17,7 @@ if TYPE_CHECKING:
 
 
 def completed(problems: Iterable[Problem], facts: Facts) -> list[Problem]:
+    """Returns the problems with their app, title and actions filled in."""
     if not (problems := list(problems)):
         return []
     resources = _resources(facts)
@@ -27,6 +28,7 @@ def completed(problems: Iterable[Problem], facts: Facts) -> list[Problem]:
 
 
 def _resources(facts: Facts) -> dict[tuple[str, str, str], Message]:
+    """Returns all resources in the facts by kind, namespace and name."""
     lists: dict[str, Sequence[Any]] = {
         "app": facts.apps,
         "bucket": facts.buckets,
@@ -43,6 +45,7 @@ def _resources(facts: Facts) -> dict[tuple[str, str, str], Message]:
 
 
 def _completed(problem: Problem, resource: Any, facts: Facts) -> Problem:
+    """Returns the problem with its app, title and actions filled in."""
     app = resource.metadata.labels.get(APP, "") if hasattr(resource, "metadata") else ""
     return replace(
         problem,

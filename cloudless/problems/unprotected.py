@@ -63,6 +63,7 @@ def gap_of(volume: volume_pb2.PersistentVolume, machines: Mapping[str, str]) -> 
 
 
 def _on_one_machine(volume: volume_pb2.PersistentVolume, machines: Mapping[str, str]) -> ProtectionGap | None:
+    """Returns the protection gap of a volume whose copies share its machine, or None."""
     status, policy = volume.status, snapshot_policy(volume)
     own = machines.get(status.node_id)
     if own is None or volume.spec.share.server or (policy.schedule and policy.destination.endpoint):
@@ -77,6 +78,7 @@ def _on_one_machine(volume: volume_pb2.PersistentVolume, machines: Mapping[str, 
 
 
 def _without_copy(volume: volume_pb2.PersistentVolume, *, alone: bool) -> ProtectionGap | None:
+    """Returns why a volume has no copy and how to give it one, or None if it is protected."""
     spec, status, policy = volume.spec, volume.status, snapshot_policy(volume)
     standby, namespace = status.standby, volume.metadata.namespace
     edit = f"`cloudlessctl edit volume {volume.metadata.name} -n {namespace}`"

@@ -64,6 +64,7 @@ def _rotate_key(_: argparse.Namespace) -> str:
 
 
 def _report(line: str) -> None:
+    """Writes a line to standard error."""
     sys.stderr.write(f"{line}\n")
 
 

@@ -111,6 +111,7 @@ def _holds(directory: Path, output: Output, key_root: bytes) -> bool:
 
 
 def _publish(output: Output, key: Key, latest: Path) -> metadata.Release:
+    """Signs the built files as a new release directory, points `latest` at it, and prunes old ones."""
     from cloudless.release import signing
 
     latest.parent.mkdir(exist_ok=True)

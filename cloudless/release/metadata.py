@@ -255,6 +255,7 @@ def this_architecture() -> str:
 
 
 def _metadata(data: bytes, role: str, source: str) -> Metadata[Any]:
+    """Parses bytes as TUF metadata of a role, without verifying it, or raises ReleaseRefused."""
     from tuf.api.metadata import Metadata
     from tuf.api.serialization import DeserializationError, SerializationError
 
@@ -271,6 +272,7 @@ def _metadata(data: bytes, role: str, source: str) -> Metadata[Any]:
 
 
 def _description(targets: Metadata[Any]) -> dict[str, Any]:
+    """Returns Cloudless's own validated fields of the targets metadata, or raises ReleaseRefused."""
     match described := targets.signed.unrecognized_fields.get(FIELD):
         case {"version": str(version), "build": str(build), "downgrade": bool(), "roots": list(roots)}:
             version_order(version)
@@ -280,6 +282,7 @@ def _description(targets: Metadata[Any]) -> dict[str, Any]:
 
 
 def _parts(listed: object, version: str, files: Mapping[str, File]) -> tuple[Part, ...]:
+    """Parses and validates the list of bundle parts in the targets metadata."""
     parts: dict[tuple[str, str], Part] = {}
     for text in listed if isinstance(listed, list) else [None]:
         if not isinstance(text, str) or not (match := _PART.fullmatch(text)):
@@ -294,6 +297,7 @@ def _parts(listed: object, version: str, files: Mapping[str, File]) -> tuple[Par
 
 
 def _signs(root: Metadata[Any], metadata: Metadata[Any]) -> bool:
+    """Returns whether the metadata has valid signatures of the keys that the root names for its role."""
     role = metadata.signed.type
     return bool(root.signed.get_verification_result(role, metadata.signed_bytes, metadata.signatures))
 

@@ -183,6 +183,7 @@ def _write_key(path: Path, previous: Key | None) -> None:
 
 
 def _signed(payload: Any, *signers: CryptoSigner) -> bytes:
+    """Returns the payload as serialized TUF metadata, signed by each signer."""
     envelope = Metadata(payload)
     for signer in signers:
         envelope.sign(signer, append=True)

@@ -250,6 +250,7 @@ class Staging:
         return self._running
 
     def _pending(self) -> str:
+        """Returns the id of the staged upgrade request, or an empty string."""
         try:
             return msgspec.json.decode(self._read(REQUEST), type=Request).id
         except msgspec.DecodeError:

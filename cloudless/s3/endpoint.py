@@ -222,6 +222,7 @@ class S3Directory:
             return sorted({entry["Prefix"].removeprefix(self.prefix) for entry in found})
 
     def _listed(self, prefix: str) -> Iterator[tuple[str, dict[str, Any]]]:
+        """Yields the relative name and listing entry of each object with the prefix."""
         for page in self._pages(prefix):
             yield from ((entry["Key"].removeprefix(self.prefix), entry) for entry in page.get(self._LISTING[1], ()))
 

@@ -58,6 +58,7 @@ def missing_rule(directory: S3Directory, prefix: str) -> str:
 
 
 def _expires_versions(rule: dict[str, Any], prefix: str) -> bool:
+    """Returns whether the lifecycle rule expires all noncurrent versions below the prefix."""
     selected = {**rule.get("Filter", {}), **rule.get("Filter", {}).get("And", {})}
     is_whole = not selected.keys() & {"Tag", "Tags", "ObjectSizeLessThan"}
     expiration = rule.get("NoncurrentVersionExpiration", {})

@@ -23,4 +23,5 @@ def with_system_cas(bundle: str) -> str:
 
 
 def _pem(context: ssl.SSLContext) -> str:
+    """Returns the context's CA certificates as one sorted PEM text."""
     return "".join(sorted(map(ssl.DER_cert_to_PEM_cert, context.get_ca_certs(binary_form=True))))

@@ -20,11 +20,13 @@ class FirstVersions(S3Directory):
         self._version_ids: dict[str, str] = {}
 
     def download(self, name: str, **options: str) -> Iterator[bytes]:
+        """Streams the oldest version of the object."""
         if name not in self._version_ids and name not in self.sizes(name):
             raise NotFound(f"cannot read {self.url}{name}: it has no version", reason="NoSuchKey")
         return super().download(name, VersionId=self._version_ids[name], **options)
 
     def _listed(self, prefix: str) -> Iterator[tuple[str, dict[str, Any]]]:
+        """Returns the oldest version of each object with the prefix, and remembers its version id."""
         oldest = dict(super()._listed(prefix))  # S3 lists the versions of a key from the newest
         self._version_ids |= {name: version["VersionId"] for name, version in oldest.items()}
         return iter(oldest.items())

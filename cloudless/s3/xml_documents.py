@@ -52,6 +52,7 @@ class _Builder:
         self._elements = self._depth = 0
 
     def start(self, name: str, attributes: dict[str, str]) -> None:
+        """Opens an element without its attributes, after checking the limits on count, depth and length."""
         self.unreported_bytes = 0
         self._elements += 1
         self._depth += 1

@@ -34,6 +34,7 @@ class Route:
 
 @cache
 def _pattern(path: str) -> re.Pattern[str]:
+    """Compiles a path template to a regex with a named group for each `{parameter}`."""
     return re.compile(re.sub(r"\\\{(\w+)\\\}", r"(?P<\1>[^/:]+)", re.escape(path)))
 
 

@@ -200,6 +200,7 @@ class _Composer:
         self._bytes = 0
 
     def run(self, text: str) -> None:
+        """Parses the YAML text, and builds its documents and problems from the parser's events."""
         handlers: dict[type, Callable[[Any, int, int], None]] = {
             yaml.ScalarEvent: self._scalar,
             yaml.AliasEvent: self._alias,
@@ -224,6 +225,7 @@ class _Composer:
             self.problems.append(FileProblem(self.file, line, column, "", message, remedy))
 
     def _report_tag(self, tag: str, line: int, column: int) -> None:
+        """Reports an unsupported YAML tag, unless it is to be ignored."""
         if tag in self._ignored_tags:
             return
         known = (f"the tag {tag!r} is not supported", "remove it")
@@ -248,6 +250,7 @@ class _Composer:
             raise self._refuse(line, column, f"the file expands to more than {NODES_MAX} values", "split it")
 
     def _count_bytes(self, length: int, line: int, column: int) -> None:
+        """Adds to the total of expanded bytes, and refuses the file once it exceeds the limit."""
         self._bytes += length
         if self._bytes > EXPANDED_BYTES_MAX:
             message = f"the file expands to more than {EXPANDED_BYTES_MAX // 2**20} MiB of text"
@@ -285,6 +288,7 @@ class _Composer:
         self._add(node)
 
     def _start(self, event: Any, line: int, column: int) -> None:
+        """Opens a mapping or a sequence on the stack, after checking the limits."""
         self._count(1, line, column)
         self._check_depth(1, line, column)
         if event.tag is not None and event.tag != "!":
@@ -293,6 +297,7 @@ class _Composer:
         self._stack.append(_Open(kind(line, column, tag=event.tag or ""), event.anchor, self._bytes))
 
     def _end(self, _event: object, _line: int, _column: int) -> None:
+        """Closes the innermost collection, applies its merge keys, and adds it to its parent."""
         closed = self._stack.pop()
         node = closed.node
         if isinstance(node, Mapping):
@@ -326,6 +331,7 @@ class _Composer:
             self._value(top, top.node, key, node)
 
     def _key(self, top: _Open, node: Node) -> None:
+        """Sets the node as the open mapping's pending key, rejecting long or non-scalar keys."""
         top.key_at = (node.line, node.column)
         if isinstance(node, Scalar):
             if len(node.text) > KEY_LENGTH_MAX:
@@ -336,6 +342,7 @@ class _Composer:
         top.key = ""
 
     def _value(self, top: _Open, target: Mapping, key: str, node: Node) -> None:
+        """Stores the value under the key, deferring `<<` merges and reporting duplicate keys."""
         line, column = top.key_at
         if key == "<<":
             top.merges.append((node, top.key_at))

@@ -55,6 +55,7 @@ def fabric_changed_at_ms(state: State) -> int:
 
 
 def _change_times_ms(state: State) -> Iterator[int]:
+    """Yields the last change time of each node, workload and important record."""
     yield from (node.enrolled_at_ms for node in state.nodes.values())
     for workload in state.workloads.values():
         if workload.spec.step is None and workload.spec.batch is None:

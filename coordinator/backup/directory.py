@@ -121,6 +121,7 @@ class BackupDirectory:
         return [old.path.name for old in [*early, *spaced][: max(0, len(others) + 1 - keep)]]
 
     def _stored(self) -> list[StoredBackup]:
+        """Returns this coordinator's backups in the directory."""
         return self._parsed(OsFilesystem().list_names(self.directory))
 
     def _parsed(self, names: Iterable[str]) -> list[StoredBackup]:

@@ -113,6 +113,7 @@ class ScheduledBackups:
             await self._keep_current()
 
     async def _keep_current(self) -> None:
+        """Takes a backup each time one is due and triggers its upload, forever."""
         if (newest := await self._find_newest()) is not None:
             self._place = await asyncio.to_thread(self._find_place)
             # A backup dated in the future was named under a wrong clock, so assume that it covers no changes.
@@ -207,6 +208,7 @@ class ScheduledBackups:
         return NETWORK_DIRECTORY if is_network_directory(self._directory.directory) else DISK
 
     def _delay_ms(self) -> int:
+        """Returns the time until the next backup is due, or until the retry after a failure."""
         if self._failures:
             return self._retry_at_ms - self._clock.monotonic_ms()
         due_ms = self._last_at_ms + self._interval_ms - self._clock.now_ms()

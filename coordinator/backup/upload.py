@@ -105,6 +105,7 @@ class BackupUploads:
                 await self._due.wait()
 
     def _upload(self) -> None:
+        """Uploads the newest backup encrypted unless it is there, and deletes surplus older ones."""
         s3, now_ms = self._s3, self._clock.now_ms()
         target = destination(s3)
         if not self._directory.directory.exists() or (newest := self._directory.newest(now_ms=now_ms)) is None:

@@ -35,6 +35,7 @@ class AdministratorsFile:
         self._written: list[str] = []
 
     async def run(self) -> None:
+        """Updates the administrators file at a fixed interval, forever."""
         while True:
             await asyncio.sleep(INTERVAL_S)
             await self.update()

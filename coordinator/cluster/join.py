@@ -292,6 +292,7 @@ async def _ask_to_join(config: CoordinatorConfig, token: str, claims: TokenClaim
 
 
 def _stored_credentials(member_dir: Path, clock: Clock) -> Credentials | None:
+    """Returns the stored member credentials, or `None` if they are missing or expired."""
     try:
         credentials = stored.load(member_dir)
     except NotFound:

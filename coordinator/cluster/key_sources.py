@@ -106,6 +106,7 @@ def _decode(value: bytes, what: str, *, raw: bool) -> bytes:
 
 
 def _read_file(path: Path, data_dir: Path) -> bytes:
+    """Reads a key file, which must be a regular file outside the data directory."""
     if Path(os.path.realpath(path)).is_relative_to(os.path.realpath(data_dir)):
         raise _failed(f"file {path} is inside the data directory, beside the data that it is to protect")
     with open(path, "rb", opener=lambda name, flags: os.open(name, flags | os.O_NONBLOCK)) as file:
@@ -144,6 +145,7 @@ async def _run(argv: list[str], trust_domain: str) -> bytes:
 
 
 def _failed(cause: str) -> FailedPrecondition:
+    """Returns the `MasterKeySourceFailed` error with the given cause."""
     return FailedPrecondition(
         cause, reason="MasterKeySourceFailed", remedy="fix the source that master_key.source names"
     )

@@ -82,6 +82,7 @@ class Mover(LeaderLoop):
         self._send, self._usage, self._node_addresses = send, usage, node_addresses
 
     async def lead(self, term: int) -> None:
+        """Hands over to a pending successor, or retires the predecessor if this is the successor."""
         status = self._store.status()
         if successor := pending_successor(status):
             await self._hand_over(successor)
@@ -120,6 +121,7 @@ class Mover(LeaderLoop):
         files = await asyncio.to_thread(moved_files.listed, self._data_dir)
 
         async def copy(waiting: Iterator[moved_files.File]) -> None:
+            """Sends each file to the successor, and counts the bytes copied."""
             for file in waiting:
                 async for count in moved_files.send(self._data_dir, file.path, send):
                     self._status.copied_bytes += count

@@ -36,6 +36,7 @@ def listed(data_dir: Path) -> set[File]:
     """Lists the non-empty files that move with the coordinator. Blocks. Raises Unavailable (FileUnusable)."""
 
     def fail(error: OSError) -> None:
+        """Raises an error of the directory walk, unless the file has vanished."""
         if not isinstance(error, FileNotFoundError):
             raise error
 

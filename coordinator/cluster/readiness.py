@@ -120,6 +120,7 @@ class Readiness:
             )
 
     async def _set(self, ready: bool) -> None:
+        """Records a change of readiness in the metric and the log, and calls the callback."""
         if ready is self.ready:
             return
         self.ready = ready
@@ -156,6 +157,7 @@ class Readiness:
         return None if known.removed or recorded == wanted else wanted
 
     async def _announce(self) -> None:
+        """Proposes this coordinator's version and addresses to the log, if an announcement is needed."""
         command = self._announcement()
         if command is None:
             return

@@ -137,6 +137,7 @@ class ReconcileLoop(LeaderLoop, Generic[S, K]):
         self._queue = None
 
     async def lead(self, term: int) -> None:
+        """Reconciles the keys in the work queue."""
         assert self._queue is not None
         await self._queue.drain()
 
@@ -187,10 +188,12 @@ class _WorkQueue(Generic[S, K]):
             self._owner.wake()
 
     def _mark_later(self, key: K, delay_ms: int) -> None:
+        """Schedules the key to be queued after the delay, replacing its earlier timer."""
         self._cancel_timer(key)
         self._timers[key] = self._loop.call_later(delay_ms / 1000, self._due, key)
 
     def _due(self, key: K) -> None:
+        """Forgets the key's fired timer, and queues the key."""
         self._timers.pop(key, None)
         self.mark(key)
 
@@ -259,6 +262,7 @@ class _WorkQueue(Generic[S, K]):
         self._resume(key)
 
     async def _until_idle(self, limit_s: float) -> None:
+        """Waits until the event loop is not busy, for at most `limit_s`."""
         seconds = self._owner._seconds
         until_s = seconds() + limit_s
         while (began := seconds()) < until_s:
@@ -298,6 +302,7 @@ class _WorkQueue(Generic[S, K]):
         return True
 
     async def _propose(self, key: K, plan: Plan, snapshot: Snapshot[S]) -> None:
+        """Proposes the plan's commands, and then records progress or schedules a retry."""
         owner = self._owner
         changed = False
         refusal: Exception | None = None
@@ -360,6 +365,7 @@ class _WorkQueue(Generic[S, K]):
             self.mark(key)
 
     def _back_off(self, key: K, attempt: int) -> None:
+        """Schedules the key again after an exponential delay with jitter."""
         ceiling = exponential_delay(attempt - 1, first=BACKOFF_MS_MIN, limit=BACKOFF_MS_MAX)
         self._mark_later(key, round(ceiling * self._owner._rng.uniform(0.5, 1.0)))
 

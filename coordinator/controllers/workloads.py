@@ -105,6 +105,7 @@ def _count(plan: ApplyPlan) -> None:
 
 
 def _count_score(placement: PlacementDecision) -> None:
+    """Records each score term of the chosen node in the metrics."""
     chosen = next((candidate for candidate in placement.candidates if candidate.node_id == placement.node_id), None)
     for term in chosen.terms if chosen is not None else ():
         _score_of(term.name).observe(term.value)
@@ -112,4 +113,5 @@ def _count_score(placement: PlacementDecision) -> None:
 
 @cache  # there are six terms, and thousands of replicas may be placed at once
 def _score_of(term: str) -> Summary:
+    """Returns the summary metric for this score term."""
     return SCORE.labels(term)

@@ -65,6 +65,7 @@ class RecordCertificates(Command):
 
 
 def _key(member: str, public_key_sha256: str) -> Key:
+    """Returns the table key of a certificate: by member for a node, else by member and key hash."""
     return "", member if member.startswith("node/") else f"{member}/{public_key_sha256}"
 
 
@@ -109,6 +110,7 @@ def certificate_id(public_key_sha256: str) -> str:
 
 
 def is_key_revoked(state: State, user: User, public_key_sha256: str, *, issued_at_ms: int) -> bool:
+    """Returns whether the user's key was revoked, or predates their cutoff and is not recorded."""
     if certificate_id(public_key_sha256) in user.revoked_credentials:
         return True
     is_earlier = user.unrecorded_since_ms > 0 and issued_at_ms < user.unrecorded_since_ms

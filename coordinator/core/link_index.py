@@ -48,6 +48,7 @@ class LinkIndex(NamedTuple):
         return self.updated((kind, *key), links)
 
     def updated(self, key: _Record, links: frozenset[Link] = _NONE) -> LinkIndex:
+        """Returns the index with the record's links replaced by these; no links removes the record."""
         kind, namespace, name = key
         if (earlier := self.links.get(key, _NONE)) == links:
             return self

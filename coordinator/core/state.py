@@ -437,6 +437,7 @@ class State:
         assert len(order) <= RESULTS_MAX, f"{len(order)} results"
 
     def _validate_replica(self, replica: Replica) -> None:
+        """Asserts the invariants between a replica's workload, node, phase and reservation."""
         record = self.workloads.get((replica.namespace, replica.workload))
         assert record is not None, f"no workload: {replica}"
         assert spec_of_generation(record, replica.generation) is not None, f"generation is not kept: {replica}"

@@ -46,6 +46,7 @@ class Subsystem:
 
 
 def _declared() -> dict[str, Subsystem]:
+    """Imports each subsystem's package, and returns its `SUBSYSTEM` by package name."""
     packages = (f"cloudless.coordinator.{name}" for name in NAMES)
     return {package: importlib.import_module(package).SUBSYSTEM for package in packages}
 
@@ -55,6 +56,7 @@ def loops(backend: object) -> list[Loop]:
 
 
 def module_names(part: Part) -> tuple[str, ...]:
+    """Returns the full names of the modules that provide this part, across all subsystems."""
     return tuple(
         f"{name}.{package}.{part}" for name, subsystem in _declared().items() for package in getattr(subsystem, part)
     )

@@ -83,6 +83,7 @@ class Transition:
         self._touch(Change("workload", metadata.name, metadata.namespace, False, "", metadata_only, fell))
 
     def _lowers_priority(self, record: WorkloadRecord) -> bool:
+        """Returns whether the record has a lower priority than the stored workload."""
         before = self.state.workloads.get((record.metadata.namespace, record.metadata.name))
         return before is not None and record.spec.priority < before.spec.priority
 
@@ -203,4 +204,5 @@ class Transition:
         self.emit(event_type, resource, description, namespace=namespace, severity=severity, metadata=metadata)
 
     def _touch(self, change: Change) -> None:
+        """Records the change, replacing any earlier one of the same resource in this entry."""
         self._changes[change.kind, change.namespace, change.key] = change

@@ -99,11 +99,13 @@ def too_old(state: State, coordinator_id: str, *, schema: int) -> FailedPrecondi
 
 
 def _furthest_behind(coordinators: Map[str, Coordinator]) -> Coordinator | None:
+    """Returns the coordinator with the lowest log schema among those not removed, or None."""
     members = (coordinator for coordinator in coordinators.values() if not coordinator.removed)
     return min(members, key=lambda member: (member.schema, member.id), default=None)
 
 
 @remembered  # called several times per write
 def _level_of(coordinators: Map[str, Coordinator]) -> int:
+    """Returns the lowest log schema among the current coordinators, or 0 if there are none."""
     furthest_behind = _furthest_behind(coordinators)
     return 0 if furthest_behind is None else furthest_behind.schema

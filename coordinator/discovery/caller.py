@@ -122,6 +122,7 @@ class Caller:
         return self._clock.monotonic_ms() / 1000
 
     def _load(self) -> dict[str, Contact]:
+        """Reads the saved contact address of each node, and returns {} if the file is unusable."""
         try:
             stored = json.loads(self._path.read_bytes())
             return {

@@ -65,6 +65,7 @@ class OwnAddress:
                     self._publish()
 
     async def _follow_name(self) -> None:
+        """Looks up the host's name periodically, and publishes the addresses again when it changes."""
         while True:
             if (name := await asyncio.to_thread(name_of, self._host)) not in ("", self._name):
                 self._name = name
@@ -72,6 +73,7 @@ class OwnAddress:
             await asyncio.sleep(_NAME_INTERVAL_S)
 
     def _publish(self) -> None:
+        """Recomputes the advertised API, enrollment and member addresses, and stores them in the directory."""
         listen, directory = self._listen, self._directory
 
         def advertised(configured: tuple[str, ...], bound: str) -> tuple[str, ...]:

@@ -79,6 +79,7 @@ async def open_single(parts: EngineDependencies, host: StateHost) -> SingleEngin
     cluster, where the end of the log may be uncommitted."""
 
     def check(start: StoredSnapshot | None, internal: Sequence[LogEntry]) -> None:
+        """Raises if the stored log shows other members."""
         if others := other_members(parts.member, start, internal):
             raise one_of_several(others)
 
@@ -140,6 +141,7 @@ class SingleEngine:
         return self._failure
 
     def on_leadership(self, listener: Callable[[bool], None]) -> None:
+        """Registers a leadership listener, and calls it at once with the current state."""
         self._listeners.append(listener)
         listener(self.leading)
 
@@ -199,6 +201,7 @@ class SingleEngine:
         self._wal.end_segment()
 
     async def finish_purge(self, index: int) -> tuple[str, ...]:
+        """Raises unless the log is purged through `index`, and otherwise returns ()."""
         if not await self._run_blocking(lambda: self._storage.is_purged(index)):  # each snapshot compacts all it can
             raise purge_incomplete(index)
         return ()
@@ -220,6 +223,7 @@ class SingleEngine:
             raise Unavailable("the store is closed", reason="StoreClosed")
 
     def _lead_no_more(self) -> None:
+        """Clears the leader gauge, and tells the listeners that leadership has ended."""
         STATE.labels("leader").set(0)
         for listener in self._listeners:
             listener(False)
@@ -231,6 +235,7 @@ class SingleEngine:
             self._loop.call_soon(self._flush)
 
     def _flush(self) -> None:
+        """Writes the next group of queued entries to the log: inline if small and fast, else in a thread."""
         group = self._next_group()
         if not group:
             self._flushing = False
@@ -357,6 +362,7 @@ class SingleEngine:
             pending.future.set_exception(error.copy())
 
     def _release(self, pending: _Pending) -> None:
+        """Subtracts the proposal from the counts of held entries and bytes."""
         self._held_entries -= 1
         self._held_bytes -= len(pending.data)
 

@@ -239,6 +239,7 @@ class EtcdClient:
         return channel
 
     async def _metadata(self, timeout_s: float) -> Metadata:
+        """Returns the gRPC metadata with the auth token, logging in to etcd if needed."""
         endpoint = self.endpoint
         try:
             return await self._authenticator.metadata(self._channel(), timeout_s=timeout_s)
@@ -246,6 +247,7 @@ class EtcdClient:
             raise self._failed(error, endpoint) from None
 
     async def _call(self, stub: Any, method: str, request: Message, *, again: bool = True) -> Any:
+        """Makes one etcd call, and retries it once if the auth token was outdated."""
         metadata = await self._metadata(CALL_S)
         endpoint = self.endpoint
         try:

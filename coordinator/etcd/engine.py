@@ -114,6 +114,7 @@ class EtcdEngine:
         self._show_role()
 
     async def _open(self) -> None:
+        """Loads the log from etcd, and starts the follow, append, note and campaign tasks."""
         await self._client.at_any(self._replica.load)
         self._tasks = [
             self._loop.create_task(self._run(self._replica.follow), name="etcd-follow"),
@@ -156,6 +157,7 @@ class EtcdEngine:
         return self._failure
 
     def on_leadership(self, listener: Callable[[bool], None]) -> None:
+        """Registers a leadership listener, and calls it at once with the current state."""
         self._listeners.append(listener)
         listener(self._told)
 
@@ -210,6 +212,7 @@ class EtcdEngine:
             raise
 
     async def _read_index(self) -> int:
+        """Reads the log's head from etcd, waits until it is applied here, and returns its index."""
         await asyncio.sleep(0)  # let callers in this loop iteration join
         self._reading = None
         answer = await self._client.at_any(lambda: self._client.range(self._keys.head))

@@ -95,6 +95,7 @@ class Keys:
         return self.log + b"%020d" % first_index
 
     def first_index(self, key: bytes) -> int:
+        """Returns the index of the first log entry that this etcd key holds."""
         try:
             return int(key.removeprefix(self.log))
         except ValueError:

@@ -201,6 +201,7 @@ class Leadership:
         self._watchdog = self._loop.call_at(deadline_s, self._stand_down)
 
     def _stand_down(self) -> None:
+        """Gives up local leadership state, and notifies the listener if this member was the leader."""
         self._deadline_s = 0.0
         self._held_term = 0
         self._lost.set()

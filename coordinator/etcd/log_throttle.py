@@ -21,6 +21,7 @@ class ThrottledLogger:
         self._silent_until_s: dict[str, float] = {}
 
     def info(self, event: str, error: CloudlessError) -> None:
+        """Logs the event with the error, at most once per pause interval."""
         now_s = asyncio.get_running_loop().time()
         if now_s >= self._silent_until_s.get(event, now_s):
             self._silent_until_s[event] = now_s + PAUSE_S

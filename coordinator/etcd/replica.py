@@ -128,6 +128,7 @@ class LogFollower:
         raise Unavailable("etcd compacts its revisions faster than they can be read", reason="EtcdUnavailable")
 
     async def _load_once(self, install: Callable[[bytes], Awaitable[object]]) -> None:
+        """Catches up with etcd's snapshot and log at one revision, and reports the current leader."""
         keys, host = self.keys, self.host
         applied = host.applied_index  # read before the request; more may be applied meanwhile
         answer = await self.client.txn([], [get(keys.head), get(keys.leader), get(keys.snapshot)])
@@ -208,6 +209,7 @@ class LogFollower:
             )
 
     def _on_event(self, event: Any) -> None:
+        """Applies a watch event to the head, the leader, the snapshot pointer or the log entries."""
         keys, pair = self.keys, event.kv
         deleted = event.type == event.DELETE
         if pair.key == keys.head:

@@ -97,6 +97,7 @@ class TableTransfer:
 
 
 def _compressed(copy: TableCopy, offset: int) -> bytes:
+    """Reads one piece of the table copy at the offset, and returns it compressed."""
     return zlib.compress(copy.read(offset, _PIECE_BYTES), 1)
 
 

@@ -162,6 +162,7 @@ class DryRun:
                 self._queue.append(key)
 
     def _is_active_cron(self, key: WorkloadKey) -> bool:
+        """Returns whether the workload is a cron workload that is not being deleted."""
         record = self.state.workloads.get(key)
         return record is not None and record.spec.type is WorkloadType.CRON and not record.deleting
 
@@ -199,6 +200,7 @@ class DryRun:
         return None
 
     def _compare(self) -> DryRunResult:
+        """Returns the replica changes and workload outlooks between the initial and the current state."""
         before, after = self._before, self.state
         touched = {
             (r.namespace, r.workload)
@@ -245,6 +247,7 @@ def serves(replica: Replica) -> bool:
 
 
 def outlook(before: State, after: State, key: WorkloadKey) -> WorkloadOutlook:
+    """Returns a workload's desired and serving replica counts before and after, with any shortfall."""
     record = after.workloads.get(key)
     placed_before = sum(map(serves, before.replicas_of(*key)))
     replicas = after.replicas_of(*key)

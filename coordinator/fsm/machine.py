@@ -88,6 +88,7 @@ def apply(
 
 
 def _forgotten() -> FailedPrecondition:
+    """Returns the error for a retried request whose stored answer has expired."""
     return FailedPrecondition(
         "this request was sent before, and its answer would be forgotten by now: whether it was done is not known",
         reason="AnswerForgotten",

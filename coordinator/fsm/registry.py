@@ -88,6 +88,7 @@ def _apply_batch(t: Transition, batch: Batch) -> ApplyResult:
 
 
 def _schema_of_batch(batch: Batch) -> int:
+    """Returns the highest log schema that any command of the batch needs."""
     return max((schema_of(step.command) for step in batch.steps if step.command is not None), default=0)
 
 

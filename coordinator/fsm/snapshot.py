@@ -80,6 +80,7 @@ def encode(state: State, *, index: int, term: int, between: Between = lambda: No
 
 
 def _chunks(state: State, *, index: int, term: int, between: Between) -> Iterator[bytes]:
+    """Yields the encoded snapshot in pieces, calling `between` after each batch of records."""
     yield _encoded(schema=_schema_of(state, between), index=index, term=term, trust_domain=state.trust_domain)
     sizes = {table.field: table.size_bytes for table in TABLES}
     repeated = _records(state)
@@ -97,6 +98,7 @@ def _chunks(state: State, *, index: int, term: int, between: Between) -> Iterato
 
 
 def _next_records(records: Iterator[object], size_bytes: Callable[[object], int] | None) -> tuple[object, ...]:
+    """Takes the next batch from the iterator, limited in number and, if measurable, in bytes."""
     if size_bytes is None:
         return tuple(islice(records, _WRITE_OBJECTS))
     some, total_bytes = [], 0
@@ -123,6 +125,7 @@ def _records(state: State) -> dict[str, Iterator[object]]:
 
 
 def _by_key(objects: Map[Any, Any]) -> Iterator[object]:
+    """Yields the map's values in the order of their keys."""
     for key in chunks.in_order(objects):
         yield objects[key]
 
@@ -160,6 +163,7 @@ def decode(data: bytes, *, between: Between = lambda: None) -> tuple[State, int,
 
 
 def _read(part: snapshot._Part, builder: StateBuilder) -> None:
+    """Adds all records of a decoded snapshot part to the builder."""
     for node in part.nodes:
         builder.add_node(node)
     for record in part.workloads:

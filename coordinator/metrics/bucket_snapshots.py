@@ -31,5 +31,6 @@ def samples(state: State, *, now_ms: int, named_max: int) -> Iterator[Sample]:
 
 
 def _due_ms(bucket: Bucket) -> int:
+    """Returns when the next snapshot is due, or the bucket's last change if it has no snapshot."""
     policy, last = bucket.spec.snapshots, bucket.current_snapshots()
     return next_due_ms(policy, last.taken_at_ms) if policy and last.latest else bucket.updated_at_ms

@@ -137,6 +137,7 @@ class _Gauges:
 
 
 async def _count_nodes(gauges: _Gauges, state: State, live: Callable[[str], LiveNode | None]) -> None:
+    """Sets the gauges of node counts and of offered, reserved and used resources."""
     states: Counter[NodeState | None] = Counter()
     offered = reserved = used = resources.NOTHING
     closed = 0
@@ -226,6 +227,7 @@ def _count_volumes(gauges: _Gauges, state: State) -> None:
 
 
 async def _count_workloads(gauges: _Gauges, state: State) -> None:
+    """Sets the gauges of workloads and replicas by phase, and of desired and ready replicas."""
     phases: Counter[WorkloadPhase | None] = Counter()
     replicas: Counter[ReplicaPhase | None] = Counter()
     examined = named = 0

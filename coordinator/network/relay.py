@@ -39,6 +39,7 @@ class RelayPort:
 
     def __init__(self, listener: UdpSocket, nodes: Callable[[], Mapping[str, Node]], *, bytes_per_s: int) -> None:
         def is_key(node_id: str, key: bytes) -> bool:
+            """Returns whether the key is the enrolled public key of the node."""
             node = nodes().get(node_id)
             return node is not None and proof.is_key(key, key_sha256=node.public_key_sha256)
 

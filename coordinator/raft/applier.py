@@ -77,6 +77,7 @@ class Applier:
         self._stopped = True
 
     def _run(self) -> None:
+        """Applies committed entries for one time slice, and reschedules itself if more remain."""
         self._scheduled = False
         if self._held_up or self._stopped:
             return

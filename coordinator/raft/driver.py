@@ -274,6 +274,7 @@ class Driver:
         return self._storage.wal.first_index
 
     def feed(self, event: events.Event) -> None:
+        """Queues an event for the core, and schedules a turn."""
         self._inbox.append(event)
         self.wake()
 
@@ -318,6 +319,7 @@ class Driver:
         self.feed(events.Unreachable(member))
 
     def _turn(self) -> None:
+        """Runs one turn of the driver, and fails the member on an unexpected exception."""
         self._scheduled = False
         if self._stopped:
             return
@@ -333,6 +335,7 @@ class Driver:
             self._in_turn = False
 
     def _take_turn(self) -> None:
+        """Feeds queued events, reads and proposals to the core, then flushes the log and applies."""
         self._sent = False
         inbox, self._inbox = self._inbox, []
         for event in inbox:
@@ -361,6 +364,7 @@ class Driver:
         self.maintenance.arm()
 
     def _step(self, event: events.Event) -> None:
+        """Runs the core on one event, and executes the resulting effects."""
         if self._stopped:
             return
         jitter = self._random.random()
@@ -397,12 +401,14 @@ class Driver:
         )
 
     def _send(self, effect: effects.Send) -> None:
+        """Sends the message, or holds it until the write that it depends on is durable."""
         if effect.after > self._durable:
             self._held.append(effect)
         elif self.replication.send(effect):
             self._sent = True
 
     def _commit(self, effect: effects.Commit) -> None:
+        """Passes the new commit index to the applier."""
         self.applier.committed(effect.index)
 
     def _read_answered(self, effect: effects.ReadAnswered) -> None:
@@ -441,6 +447,7 @@ class Driver:
             self.wake()
 
     def _on_full(self, error: DiskFull) -> None:
+        """Fails the proposals that were appended but not yet written, because the disk is full."""
         log.warning("raft.disk_full", member=self._parts.member, cause=error.message)
         unknown = outcome_unknown(f"the disk is full: {error.message}")
         self.proposals.refuse_appended(unknown, behind=self._storage.wal.last_index)

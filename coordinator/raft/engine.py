@@ -262,6 +262,7 @@ class RaftEngine:
         await self._driver.changes.change(ADD_SUCCESSOR, member, address)
 
     async def succeed(self, member: str) -> None:
+        """Requests the membership change by which the successor `member` takes over."""
         self._check_usable()
         await self._driver.changes.change("succeed", member)
 
@@ -274,6 +275,7 @@ class RaftEngine:
         await self._driver.changes.change("remove", member)
 
     async def check_removal(self, member: str) -> None:
+        """Asks the leader whether the member could be removed, and raises if not."""
         self._check_usable()
         await self._driver.changes.change(CHECK_REMOVAL, member)
 

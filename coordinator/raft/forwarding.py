@@ -41,6 +41,7 @@ class _Received:
         self._answer = answer
 
     def settle(self, place: int, result: ForwardResult) -> None:
+        """Stores one forwarded proposal's result, and answers the batch once all have one."""
         self._results[place] = result
         self._open -= 1
         if not self._open:
@@ -86,7 +87,7 @@ class Forwarder:
         return True
 
     def answered(self, sender: str, answer: ForwardResponse, *, applied_index: int) -> bool:
-        """Handles the leader's response. Returns whether any proposal must be forwarded again."""
+        """Settles or requeues the proposals in the leader's response, and returns whether any are requeued."""
         found = self._under_way.get(answer.id)
         if found is None or found.leader != sender or len(answer.results) != len(found.proposals):
             return False
@@ -123,6 +124,7 @@ class Forwarder:
         self._give_up(lambda _: True, why)
 
     def _give_up(self, which: Callable[[_InFlight], bool], why: str) -> None:
+        """Fails the matching forwarded batches with an OutcomeUnknown error."""
         for number in [number for number, sent in self._under_way.items() if which(sent)]:
             for proposal in self._under_way.pop(number).proposals:
                 self._proposals.refuse(proposal, outcome_unknown(why))

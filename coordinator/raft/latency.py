@@ -48,10 +48,12 @@ class RoundTrips:
         self._latencies: dict[str, TailLatency] = {}
 
     def sent(self, to: str, round_number: int, now_ms: float) -> None:
+        """Starts timing a round trip to the member, unless one is being timed."""
         if to not in self._sent:
             self._sent[to] = (round_number, now_ms)
 
     def answered(self, sender: str, round_number: int, now_ms: float) -> None:
+        """Records the round-trip time to the sender, if this answers the round being timed."""
         sent = self._sent.get(sender)
         if sent is not None and round_number >= sent[0]:
             del self._sent[sender]

@@ -51,6 +51,7 @@ class MaintenanceTasks:
             self._timer.cancel()
 
     def _needed(self) -> bool:
+        """Returns whether there are other members, pending proposals or reads, or a full disk."""
         driver = self._driver
         return bool(
             len(driver.state.configuration.members) > 1
@@ -82,6 +83,7 @@ class MaintenanceTasks:
         driver.wake()
 
     def _measure(self) -> None:
+        """Feeds the measured latencies to the core, pings voters as follower, and sets the lag metric."""
         driver = self._driver
         state = driver.state
         others = tuple(voter for voter in state.voters if voter != state.id)
@@ -142,6 +144,7 @@ class MaintenanceTasks:
         log.info("raft.asked", change=kind, member=member, reason=reason, leader=leader)
 
     def _announce_when_moved(self) -> None:
+        """Starts announcing this member's address if it differs from the configured one."""
         state = self._driver.state
         own = state.configuration.get(state.id)
         moved = own is not None and own.address != self._driver.connections.address

@@ -172,6 +172,7 @@ class MembershipChanges:
         return reason, self._leader()
 
     def _ask_core(self, number: int, event: Event) -> asyncio.Future[str]:
+        """Feeds the change event to the core, and returns a future for its refusal reason or ""."""
         future = self._asked[number] = self._loop.create_future()
         if self._failure is None:
             self._feed(event)
@@ -186,6 +187,7 @@ class MembershipChanges:
             await self._pause()
 
     async def _pause(self) -> None:
+        """Waits until the role changes, or for a short pause."""
         self._role_changed.clear()
         await wait_for_event(self._role_changed, PAUSE_S)
 
@@ -198,7 +200,7 @@ class MembershipChanges:
             future.set_result(reason)
 
     def received(self, sender: str, request: ChangeRequest) -> None:
-        """Handles a request from another member."""
+        """Starts a task that performs another member's change request and sends it the response."""
         task = self._loop.create_task(self._answer(sender, request))
         self._under_way.add(task)
         task.add_done_callback(self._under_way.discard)
@@ -213,11 +215,13 @@ class MembershipChanges:
         self._send(sender, ChangeResponse(request.id, reason, leader))
 
     def response(self, sender: str, response: ChangeResponse) -> None:
+        """Resolves the forwarded change request that this response from the leader answers."""
         asked = self._sent.get(response.id)
         if asked is not None and asked[0] == sender and not asked[1].done():
             asked[1].set_result(response)
 
     def lost(self, member: str) -> None:
+        """Resolves the requests that were forwarded to this member with OutcomeUnknown."""
         for leader, future in self._sent.values():
             if leader == member and not future.done():
                 future.set_result(ChangeResponse(0, "OutcomeUnknown"))

@@ -83,6 +83,7 @@ class ProposalQueue:
         self.wake()
 
     def _rested(self) -> None:
+        """Ends the pause in forwarding, and wakes the driver."""
         self._resting = False
         self.wake()
 

@@ -294,6 +294,7 @@ class Proposals:
             self.refuse(self._awaited.pop(index), outcome_unknown("this coordinator is behind"))
 
     def _commit(self, proposal: Proposal, index: int, term: int, outcome: object) -> None:
+        """Releases a committed proposal, and gives its result to its caller or its forwarded batch."""
         self._held_entries -= 1
         self._held_bytes -= len(proposal.data)
         future = proposal.future
@@ -305,6 +306,7 @@ class Proposals:
             proposal.batch.settle(proposal.place, ForwardResult(index, term))
 
     def _release(self, proposal: Proposal) -> None:
+        """Subtracts the proposal from the counts of held entries and bytes."""
         self._held_entries -= 1
         self._held_bytes -= len(proposal.data)
 
@@ -326,6 +328,7 @@ class Proposals:
         self.again(retry)
 
     def _note_orphans(self) -> None:
+        """Recomputes the oldest term among the orphaned proposals."""
         self._oldest_orphan_term = min((term for _, term in self._orphans), default=0)
 
     def _bounce(self, proposal: Proposal, reason: str) -> None:

@@ -44,6 +44,7 @@ class ReadBatcher:
         return not (self._new or self._asked or self._again or self._resting or self._confirmed)
 
     def add(self) -> asyncio.Future[int]:
+        """Adds a read to the next batch, and returns a future for its read index."""
         if self._new is None:
             self._new = _Group(self._seconds())
         future: asyncio.Future[int] = self._loop.create_future()
@@ -68,6 +69,7 @@ class ReadBatcher:
         return ids
 
     def answered(self, number: int, index: int, *, applied_index: int) -> None:
+        """Resolves a batch of reads once `index` is applied, or schedules a retry if it is 0."""
         group = self._asked.pop(number, None)
         if group is None:
             return
@@ -123,6 +125,7 @@ class ReadBatcher:
         self._confirmed.clear()
 
     def _rested(self) -> None:
+        """Moves the batches whose retry delay has passed back to be asked again."""
         self._again += self._resting
         self._resting.clear()
         if self._again:

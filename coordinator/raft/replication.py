@@ -93,6 +93,7 @@ class Replication:
         return self.transport.send(to, message)
 
     def _send_later(self) -> None:
+        """Sends the deferred messages of the current term, or rearms the timer if they are not due."""
         self._later_armed = False
         if not self._later:
             return

@@ -26,6 +26,7 @@ class LeadershipNotifier:
         self._listeners: list[Callable[[bool], None]] = []
 
     def add(self, listener: Callable[[bool], None]) -> None:
+        """Registers a listener, and calls it at once with the current leadership state."""
         self._listeners.append(listener)
         listener(self.leading)
 

@@ -97,6 +97,7 @@ class SnapshotSender:
         self.spawn(self._send(effect, found, self.term(), size))
 
     async def _copy(self, tables: Tables, effect: SendSnapshot) -> None:
+        """Copies the on-disk tables for a snapshot, and then resumes sending it."""
         term = self.term()
         try:
             _, self._copies[effect.index] = await tables.copy(lambda: None)
@@ -154,6 +155,7 @@ class SnapshotSender:
             self.tables.discard(self._copies.pop(index))
 
     def _hold(self, receiver: str, index: int) -> None:
+        """Keeps the snapshot from being deleted while it is sent, releasing the receiver's previous one."""
         before = self._held.get(receiver)
         self._held[receiver] = (index, self.seconds() + HELD_S)
         if before is None or before[0] != index:
@@ -194,6 +196,7 @@ class SnapshotReceiver:
         self._idle.set()
 
     def store(self, effect: StoreSnapshot) -> None:
+        """Queues a received snapshot chunk, and starts the task that stores the queue."""
         self._sizers.append(effect)
         if not self._working:
             self._working = True

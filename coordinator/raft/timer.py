@@ -21,6 +21,7 @@ class Timer:
         self._stopped = False
 
     def set(self, due_ms: float) -> None:
+        """Arms the timer for `due_ms`, unless it is already set to fire no later."""
         if self._handle is not None:
             if due_ms >= self._due_ms:
                 return

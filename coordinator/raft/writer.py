@@ -205,6 +205,7 @@ class Writer:
             self.syncer.sync(self.wal.descriptor, self._synced)
 
     def _synced(self, error: OSError | None, took_s: float) -> None:
+        """Completes a background sync, reports durability, and flushes the writes queued meanwhile."""
         try:
             self.wal.synced(error, took_s)
             self._done()
@@ -246,6 +247,7 @@ class Writer:
             del group[0]
 
     def _done(self) -> None:
+        """Marks the group as written, reports durability, and clears the disk-full state."""
         self._busy = False
         self._backoff.reset()
         full, self._full = self._full, None
@@ -257,6 +259,7 @@ class Writer:
             self.on_room()
 
     def _failed(self, error: Exception) -> None:
+        """Requeues the group for a retry if the disk is full, and otherwise stops the writer."""
         if not isinstance(error, DiskFull):
             self.stop()
             self.on_error(error)
@@ -271,6 +274,7 @@ class Writer:
         self.on_full(error)
 
     def _report(self) -> None:
+        """Calls `on_durable` if more writes have become durable since the last call."""
         if self._number > self._reported:
             self._reported = self._number
             self.on_durable(self._number, self.wal.last_index, self.wal.last_term)

@@ -25,6 +25,7 @@ Trailer = tuple[str, str | bytes]
 
 
 def _cut(text: str, limit_bytes: int) -> str:
+    """Truncates the text to the limit in UTF-8 bytes, ending it with `...`."""
     data = text.encode("utf-8", "replace")
     return text if len(data) <= limit_bytes else data[: limit_bytes - 3].decode("utf-8", "ignore") + "..."
 

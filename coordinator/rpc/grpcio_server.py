@@ -62,12 +62,14 @@ class GrpcioServer(grpc.GenericRpcHandler):  # type: ignore[misc]
         await self._server.stop(grace_s)
 
     def service(self, handler_call_details: Any) -> Any:
+        """Returns the method's handler, wrapped to track its calls and time out unary requests."""
         handler = self._handlers.service(handler_call_details)
         if handler is None:
             return None
         function = handler.unary_unary or handler.unary_stream or handler.stream_unary or handler.stream_stream
 
         async def serve(request: Any, context: Any) -> object:
+            """Tracks the call, reads a unary request with a timeout and runs the handler, unless stopping."""
             if self._stopping:
                 return _refuse(context, grpc.StatusCode.UNAVAILABLE, _STOPPING)
             task = asyncio.current_task()

@@ -169,6 +169,7 @@ class JoinDownloads:
         self._requests[token_id] += 1
 
     async def _pace(self, size_bytes: int) -> None:
+        """Reserves bandwidth for the bytes, and sleeps until the shared rate limit allows them."""
         now_s = asyncio.get_running_loop().time()
         start_s = max(self._busy_until_s, now_s)
         self._busy_until_s = start_s + size_bytes / BYTES_PER_S_MAX
@@ -176,6 +177,7 @@ class JoinDownloads:
 
 
 def _ticket(backend: Backend, token_id: str, ids: str) -> str:
+    """Returns a short HMAC that binds the download ids to the join token."""
     mac = hmac.digest(backend.signer.derive("cloudless join downloads"), f"{token_id}/{ids}".encode(), "sha256")
     return base64.urlsafe_b64encode(mac).decode()[:22]
 

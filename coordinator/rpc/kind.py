@@ -106,6 +106,7 @@ class KindHandlers(BaseHandlers, Generic[R, S]):
         self._message_type = GetMessageClass(record.message_type)
 
     async def put(self, request: PutRequest, context: Any) -> Message:
+        """Parses the request, merges it with stored settings, writes the record and returns the response."""
         metadata, spec = await read(request, self.parse)
         if self.kind.name in protection.KINDS and self._backend.staged is None:
             await self._backend.store.read_barrier()  # a schedule may just have been set through another coordinator
@@ -154,6 +155,7 @@ class KindHandlers(BaseHandlers, Generic[R, S]):
         return metadata, spec
 
     async def write(self, request: PutRequest, metadata: Metadata, spec: S) -> tuple[ApplyResult, State]:
+        """Commits or dry-runs the put command, and returns its result with the resulting state."""
         command = self.put_command(metadata, spec, expected_revision(request))
         return await self._backend.write_or_dry_run(command, dry_run=request.dry_run)
 
@@ -189,6 +191,7 @@ class KindHandlers(BaseHandlers, Generic[R, S]):
     # For the handlers of subclasses.
 
     def find(self, state: State, request: access.Named) -> R:
+        """Returns the record that the request names, or raises `NotFound`."""
         key = self.key(request)
         if (record := state.table(self.table.record).get(key)) is None:
             raise self.not_found(*key)

@@ -62,10 +62,12 @@ class _Connection:
         self._streams += 1
 
     async def end(self) -> None:
+        """Counts one stream as finished, and closes a retired channel after its last one."""
         self._streams -= 1
         await self._close_when_done()
 
     async def retire(self) -> None:
+        """Marks the connection as retired, so that it closes once it has no streams."""
         self._retired = True
         await self._close_when_done()
 
@@ -148,6 +150,7 @@ class GrpcPeers:
         return [status for status in await asyncio.gather(*map(self._status, self.ids())) if status is not None]
 
     async def _status(self, coordinator_id: str) -> Any:
+        """Fetches another coordinator's status, or returns `None` if the call fails."""
         try:
             connection = self._connection(coordinator_id)
         except CloudlessError:
@@ -178,6 +181,7 @@ class GrpcPeers:
         await asyncio.gather(*self._retiring, return_exceptions=True)
 
     def _connection(self, coordinator_id: str) -> _Connection:
+        """Returns the cached connection to the coordinator, replacing it if address or credentials differ."""
         others = {other.id: other for other in self._directory.others()}
         other = others.get(coordinator_id)
         if other is None or not other.api_addresses:
@@ -195,6 +199,7 @@ class GrpcPeers:
         return connection
 
     def _explain(self, coordinator_id: str, connection: _Connection, error: grpc.aio.AioRpcError) -> CloudlessError:
+        """Converts a gRPC error, and moves on to the coordinator's next address if it was unreachable."""
         explained = error_from_rpc(error, credentials=connection.credentials, now_ms=self._clock.now_ms())
         if explained.reason == "CoordinatorUnreachable":
             self._turn[coordinator_id] = self._turn.get(coordinator_id, 0) + 1

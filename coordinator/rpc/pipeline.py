@@ -65,6 +65,7 @@ class Pipeline(grpc.GenericRpcHandler):  # type: ignore[misc]
         """Does nothing. Generated code calls it with the same handlers as `add_generic_rpc_handlers`."""
 
     def service(self, handler_call_details: Any) -> Any:
+        """Returns the method's handler wrapped in the interceptors, or `None` if no service has it."""
         method = handler_call_details.method
         wrapped = self._wrapped.get(method)
         if wrapped is None:
@@ -86,6 +87,7 @@ class Pipeline(grpc.GenericRpcHandler):  # type: ignore[misc]
             run = interceptor(method, run)
 
         def begin(request: Any, context: Any) -> Awaitable[Any]:
+            """Creates the `Call`, makes it current, and starts the interceptor chain."""
             metadata = dict(context.invocation_metadata() or ())
             call = Call(name, context, request_streaming, response_streaming, metadata)
             enter(call)
@@ -123,6 +125,7 @@ def _exchange(handler: Any) -> Proceed:
     """Adapts a unary handler to a stream, from which it reads the request and to which it writes the response."""
 
     async def exchange(call: Call, _requests: Any) -> None:
+        """Reads and parses the single request, runs the unary handler, and writes its response."""
         received = await call.context.read()
         if received is grpc.aio.EOF:
             raise InvalidArgument("the call ended before its request", reason="RequestMissing")

@@ -50,6 +50,7 @@ class PullsAhead:
         return result
 
     def release(self, key: Hashable) -> None:
+        """Forgets the pull, and cancels its task and expiry timer."""
         if (pull := self._pulls.pop(key, None)) is not None:
             pull.task.cancel()
             if pull.expiry is not None:
@@ -61,6 +62,8 @@ class PullsAhead:
         await cancel_all(self._tasks)
 
     def _start(self, key: Hashable, fetch: Fetch[object]) -> _Pull:
+        """Starts and registers a pull, cancelling the oldest one if the limit is reached."""
+
         def tell(progress: str) -> None:
             pull.progress = progress
 

@@ -210,6 +210,7 @@ class RpcServer:
         return addresses.joined(host, bound if port == 0 else port)
 
     def _serve_api(self) -> None:
+        """Registers the handlers of all servicers with the API pipeline."""
         self._api_services.add_generic_rpc_handlers(entry.bind(self._handlers(entry)) for entry in registry.SERVICERS)
 
     def _handlers(self, servicer: Servicer) -> object:
@@ -219,11 +220,13 @@ class RpcServer:
         return handlers
 
     def _published_console(self) -> ProtocolFactory:
+        """Returns the HTTP server of the console that is published through an ingress."""
         from cloudless.coordinator.rpc.gateway.published import PublishedHost, server_of  # see `_serve_http`
 
         return server_of(PublishedHost(self._backend, self._api_services, self._authentication, self._certificate))
 
     def _serve_enrollment(self) -> None:
+        """Registers the enrollment and health handlers, and one that refuses all other calls."""
         self._enroll_services.add_generic_rpc_handlers(
             (
                 registry.ENROLLMENT.bind(registry.ENROLLMENT.create(self._backend)),
@@ -244,6 +247,7 @@ class _NeedsCertificate(grpc.GenericRpcHandler):  # type: ignore[misc]
         return self._handler
 
     async def _refuse(self, stream: Any, context: object) -> None:
+        """Waits briefly for the first message, then raises an error that names the mTLS listener."""
         # Clients that are still sending when the answer comes may lose it.
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(_FIRST_MESSAGE_S):

@@ -49,6 +49,7 @@ class _StagedStore:
         return getattr(self._store, name)
 
     async def propose(self, command: Command, *, actor: str, **options: object) -> ApplyResult:
+        """Applies the command to the staged state and collects it, without committing it."""
         if isinstance(command, RecordEvent):  # a denial is recorded although nothing else is
             return await self._store.propose(command, actor=actor) if self._records_events else ApplyResult(True)
         before = self.snapshot
@@ -98,6 +99,7 @@ class Stage:
         return self._planned == self._store.written
 
     def request(self, rpc: str, **fields: object) -> Any:
+        """Builds the request message of the named RPC from the fields."""
         servicer, _ = _methods()[rpc]
         return GetMessageClass(servicer.service.methods_by_name[rpc].input_type)(**fields)
 

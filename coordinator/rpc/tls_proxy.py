@@ -78,6 +78,7 @@ class ProxiedServer:
             self._directory.cleanup()
 
     def _context(self, context: Any) -> _Context | None:
+        """Returns the call's context with its TLS client attached, or `None` if that has disconnected."""
         client = self._clients.get(context.peer())
         return None if client is None else _Context(context, client)
 
@@ -111,14 +112,17 @@ class _End(asyncio.Protocol):
         self.transport = cast(asyncio.Transport, transport)
 
     def data_received(self, data: bytes) -> None:
+        """Writes the data to the other end of the relay."""
         if self.other is not None and not self.other.transport.is_closing():
             self.other.transport.write(data)
 
     def pause_writing(self) -> None:
+        """Pauses reading at the other end of the relay."""
         if self.other is not None and not self.other.transport.is_closing():
             self.other.transport.pause_reading()
 
     def resume_writing(self) -> None:
+        """Resumes reading at the other end of the relay."""
         if self.other is not None and not self.other.transport.is_closing():
             self.other.transport.resume_reading()
 
@@ -140,6 +144,7 @@ class _Client(_End):
         self.identity: Mapping[str, list[bytes]] = {}
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        """Records the client's address and certificate, and starts connecting to grpcio's socket."""
         super().connection_made(transport)
         self.peer = peer_name(transport.get_extra_info("peername"))
         if certificate := transport.get_extra_info("ssl_object").getpeercert(binary_form=True):
@@ -148,6 +153,7 @@ class _Client(_End):
         self._connecting = asyncio.create_task(self._connect(), name="rpc.proxy_connect")
 
     async def _connect(self) -> None:
+        """Connects to grpcio's Unix socket, and forwards the data that has already arrived."""
         server = _End(self)
         try:
             _, self.other = await asyncio.get_running_loop().create_unix_connection(lambda: server, sock=self._dial())
@@ -175,6 +181,7 @@ class _Client(_End):
         return link
 
     def data_received(self, data: bytes) -> None:
+        """Forwards the data, or buffers it and pauses reading until the server end is connected."""
         if self.other is None:
             self._early += data
             self.transport.pause_reading()

@@ -141,6 +141,7 @@ class NodeChannel(Channel):
         self._end(None if last == "end" else _broke(self.node_id))
 
     def _end(self, failure: CloudlessError | None) -> None:
+        """Marks the channel as ended with the optional failure, unless it has already ended."""
         if not self._ended.is_set():
             self._failure = failure
             self._ended.set()

@@ -55,6 +55,7 @@ class ConfigMapTransfer:
 
 
 def without_contents(assignment: Assignment) -> Assignment:
+    """Returns the assignment with its config maps reduced to their names."""
     if not assignment.config_maps:
         return assignment
     return replace(assignment, config_maps=tuple(ConfigMapData(data.name) for data in assignment.config_maps))

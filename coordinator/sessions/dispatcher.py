@@ -98,6 +98,7 @@ class Dispatcher:
             self.node_removed(session.node_id)
 
     def _on_batch(self, before: State, after: State, changes: Sequence[Change]) -> None:
+        """Passes a committed batch to the catalog, the feeds, the affected sessions and node health."""
         self.catalogue.note(before, after, changes)
         for feed in self.feeds:
             feed.changed(changes)

@@ -174,6 +174,7 @@ class IdentityConflicts:
         self._tasks.spawn(self._write(event))
 
     async def _write(self, event: RecordEvent) -> None:
+        """Proposes the conflict event; after a failure, it logs and allows a later retry."""
         try:
             await self._propose(event)
         except CloudlessError as error:

@@ -179,6 +179,7 @@ class FailureDetector(LeaderLoop):
             self.connected(node_id, at_ms=at_ms, holder=holder, interval_ms=interval_ms)
 
     def _note_interval(self, node_id: str, interval_ms: int) -> None:
+        """Records by how much the node's heartbeat interval exceeds the configured one."""
         stretch_ms = max(interval_ms - self._config.heartbeat_interval_ms, 0)
         if stretch_ms < self._stretch.get(node_id, 0):
             self._judge_soon(node_id)  # the node's deadline may precede the next scan
@@ -205,6 +206,7 @@ class FailureDetector(LeaderLoop):
         return arrivals
 
     def _note_peer_report(self, node_id: str, *, at_ms: int, patience_ms: int) -> None:
+        """Records whether a peer's report shows the node as silent, and if so queues it for evaluation."""
         silent = 0 < patience_ms <= self._clock.monotonic_ms() - at_ms
         self._told[node_id] = _PeerReport(patience_ms, silent)
         if silent:
@@ -278,6 +280,7 @@ class FailureDetector(LeaderLoop):
         return self._wait_s(rest_ms)
 
     def on_bug(self, error: Exception) -> None:
+        """Logs the unexpected error, and schedules another scan at once."""
         log.error("sessions.loop_failed", exc_info=error)
         self._look_again_at_ms = self._clock.monotonic_ms()
 
@@ -335,6 +338,7 @@ class FailureDetector(LeaderLoop):
             )
 
     def _judge_soon(self, node_id: str) -> None:
+        """Queues the node for a liveness decision, and wakes the loop."""
         self._to_judge[node_id] = None
         self.wake()
 
@@ -484,6 +488,7 @@ class FailureDetector(LeaderLoop):
         return node, replace(verdict, reason=verdict.reason + ALONE) if alone else verdict
 
     async def _record_all(self, verdicts: list[tuple[Node, LivenessDecision]], term: int) -> None:
+        """Proposes all state transitions concurrently, and checks for a stall while it waits."""
         pending = {self.spawn(self._record(node, verdict, term)) for node, verdict in verdicts}
         while pending:
             self._waiting = self._clock.monotonic_ms(), self._config.heartbeat_interval_ms
@@ -491,6 +496,7 @@ class FailureDetector(LeaderLoop):
             self._detect_stall()
 
     async def _record(self, node: Node, verdict: LivenessDecision, term: int) -> None:
+        """Proposes the node's state transition, and logs the outcome."""
         assert verdict.state is not None
         try:
             command = with_health(

@@ -114,5 +114,6 @@ class SessionGeneration:
         return RecordGeneration(self._node_id, max(self._stored, 0), self._instance_id)
 
     def _is_older(self) -> bool:
+        """Returns whether the device's stored generation is older than the one that the fabric knows."""
         known = generation_of(self._store.snapshot.state, self._node_id)
         return rules.is_older(known, self._stored, instance_id=self._instance_id)

@@ -74,6 +74,7 @@ class _NoPeers:
         return ()
 
     async def observe(self, coordinator_id: str) -> AsyncGenerator[member_pb2.ObserveResponse, None]:
+        """Raises `Unavailable`, because there is no other coordinator."""
         raise Unavailable(f"there is no coordinator {coordinator_id}", reason="CoordinatorUnknown")
         yield  # an async generator
 
@@ -486,6 +487,7 @@ class SessionHub:
             self._end_replaced(session, remote.instance_id, error)
 
     def departed(self, remote: RemoteSession, left: str) -> None:
+        """Tells the failure detector and the conflict tracker that a remote session has ended."""
         if self._detector.disconnected(remote.node_id, left=left, holder=remote.coordinator_id):
             self._restore_contact(remote)
         self._conflicts.ended(remote.node_id)
@@ -511,6 +513,7 @@ class SessionHub:
         self._detector.holder_lost(coordinator_id)
 
     def _connected_nodes(self) -> Mapping[str, tuple[str, int]]:
+        """Updates the heartbeat pacer, and returns when each connected node was last heard, and where."""
         self.pacer.update()  # a term begins, and the time that nodes have to return depends on the interval
         return self._live_nodes.heard()
 

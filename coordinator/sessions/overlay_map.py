@@ -66,6 +66,7 @@ class NetworkMaps:
         return len(self._peers) + (node_id not in self._peers) <= self._whole_nodes_max
 
     def partial(self, node_ids: Iterable[str]) -> NetworkMap:
+        """Returns a network map that contains only the given peers."""
         peers = [self._peers[node_id] for node_id in sorted(node_ids)]
         return NetworkMap(full=True, partial=True, replicas=self.replicas, peers=peers)
 
@@ -90,6 +91,7 @@ class NetworkMaps:
         return message
 
     def _put(self, node_id: str, peer: NetworkPeer | None) -> None:
+        """Sets or removes a peer, and updates the map's digest, version and change log."""
         before = self._peers.get(node_id)
         if before == peer:
             return
@@ -113,6 +115,7 @@ class NetworkMaps:
         self._messages.clear()
 
     def _message(self, version: int) -> NetworkMap:
+        """Builds the map's changes since the version, or the whole map for a negative version."""
         message = NetworkMap(full=version < 0, replicas=self.replicas, digest=self.digest)
         if version < 0:
             message.peers.extend(self._peers[node_id] for node_id in sorted(self._peers))

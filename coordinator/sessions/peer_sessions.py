@@ -70,7 +70,7 @@ class Listener(Protocol):
     """Receives other coordinators' reports. Times are monotonic ms of this coordinator."""
 
     def observed(self, remote: RemoteSession, *, new: bool) -> None:
-        """Handles a report of a remote session. `new`: the session has just begun."""
+        """Is called with each report of a remote session; `new` is true if the session just began."""
         ...
 
     def departed(self, remote: RemoteSession, left: str) -> None:
@@ -79,7 +79,7 @@ class Listener(Protocol):
         ...
 
     def coordinator_lost(self, coordinator_id: str) -> None:
-        """Handles a coordinator that stopped reporting, so that the status of its nodes is now unknown."""
+        """Is called when a coordinator stops reporting, so that its nodes' status is unknown."""
         ...
 
 
@@ -248,6 +248,7 @@ class Observer:
         self._look.set()
 
     async def run(self) -> None:
+        """Keeps one task that observes each other coordinator, as the membership changes."""
         try:
             while True:
                 self._look.clear()
@@ -354,6 +355,7 @@ class Announcer:
             subscription.due.set()
 
     def departed(self, node_id: str, left: str) -> None:
+        """Queues the end of a node's session for every subscribed coordinator."""
         for subscription in self._subscriptions:
             subscription.departed[node_id] = left
             subscription.due.set()

@@ -82,6 +82,7 @@ class ReliabilityRecorder(LeaderLoop):
             await self._record(node_id, self._failed_starts.pop(node_id, 0), term)
 
     async def _record(self, node_id: str, failed_starts: int, term: int) -> None:
+        """Proposes an update of the node's health record with its failed starts, ignoring errors."""
         state = self._store.snapshot.state
         if node_id not in state.nodes:
             return

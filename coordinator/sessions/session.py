@@ -187,6 +187,7 @@ class AgentSession:
         return self._asked_ms > self._config.heartbeat_interval_ms
 
     def roles_changed(self) -> None:
+        """Schedules sending the node its roles."""
         self._roles_due = True
         self._write_due.set()
 
@@ -280,6 +281,7 @@ class AgentSession:
             await asyncio.wait((self._ended,))
 
     async def _read(self, on_heard: Callable[[], None]) -> None:
+        """Receives and dispatches the agent's messages until the stream ends or it says goodbye."""
         while (message := await self._stream.receive()) is not None:
             self.heard_at_ms = self._clock.monotonic_ms()
             kind = message.WhichOneof("message")
@@ -346,6 +348,7 @@ class AgentSession:
         self.network_changed()
 
     def _on_report(self, report: session_pb2.ReplicaReport) -> None:
+        """Passes the replica report to the recorder, or holds it until this coordinator has caught up."""
         if not self._current.is_set():
             # Hold the report: until this coordinator catches up, it would drop new replicas as unknown. A report that
             # does not fit is not acknowledged, so the node resends it.
@@ -355,6 +358,7 @@ class AgentSession:
         self._recorder.take_report(report)
 
     def _acknowledge_report(self, sequence: int) -> None:
+        """Schedules the acknowledgement of replica reports up to this sequence number."""
         self._report_ack = sequence
         self._write_due.set()
 
@@ -436,6 +440,7 @@ class AgentSession:
                 await self._send(open_channel=self._channels.popleft())
 
     def _acknowledgement(self, sequence: int) -> session_pb2.HeartbeatAck:
+        """Builds a heartbeat's acknowledgement, with the node's roles and its next interval."""
         step = authority_of(self._store.snapshot.state).step
         ack = session_pb2.HeartbeatAck(sequence=sequence, leaderless=self._leaderless(), authority_step=step)
         if self._current.is_set():
@@ -522,12 +527,14 @@ class AgentSession:
             await self._send(catalogue=message)
 
     async def _send_role_tables(self) -> None:
+        """Sends the access and ingress tables that are due."""
         for table in self._access.due() if self._access is not None else ():
             await self._send(access=table)
         for part in self._ingress.due() if self._ingress is not None else ():
             await self._send(ingress=part)
 
     async def _send_addresses(self) -> None:
+        """Sends the list of coordinator addresses, if it has changed."""
         self._addresses_due = False
         addresses = tuple(self._addresses())
         if addresses != self._told_addresses:

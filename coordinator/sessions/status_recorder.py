@@ -115,6 +115,7 @@ class StatusRecorder:
         self._due.set()
 
     def take_endpoints(self, endpoints: session_pb2.NodeEndpoints) -> None:
+        """Stores the node's endpoints, and wakes the loop that records them."""
         self._endpoints = endpoints
         self._due.set()
 
@@ -174,6 +175,7 @@ class StatusRecorder:
             self._due.set()
 
     def state_is_current(self) -> None:
+        """Notes that this coordinator has caught up with the log, and wakes the recording loop."""
         self._is_current = True
         self._due.set()
 
@@ -267,6 +269,7 @@ class StatusRecorder:
             )
 
     async def _record_network(self) -> None:
+        """Proposes the node's endpoints and subnets, if they differ from the stored ones."""
         state, told = self._store.snapshot.state, self._endpoints
         if told is None or self._maps is None or not subnets.is_understood(state):
             return
@@ -341,6 +344,7 @@ class StatusRecorder:
             self._denials.recorded()
 
     async def _record_replicas(self) -> None:
+        """Proposes the changed replica reports in batches and acknowledges them, keeping them on failure."""
         if self._reports and self._is_silent():
             # The agent may have moved to another coordinator, which would have newer reports.
             self._was_silent = True

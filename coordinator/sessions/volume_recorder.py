@@ -52,6 +52,7 @@ class VolumeRecorder:
         return report_of(state, self._node_id, self._observations, with_use=with_use, told=self._told)
 
     async def record(self, state: State, propose: Callable[[ReportVolumes], Awaitable[None]]) -> None:
+        """Proposes the node's volume headroom and its volume report, each if it is due."""
         if (command := self._headroom(state)) is not None:
             await propose(command)
         if (command := self._report(state)) is not None:

@@ -61,6 +61,7 @@ class Proposer:
 
 
 def _repetition_refused(error: CloudlessError) -> Unavailable:
+    """Returns the OutcomeUnknown error for a write whose retry was refused."""
     return Unavailable(
         f"the outcome of this write is unknown; its retry was refused: {error.message}",
         reason="OutcomeUnknown",

@@ -436,12 +436,14 @@ class Store(Generic[S]):
         return result
 
     def load(self, body: bytes) -> tuple[int, int]:
+        """Replaces the state with the decoded snapshot, and returns its index and term."""
         state, index, term = self._machine.decode(body)
         self._check_tables(state)
         self._replace(Snapshot(state, index, term))
         return index, term
 
     async def install(self, body: bytes) -> tuple[int, int]:
+        """Decodes a snapshot in a thread, adopts it if it is newer, and returns its index and term."""
         with self._snapshot_writer.paused():
             state, index, term = await self._run_blocking(lambda: self._decode(body))
         if index > self._snapshot.index:
@@ -452,6 +454,7 @@ class Store(Generic[S]):
         return index, term
 
     def _check_tables(self, state: S) -> None:
+        """Raises Corrupt if the table file is behind the index that the state needs."""
         file, needed = self.tables.file, 0 if self._table_machine is None else self._table_machine.rows_index(state)
         if file.index < needed:
             behind = table_errors.behind(file.path, index=file.index, needed=needed)

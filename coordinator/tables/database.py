@@ -52,6 +52,7 @@ class _Reader(sqlite3.Connection):
     idle: list[_Reader]  # the database's idle readers; threads share the list through atomic operations
 
     def close(self) -> None:
+        """Ends the read transaction and returns the connection to the idle pool, or else closes it."""
         with suppress(sqlite3.Error):
             self.set_progress_handler(None, 0)
             self.execute("ROLLBACK")
@@ -94,6 +95,7 @@ class OsDatabase:
             self.connection.execute("PRAGMA synchronous = NORMAL")
 
     def reader(self) -> sqlite3.Connection:
+        """Returns a pooled read-only connection with an open transaction on the current version."""
         try:
             connection = self._idle.pop()
         except IndexError:
@@ -108,6 +110,7 @@ class OsDatabase:
         return connection
 
     def copy(self, reader: sqlite3.Connection, target: Path) -> None:
+        """Copies the database as the reader sees it to a new file at `target`."""
         _create(target)
         with closing(_connect(target)) as copied:
             copied.execute("PRAGMA journal_mode = OFF")

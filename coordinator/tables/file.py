@@ -76,6 +76,7 @@ class TableFile:
                 self.index = index_of(connection, self.path) if _format(connection, self.path) else 0
 
     def _open(self) -> Database:
+        """Opens the table file, creates or migrates its tables, and reads its log index."""
         with errors.translated(self.path):
             self.filesystem.make_dir(self.path.parent)
             database = self._open_database(self.path)
@@ -192,6 +193,7 @@ class TableFile:
             database.close()
 
     def _names(self) -> tuple[str, ...]:
+        """Returns the names of the files in the table file's directory."""
         return self.filesystem.list_names(self.path.parent)
 
 

@@ -56,6 +56,7 @@ class _Replaying(FabricMachine):
         return decoded
 
     def apply(self, state: State, data: bytes, *, index: int, term: int) -> machine.Applied:
+        """Applies the entry, and collects its row changes to write them to the table file in batches."""
         applied = super().apply(state, data, index=index, term=term)
         if applied.rows:
             self._batch.append((index, applied.rows))
@@ -141,6 +142,7 @@ def reset(directory: Path, *, force: bool = False) -> Path:
 
 
 def main(arguments: list[str] | None = None) -> int:
+    """Replaces a stopped coordinator's on-disk tables with empty ones, and returns the exit status."""
     parser = argparse.ArgumentParser(
         "python -m cloudless.coordinator.tables.offline",
         description="Replace a stopped coordinator's damaged on-disk tables with empty ones. Their rows, such as the "

@@ -101,6 +101,7 @@ class Tables:
             self._queue, self._queued_bytes = [], 0
 
     def _schedule(self, delay_s: float) -> None:
+        """Arms the timer for the next write of queued rows, unless it is set to fire sooner."""
         if not self._queue or not self._started or self._closed or self._failure is not None:
             return
         due_s = self._loop.time() + (delay_s if self._full is None else FULL_RETRY_S)
@@ -111,6 +112,7 @@ class Tables:
         self._timer, self._timer_due_s = self._loop.call_at(due_s, self._due), due_s
 
     def _due(self) -> None:
+        """Starts writing the queued rows when the timer fires, unless a write is in progress."""
         self._timer = None
         if not self._writing.locked():  # otherwise the lock's holder schedules the next write
             self._spawn(self._exclusively(self._write))
@@ -160,6 +162,7 @@ class Tables:
         self._queued_bytes -= size
 
     def _fail(self, cause: Exception) -> CloudlessError:
+        """Marks the tables as failed, reports that, and returns the error to raise."""
         if isinstance(cause, CloudlessError):
             self._failure = cause
         else:
@@ -234,6 +237,7 @@ class Tables:
             stopped = True
 
         def run() -> T:
+            """Runs the query on a read connection, or on an empty view if there is no table file."""
             connection = self.file.reader()
             if connection is None:
                 return query(View(None, 0))
@@ -315,6 +319,7 @@ class Tables:
         Afterwards the file is durable and the copy is gone. Raises Corrupt, DiskFull, Unavailable."""
 
         async def replace(index: int) -> None:
+            """Replaces the table file with the copy, or only syncs it if it has already reached `index`."""
             if index <= self.file.index:
                 await self._write(durable=True)
                 return

@@ -100,6 +100,7 @@ def _with_owners(series: Series) -> Iterator[Series]:
 
 
 def _values(measured: pb.MeasuredUsage) -> Values:
+    """Returns the measurements clamped to the valid range, with None for missing ones."""
     return Values._make([*(_bounded(getattr(measured, n)) if measured.HasField(n) else None for n in _MEASURED), 0, 0])
 
 

@@ -125,6 +125,7 @@ class UsageCollector:
                 log.debug("usage_history.not_copied", coordinator=other, cause=str(error))
 
     async def _collect_from(self, node_id: str) -> None:
+        """Fetches the node's usage samples since the last fetch, and adds them to the history."""
         now_ms = self._clock.now_ms()
         within_ms = min(max(now_ms - self._newest_ms.get(node_id, 0), MINUTE_MS), _AGE_MS_MAX)
         request = session_pb2.OpenChannel(usage_samples=pb.UsageSamplesOpen(within_ms=within_ms, now_ms=now_ms))
@@ -147,6 +148,7 @@ class UsageCollector:
     def _add(
         self, state: State, node_id: str, samples: Sequence[tuple[int, pb.UsageSample]], db: sqlite3.Connection
     ) -> None:
+        """Stores the node's samples for the minutes that have none yet."""
         attribution = Attribution(state, node_id, partial(tiers.replica, db, node_id))
         for taken_ms, sample in samples:
             minute = round(taken_ms / MINUTE_MS) - 1

@@ -46,6 +46,7 @@ async def fill_from(history: UsageHistory, coordinator_id: str, fetch: Fetch, *,
 
 
 def _encoded(db: sqlite3.Connection, *, step: int, minute: int) -> list[pb.CopyUsageHistoryResponse]:
+    """Returns the rows of one tier and minute as response messages of limited size."""
     rows = [
         pb.UsageRow(series=series, values=[-1 if value is None else min(value, _VALUE_MAX) for value in values])
         for series, values in tiers.rows_at(db, step, minute)
@@ -57,6 +58,7 @@ def _encoded(db: sqlite3.Connection, *, step: int, minute: int) -> list[pb.CopyU
 
 
 def merge(history: UsageHistory, part: pb.CopyUsageHistoryResponse, db: sqlite3.Connection) -> None:
+    """Merges a part of another coordinator's history into this one, and trims it to its size limit."""
     # A later release may append tiers, attributes and columns.
     if part.step_minutes not in dict(TIERS):
         return

@@ -77,6 +77,7 @@ class UsageHistory:
             db.executescript("PRAGMA incremental_vacuum")
 
     def _run(self, work: Callable[[sqlite3.Connection], T]) -> T:
+        """Runs `work` in a transaction; on failure, moves a damaged file aside and raises Unavailable."""
         try:
             db = self._db or self._connect()
             if not db.in_transaction:

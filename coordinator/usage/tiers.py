@@ -51,6 +51,7 @@ def has_sample(db: sqlite3.Connection, node_id: str, minute: int) -> bool:
 
 
 def replica(db: sqlite3.Connection, node_id: str, replica_id: str) -> Series | None:
+    """Returns the stored series of the replica on this node, or None."""
     found = db.execute(
         f"SELECT {', '.join(Series._fields)} FROM series WHERE node_id = ? AND name = ?", (node_id, replica_id)
     ).fetchone()

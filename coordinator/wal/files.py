@@ -144,6 +144,7 @@ class OsFilesystem:
     """Implements `Filesystem` with the operating system's files (Linux)."""
 
     def make_dir(self, path: Path) -> None:
+        """Creates the directory and its missing parents with mode 0700, and syncs each parent."""
         missing = [directory for directory in (path, *path.parents) if not directory.exists()]
         for folder in reversed(missing):
             folder.mkdir(mode=0o700, exist_ok=True)

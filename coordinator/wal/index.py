@@ -114,6 +114,7 @@ def _first(run: tuple[int, int]) -> int:
 
 
 def _value_at(runs: list[tuple[int, int]], index: int) -> int:
+    """Returns the value of the run that covers the index."""
     return runs[bisect_right(runs, index, key=_first) - 1][1]
 
 

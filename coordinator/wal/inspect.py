@@ -182,6 +182,7 @@ class Inspector(Generic[S]):
         return reached.state, wal.last_index, wal.last_term
 
     def _replayed(self) -> tuple[_RebuiltState[S], StoredSnapshot | None, Log]:
+        """Replays the log onto the newest snapshot, and returns the state, that snapshot and the log."""
         reached = _RebuiltState(self._machine)
         start = load_newest(self._snapshots, reached.load)
         content = self._read_log(start)
@@ -260,6 +261,7 @@ def fabric_inspector(directory: Path, *, trust_domain: str) -> Inspector[State]:
 
 
 def _describe(entry: LogEntry) -> dict[str, object]:
+    """Returns a dict of the entry's index, term, size and decoded command."""
     line: dict[str, Any] = {"index": entry.index, "term": entry.term, "bytes": len(entry.data)}
     if is_internal(entry.data):
         return line | {"internal": entry.data[1:].decode("utf-8", "replace")}

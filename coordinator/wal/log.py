@@ -499,6 +499,7 @@ class Log:
         self._room = room
 
     def _write(self, data: bytes) -> None:
+        """Appends the bytes to the current segment, and durably undoes a partial write on a full disk."""
         assert self._file is not None
         end = self._size + len(data)
         if end > self._room:

@@ -71,6 +71,7 @@ def _beginning(filesystem: Filesystem, directory: Path, found: tuple[int, ...]) 
 
 
 def _replay(content: LogContent, segment: Segment) -> None:
+    """Adds a segment's records to `content`, and raises Corrupt if it does not continue the log."""
     head, index = segment.head, content.index
     if not content.salts:
         index.begin(head.previous_index, head.previous_term)
@@ -95,6 +96,7 @@ def _replay_entries(content: LogContent, segment: Segment, found: Entries) -> No
 
 
 def _replay_record(content: LogContent, segment: Segment, found: Record) -> None:
+    """Applies a hard-state or truncation record to `content`, and raises Corrupt for any other."""
     if found.kind is Kind.STATE:
         content.hard_state = HardState(found.term, found.payload.decode("utf-8", "replace"))
     elif found.kind is Kind.TRUNCATE:

@@ -107,6 +107,7 @@ def decode(data: bytes) -> StoredSnapshot:
 
 
 def _with_body(head: bytes, body: bytes) -> StoredSnapshot:
+    """Returns the snapshot of this head and body, and raises ValueError on a bad length or checksum."""
     found, _, length, checksum = decode_head(head)
     if length != len(body):
         raise ValueError(f"it has {len(body)} bytes of {length}")
@@ -200,6 +201,7 @@ class Snapshots:
             self._held[index] += 1
 
     def release(self, index: int) -> None:
+        """Drops one hold on the snapshot with this index."""
         with self._guard:
             self._held[index] -= 1
             if self._held[index] <= 0:

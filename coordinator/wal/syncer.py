@@ -64,6 +64,7 @@ class Syncer:
         os.close(self._answers)
 
     def _answered(self) -> None:
+        """Reads a finished sync's result from the thread, wakes the waiters, and calls its callback."""
         number, took_ns = _ANSWER.unpack(os.read(self._answers, _ANSWER.size))
         synced, self._synced = self._synced, None
         assert synced is not None

@@ -30,6 +30,7 @@ if TYPE_CHECKING:
 
 
 def loops_of(engine: RunEngine) -> list[Loop]:
+    """Returns the engine followed by new instances of the background loops that depend on it."""
     from cloudless.coordinator.workflows.api.retention import Retention
     from cloudless.coordinator.workflows.api.telemetry import Telemetry
     from cloudless.coordinator.workflows.batches.controller import BatchController

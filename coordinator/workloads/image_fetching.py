@@ -70,6 +70,7 @@ class _Node:
         self._device = state.nodes[node_id].device
 
     async def fetch(self) -> Fetched:
+        """Has the node fetch each image, and returns the digests, an obstacle, or why it must wait."""
         digests = set()
         for container in dict.fromkeys(filter(None, map(self._source, all_containers(self._record.spec)))):
             name = container.image or container.module

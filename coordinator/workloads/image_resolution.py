@@ -69,6 +69,7 @@ async def resolve_images(
     slots = asyncio.Semaphore(_AT_ONCE)
 
     async def resolve(tag: str, spec: WorkloadSpec) -> None:
+        """Resolves one tag, and records its digest or the problem."""
         try:
             async with slots:
                 digest = await _resolve(backend, namespace, spec, tag, fresh=fresh)
@@ -150,6 +151,7 @@ async def pull_images(
     problems: dict[str, str] = {}
 
     async def pull(node_id: str, tag: str, spec: WorkloadSpec) -> None:
+        """Has the node pull the tag's digest, reports progress, and records any problem."""
         secrets = pull_secrets(state, node_id, namespace, spec)
         request = pb.OpenChannel(pull_image=pb.PullImageOpen(reference=tag, digest=digests[tag], pull_secrets=secrets))
         try:

@@ -46,6 +46,7 @@ class PlatformChecks(LeaderLoop):
         self._asked_s, self._seen = {}, None
 
     async def lead(self, term: int) -> float:
+        """Starts platform checks for pending workloads that need one, and returns the next delay."""
         state, now_s = self._backend.state, asyncio.get_running_loop().time()
         if self._seen is not None and state.table(ImportedImage) is not self._seen.table(ImportedImage):
             self._asked_s = {}  # the import may be for a missing platform

@@ -160,6 +160,7 @@ def _global_flags(
 
 
 def _build(function: Callable[..., Any], name: str, **settings: Any) -> BaseCommand:
+    """Builds a command-line command from the function, using Typer."""
     application = typer.Typer(add_completion=False, rich_markup_mode=None)
     application.command(name, **settings)(function)
     return typer.main.get_command(application)
@@ -247,12 +248,14 @@ class Command(TyperCommand):
         return ["[OPTIONS]", *(param.human_readable_name for param in self.params if isinstance(param, TyperArgument))]
 
     def parse_args(self, ctx: Context, args: list[str]) -> list[str]:
+        """Parses the arguments after filling in implied flag values, and rejects empty values."""
         words = with_implied_values(args, self.bare_flags, valued=self.valued_flags)
         left = super().parse_args(ctx, list(words))
         _refuse_empty(self, ctx, words, self.may_be_empty)
         return left
 
     def invoke(self, ctx: Context) -> object:
+        """Applies the global flags, checks the settings, and runs the command."""
         app = _take_global_flags(ctx)
         app.command = ctx.command_path
         app.settings.check()
@@ -404,6 +407,7 @@ def _callback(function: Callable[..., int | None]) -> Callable[..., int | None]:
 
 
 def _as_list(parameter: inspect.Parameter) -> inspect.Parameter:
+    """Returns the parameter with a tuple annotation changed to a list, for Typer."""
     base, declaration = get_args(parameter.annotation)
     if get_origin(base) is not tuple:
         return parameter

@@ -17,6 +17,7 @@ class Client(Transport):
     note_wait: Callable[[str], None] | None = None  # if set, the first call waits for a local coordinator that starts
 
     def call(self, service: str, method: str, request: Any, **options: Any) -> Any:
+        """Makes the call, and repeats it once after waiting for a local coordinator that is starting."""
         note = self.note_wait if sys.platform == "linux" and not self._accepted else None
         try:
             return super().call(service, method, request, **options)
@@ -30,6 +31,7 @@ class Client(Transport):
         return super().call(service, method, request, **options)
 
     def _wait_for_local_coordinator(self, note: Callable[[str], None]) -> bool:
+        """Waits for a starting local coordinator and resets the channels; returns false if there is none."""
         from cloudless.ctl.client.local_coordinator import wait_if_starting
 
         port = self.answering.rpartition(":")[2]
@@ -56,6 +58,7 @@ def gather(functions: Iterable[Callable[[], Any]], *, threads: int = 16) -> list
     """Runs the calls concurrently. Returns each result, or the CloudlessError that it raised, in order."""
 
     def run(function: Callable[[], Any]) -> Any:
+        """Returns the function's result, or the `CloudlessError` that it raised."""
         try:
             return function()
         except CloudlessError as error:

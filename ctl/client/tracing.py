@@ -61,6 +61,7 @@ def begin(command: str, environment: Mapping[str, str], *, warn: Callable[[str],
     from cloudless.config import CtlConfig, from_environment
 
     def tell(endpoint: str, cause: str) -> None:
+        """Warns that the trace was not sent, if verbose or if tracing was requested explicitly."""
         if cause and (verbose or environment.get(_OURS)):
             warn(f"warning: the trace was not sent to {endpoint}: {cause}")
 
@@ -72,6 +73,7 @@ def begin(command: str, environment: Mapping[str, str], *, warn: Callable[[str],
     span = around.__enter__()
 
     def end() -> None:
+        """Ends the invocation's span and stops the tracing."""
         around.__exit__(None, None, None)
         stop()
 

@@ -203,16 +203,19 @@ def revoke(
 
 
 def _add(app: App, ttl: str, **fields: Any) -> pb.AddAccessDeviceResponse:
+    """Registers a private device through the API with the parsed lifetime, and returns the response."""
     ttl_ms = 0 if ttl in ("", "max") else positive(parse_age, ttl, "--ttl")
     request = pb.AddAccessDeviceRequest(ttl_ms=ttl_ms, **fields)
     return rpc.AddAccessDevice(app.client, request)
 
 
 def _actor(owner: str) -> str:
+    """Returns an owner's name with the prefix `user/`, unless it is empty or has a prefix."""
     return owner if "/" in owner or not owner else f"user/{owner}"
 
 
 def _listed(app: App) -> pb.ListAccessDevicesResponse:
+    """Fetches the list of private devices from the API."""
     return rpc.ListAccessDevices(app.client, pb.ListAccessDevicesRequest())
 
 

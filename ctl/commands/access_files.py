@@ -30,6 +30,7 @@ def destination(app: App, file: str, *, name: str, replace: bool) -> Deliver:
         raise InvalidArgument(f"cannot write to {path.parent}, and nothing was changed", remedy="choose another file")
 
     def deliver(format: str, added: dict[str, object], text: str) -> None:
+        """Writes the device's configuration to a private file, or prints it."""
         try:
             if file:
                 from cloudless.host.files import write_private
@@ -63,6 +64,7 @@ def explained(error: AlreadyExists, *, name: str, owner: str) -> AlreadyExists:
 
 
 def _print(app: App, format: str, added: dict[str, object], text: str) -> None:
+    """Prints the device's configuration, and makes a redirected output file private first."""
     # A shell creates the file for everyone to read. Some file systems have no modes.
     if os.name == "posix" and _output_file() is not None:
         with contextlib.suppress(OSError):

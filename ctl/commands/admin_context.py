@@ -94,6 +94,7 @@ def admin_context(
     description = description or os.environ.get(DESCRIPTION_VARIABLE, "") or "from user restore-access"
 
     def issue(name: str) -> Context:
+        """Signs a certificate for a user with the local CA, and returns the checked context."""
         signed = local.signed(authority, name, coordinators=known, ttl_ms=ttl_ms, description=description)
         return _checked(app, signed, keep=bool(coordinators), as_administrator=not user)
 
@@ -116,6 +117,7 @@ def admin_context(
 
 
 def _check_free(path: Path, *, force: bool) -> None:
+    """Raises an error if the output file exists without `force`, or if its directory is missing."""
     if path.exists() and not force:
         raise FailedPrecondition(
             f"{path} already exists",

@@ -303,6 +303,7 @@ def _kind_and_name(outcome: Outcome) -> str:
 
 
 def _outcome_data(ports: Sequence[Any], findings: Sequence[Finding], outcome: Outcome) -> dict[str, object]:
+    """Returns one resource's apply outcome as plain data, with its published ports and findings."""
     key, error = (outcome.kind, outcome.namespace, outcome.name), outcome.error
     message = control_pb2.ApplyOutcome(
         namespace=key[1], name=key[2], changed=outcome.changed, revision=outcome.revision

@@ -127,6 +127,7 @@ def _on_enter(action: Callable[[], object]) -> None:
     """Starts a thread that calls `action` whenever the user presses Enter."""
 
     def read() -> None:
+        """Calls `action` each time that standard input delivers data, until it ends."""
         with contextlib.suppress(OSError, RuntimeError):  # in the background, or after the loop has closed
             while os.read(0, 1024):
                 action()

@@ -131,6 +131,7 @@ def add(
 
 
 def _is_terminal() -> bool:
+    """Returns whether standard input is a terminal."""
     return sys.stdin.isatty()
 
 
@@ -144,6 +145,7 @@ def _put(app: App, request: pb.PutDomainRequest) -> pb.PutDomainResponse:
 
 
 def _confirm_guess(app: App, request: pb.PutDomainRequest, trial: pb.PutDomainResponse, *, asks: bool) -> None:
+    """Asks the user to confirm the guessed service and port, or only notes them if `asks` is false."""
     guess = f"{table.safe(request.host)} will lead to service {trial.service}, port {trial.port}"
     flags = "--port" if request.service else "--service and --port"
     if not asks:
@@ -215,6 +217,7 @@ def _settled(app: App, host: str, timeout_ms: int) -> list[pb.DomainCheck]:
 
 
 def _show(app: App, found: Sequence[pb.DomainCheck]) -> None:
+    """Prints the domain checks as a table, with hints for those that have not failed."""
     if found:
         table.show(app, ("CHECK", "STATE", "MESSAGE"), [(item.name, item.state, item.message) for item in found])
     for hinted in (item for item in found if item.remedy and item.state != "failed"):

@@ -81,6 +81,7 @@ def events(
 
 
 def _list(app: App, events: Sequence[types_pb2.Event], query: Query, format: str, no_headers: bool) -> None:
+    """Prints the events as a table or in the requested data format."""
     if format not in ("table", "wide"):
         formats.show_data(app, format, events, single=False, data=EVENT.data, name=EVENT.full_name)
         return
@@ -139,6 +140,7 @@ def watch_events(
     place = (revision, _WHOLE_ENTRY)  # index and sequence of the last event shown
 
     def request(from_index: int) -> Any:
+        """Returns the watch request that resumes from the index, or after the last event seen."""
         # Index 0 would start from now and skip the events in between.
         index = from_index or place[0]
         within = place[1] if index == place[0] and place[1] != _WHOLE_ENTRY else None

@@ -160,6 +160,7 @@ class _Session:
                 yield self._queue.get(timeout=0.2)
 
     def _put(self, request: control_pb2.ExecRequest) -> None:
+        """Queues the request, waiting for space unless the session stops."""
         while not self._stopped.is_set():
             with suppress(queue.Full):
                 self._queue.put(request, timeout=0.2)
@@ -180,6 +181,7 @@ class _Session:
         return True
 
     def read_stdin(self) -> None:
+        """Forwards standard input to the remote program, and then signals its end."""
         for data in terminal.chunks(sys.stdin.fileno(), self._stopped.is_set):
             self._put(control_pb2.ExecRequest(stdin=data))
         self._put(control_pb2.ExecRequest(stdin_closed=True))

@@ -54,6 +54,7 @@ _WRITERS: Final[Mapping[str, Callable[[int], str]]] = {
 
 
 def type_words(kind: Type) -> str:
+    """Returns a field type's name for display, such as `list of objects` or its choices."""
     if kind.kind == "list":
         assert kind.item is not None
         return "list of objects" if kind.item.kind == "object" else "list of texts"
@@ -63,6 +64,7 @@ def type_words(kind: Type) -> str:
 
 
 def _complete() -> list[str]:
+    """Returns all field paths, for shell completion."""
     return list(paths())
 
 
@@ -138,6 +140,7 @@ def _split(path: str) -> tuple[type[Document], str]:
 
 
 def _prefix(document: type[Document]) -> str:
+    """Returns the field path prefix `KIND.` of a document class, or nothing for `Manifest`."""
     return "" if document is Manifest else f"{document.kind.singular}."
 
 
@@ -252,6 +255,7 @@ def paths() -> list[str]:
     """Returns the dotted path of every manifest field."""
 
     def below(cls: object, path: str) -> list[str]:
+        """Returns the path and the dotted paths of all fields nested below it."""
         found = [path]
         for field in schema.fields(cls):
             here = f"{path}.{field.key}"

@@ -176,6 +176,7 @@ def lister(what: str) -> Command:
 
 
 def _check_query(resource: Resource, query: Query) -> None:
+    """Raises an error if the label selector is invalid or the resource type has no labels."""
     if query.selector:
         from cloudless.core.syntax import selectors
 
@@ -215,6 +216,7 @@ def _sorted(app: App, resource: Resource, items: list[Message], path: str) -> li
     from cloudless.ctl.output import jsonpath
 
     def key(text: str) -> tuple[int, float, str]:
+        """Returns a sort key that orders numbers numerically, before all other text."""
         try:
             return (0, float(text), "")
         except ValueError:

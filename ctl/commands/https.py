@@ -70,6 +70,7 @@ def https(
 
 
 def _note_failures(app: App) -> None:
+    """Prints a warning and a hint for each certificate problem of an ingress."""
     for problem in rpc.ListProblems(app.client, problem_pb2.ListProblemsRequest(all_namespaces=True)).problems:
         if problem.kind == "ingress" and problem.reason.startswith("Certificate"):
             app.note(f"warning: {table.safe(problem.cause)}\nhint: {table.safe(problem.next_step)}")
@@ -106,6 +107,7 @@ def _read(path: Path) -> str:
 
 
 def _described(acme: pb.GetAcmeResponse) -> str:
+    """Returns a sentence on which ACME CA issues public certificates, or why none does."""
     if not acme.directory_url:
         return (
             f"public names get no certificates. To use Let's Encrypt, read {terms_of(LETS_ENCRYPT)} and run: "

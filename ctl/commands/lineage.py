@@ -54,6 +54,7 @@ def lineage(
 
 
 def _list(app: App, request: pb.ListDatasetsRequest, format: str) -> None:
+    """Fetches all pages of datasets and prints them in the requested format."""
     datasets: list[Any] = []
     while True:
         response = rpc.ListDatasets(app.client, request)
@@ -83,6 +84,7 @@ def _status(dataset: pb.Dataset | None, now_ms: int) -> tuple[str, str]:
 
 
 def _described(response: pb.GetLineageResponse, namespace: str) -> Iterator[str]:
+    """Yields the lines that describe a dataset: freshness, last write, upstream and downstream."""
     dataset, now_ms = response.dataset, response.now_ms
     yield pair("Dataset", dataset.name)
     if dataset.freshness_ms:

@@ -43,6 +43,7 @@ def _named(words: tuple[str, ...]) -> tuple[str, str]:
 
 
 def lines(name: str, replica: str, answer: control_pb2.ExplainPlacementResponse) -> Iterator[str]:
+    """Yields the lines that show the placement decision, the changes that would help, and the weights."""
     if answer.HasField("recorded"):
         yield from describe.block(f"Recorded placement of replica {replica}", placement(answer.recorded))
         yield ""

@@ -201,6 +201,8 @@ def _control(
 
 
 def _action_command(name: str, action: str, help: str) -> Command:
+    """Returns a `rollout` subcommand that applies the action to the named workloads."""
+
     @command(name, help=with_examples(help, f"rollout {name} web"))
     def run(app: App, *, names: _Names) -> None:
         _control(app, names, action)

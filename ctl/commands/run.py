@@ -105,6 +105,7 @@ def _input_schema(app: App, name: str) -> object:
 
 
 def _run_workload(app: App, name: str) -> None:
+    """Starts a run of the workload; if only a workflow has that name, the error says so."""
     kind, slash, rest = name.partition("/")
     name = rest if slash and kind in WORKLOAD.names else name
     request = control_pb2.StartRunRequest(namespace=app.namespace, name=name)

@@ -211,6 +211,7 @@ def resume(
 
 
 def _repositories(count: int) -> str:
+    """Returns the count with its noun, such as `2 external repositories`."""
     return counted(count, "external repository", "external repositories")
 
 

@@ -264,6 +264,7 @@ def _missing(app: App, answer: control_pb2.GetUsageResponse) -> int:
 
 
 def _share(used: int, capacity: int) -> str:
+    """Returns the usage as a percentage of the capacity, or an empty string without a capacity."""
     return f"{100 * used // capacity}%" if capacity else ""
 
 

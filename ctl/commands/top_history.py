@@ -90,6 +90,7 @@ def show(
 
 
 def _period_ms(since: str) -> int:
+    """Parses `--since` into milliseconds, which must be positive and at most 30 days."""
     try:
         since_ms = quantity.parse_age(since)
     except quantity.QuantityError as error:

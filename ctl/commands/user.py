@@ -91,6 +91,7 @@ def put(
 
 
 def _put_with_key(app: App, name: str, request: control_pb2.PutUserRequest, path: Path, *, pem: bool) -> None:
+    """Puts the user with a new private key, and writes the credentials as a context or PEM files."""
     from cloudless.contexts import Context, Contexts
     from cloudless.host.files import write_private
     from cloudless.identity import csr, keys

@@ -61,6 +61,7 @@ def layout(header: Sequence[str], rows: Sequence[Sequence[str]], *, show_header:
 
 
 def show(app: App, header: Sequence[str], rows: Sequence[Sequence[object]], *, show_header: bool = True) -> None:
+    """Prints the rows as an aligned table, coloured if standard output supports it."""
     cells = [[safe(cell) for cell in line] for line in rows]
     if not app.colour(sys.stdout):
         app.print_lines(layout(header, cells, show_header=show_header))

@@ -25,6 +25,7 @@ def nearest_project(environment: Mapping[str, str], directory: Path) -> list[str
 
 
 def listed_files(environment: Mapping[str, str]) -> list[str]:
+    """Returns the Compose files that the environment lists for the working directory."""
     from cloudless.manifest import compose_discovery
 
     return compose_discovery.listed_files(environment, Path())

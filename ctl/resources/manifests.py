@@ -62,11 +62,13 @@ def read_all(
 def _dag_bundles(
     app: App, files: Sequence[str], *, recursive: bool, offline: bool
 ) -> tuple[Sequence[Bundle], Sequence[str]]:
+    """Splits the paths into bundles of DAG files and the remaining paths."""
     if not any(name.endswith(".py") or os.path.isdir(name) for name in files):
         return (), files
     from cloudless.ctl.resources.dags.files import divide
 
     def is_deployed(service: str) -> bool:
+        """Returns whether a workload of the namespace is labeled with this Compose service."""
         running = () if offline else app.fabric.listed("Workload", [(app.namespace, "")], COMPOSE_SERVICE)
         return any(workload.metadata.labels[COMPOSE_SERVICE] == service for workload in running)
 
@@ -147,6 +149,7 @@ def read_sources(
 
 
 def refuse_problems(app: App, problems: Sequence[Problem], consequence: str = "") -> None:
+    """Prints the first problems and raises InvalidArgument, if there are any."""
     if problems:
         for problem in problems[:PROBLEMS_SHOWN]:
             app.note(str(problem))
@@ -164,6 +167,7 @@ def working_directory() -> Path:
 
 
 def _namespace(app: App) -> str:
+    """Returns the namespace of the current context, or "default" if there is no context."""
     try:
         return app.context.namespace
     except NotFound:

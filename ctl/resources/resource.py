@@ -81,6 +81,7 @@ class Resource:
     def table(
         self, items: Sequence[Any], at: TableContext, *, wide: bool, with_namespace: bool
     ) -> tuple[list[str], list[list[str]]]:
+        """Returns the column headers, and a row of cells for each item."""
         columns = [column for column in self.columns if wide or not column.wide]
         if with_namespace and self.namespaced:
             columns.insert(0, Column("NAMESPACE", lambda item, _: self.namespace(item)))

@@ -103,6 +103,7 @@ class Stub:
         method(app.client, self._named(method, namespace, name))
 
     def watch(self) -> Watch | None:
+        """Returns the `Watch` that describes the kind's watch RPC, or None if it has none."""
         method = getattr(rpc, f"Watch{self.kind.plural_name}", None)
         if method is None:
             return None

@@ -22,6 +22,7 @@ class _BlockingWriter(io.FileIO):
     _unreported = b""
 
     def write(self, data: Any) -> int:
+        """Waits until the stream takes data, and does not repeat bytes that an interrupted call wrote."""
         unreported, self._unreported = self._unreported, b""
         if unreported and bytes(data[: len(unreported)]) == unreported:
             return len(unreported)
@@ -43,6 +44,7 @@ class _BestEffortWriter(_BlockingWriter):
     """A stderr that ignores a closed pipe or a full disk, so that neither affects the work or the exit status."""
 
     def write(self, data: Any) -> int:
+        """Writes the data, and reports all of it as written on an OSError."""
         try:
             return super().write(data)
         except OSError:

@@ -98,6 +98,7 @@ def on_resize(report: Callable[[int, int], None]) -> Iterator[None]:
 
 @contextmanager
 def _polling_size(report: Callable[[int, int], None]) -> Iterator[None]:
+    """Polls the terminal's size in a thread during the block, and reports each change."""
     ended = threading.Event()
 
     def poll(last: tuple[int, int]) -> None:
@@ -123,6 +124,7 @@ def on_signals(report: Callable[[int], bool]) -> Iterator[None]:
     heard_s: float | None = None
 
     def handle(number: int, _frame: object) -> None:
+        """Reports the first signal, ignores its duplicates, and re-raises others to the old handlers."""
         nonlocal heard_s
         if heard_s is not None and signals.is_same(heard_s):
             return

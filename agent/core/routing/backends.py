@@ -117,6 +117,7 @@ def entrances_on(node_id: str, services: Iterable[CatalogueService]) -> frozense
 
 
 def _entrance(port: ServicePort, number: int) -> Entrance:
+    """Returns the protocol, the port number and any node address at which a port is reached."""
     return (_protocol(port), number, port.node_address) if port.node_address else (_protocol(port), number)
 
 

@@ -18,6 +18,7 @@ def distance_from(node_id: str, nodes: Mapping[str, CatalogueNode]) -> Distance:
     here = nodes.get(node_id, CatalogueNode())
 
     def distance(other_id: str) -> int:
+        """Returns a node's locality rank: 0 for this node, then same zone, same region, or elsewhere."""
         if other_id == node_id:
             return 0
         there = nodes.get(other_id, CatalogueNode())

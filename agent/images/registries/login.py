@@ -213,6 +213,7 @@ def _basic(credential: Credential) -> str:
 
 
 def _secrets(credential: Credential | None) -> tuple[str, ...]:
+    """Returns the strings of a credential that must be hidden in messages."""
     if credential is None:
         return ()
     return credential.password, credential.identity_token, _basic(credential).removeprefix("Basic ")

@@ -57,6 +57,7 @@ class ManifestCache:
             log.info("image.manifest_not_cached", image=str(reference), cause=error.strerror)
 
     def _evict(self) -> None:
+        """Deletes the least recently used files beyond the limits of count and size."""
         found = []
         for path in self.directory.iterdir():
             with contextlib.suppress(FileNotFoundError):  # another pull is writing or evicting

@@ -155,6 +155,7 @@ class Registry:
             return reference.digest
 
         async def ask(host: Host) -> str:
+            """Returns the manifest's digest from a HEAD request to one host."""
             async with self._get(host, reference, f"manifests/{reference.wanted}", method="HEAD", accept=ACCEPT) as got:
                 return _header_digest(got)
 
@@ -314,6 +315,7 @@ class Registry:
                 await self._wait(failures, error)
 
     async def _wait(self, failures: int, error: CloudlessError) -> None:
+        """Sleeps for an exponential backoff with jitter, or for as long as the registry asks."""
         asked_s = getattr(error, "retry_after_s", 0.0)
         delay_s = exponential_delay(failures - 1, first=_DELAY_S, limit=_DELAY_S_MAX) * (0.75 + 0.5 * self._jitter())
         await asyncio.sleep(max(delay_s, min(asked_s, registry_errors.WAIT_S_MAX)))
@@ -420,6 +422,7 @@ def _refusal(host: Host, reference: Reference, what: str, response: Any, text: s
 
 
 def mismatch(message: str) -> FailedPrecondition:
+    """Returns the error for content that does not match its digest."""
     return FailedPrecondition(
         message, reason=MISMATCH, remedy="the image is not used: check whether the registry or a proxy alters it"
     )

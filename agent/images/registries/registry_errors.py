@@ -31,6 +31,7 @@ class Busy(Unavailable):
 
 
 def busy(message: str, response: Any) -> Busy:
+    """Returns a Busy error with the pause that the response's Retry-After asks for."""
     pause_s = _retry_after_s(response.headers)
     remedy = ""
     if response.status_code == 429:

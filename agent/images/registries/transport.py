@@ -189,6 +189,7 @@ def quoted(address: str) -> str:
 
 
 def unreachable(host: Host, error: BaseException) -> Unavailable:
+    """Returns the Unavailable error for a failed connection, with a remedy for TLS problems."""
     text = str(error) or type(error).__name__
     remedy = ""
     if "certificate has expired" in text or "certificate is not yet valid" in text:

@@ -54,6 +54,7 @@ class PublicAddresses:
         self._on_change = on_change
 
     def want(self, names: set[str]) -> None:
+        """Sets the names to resolve, and triggers a refresh if they have changed."""
         if names != self._names:
             self._names = names
             self._wanted.set()

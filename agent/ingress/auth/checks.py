@@ -139,5 +139,6 @@ class Checks:
 
 
 def _login(route: IngressRoute) -> Check:
+    """Returns the check that sends a route's requests to the agent's own login checker."""
     options = IngressForwardAuth(response_headers=IDENTITY_HEADERS, request_headers=("sec-fetch-*",))
     return Check(options, "agent", f"/{route.namespace}/{route.ingress}")

@@ -70,6 +70,7 @@ async def answer(
 
 
 async def _check(sessions: Sessions, question: _Question) -> web.Response:
+    """Admits a valid session with identity headers, refuses a forbidden user, or starts the login."""
     found = await sessions.check(question.visit) if question.visit.session else None
     if found is None or not found.user:
         return await _start(sessions, question)
@@ -139,6 +140,7 @@ def _escaped(name: str) -> str:
 
 
 def _joined(groups: Iterable[str]) -> str:
+    """Joins the escaped group names with commas, dropping those beyond the size limit."""
     names = list(map(_escaped, groups))
     ends = accumulate(len(name) + 1 for name in names)
     return ",".join(name for name, end in zip(names, ends, strict=True) if end <= _GROUPS_BYTES_MAX)

@@ -70,6 +70,7 @@ def script(checks: Collection[Check], sockets: Path, *, answer_bytes_max: int) -
 
 
 def _entry(check: Check) -> str:
+    """Returns a check's settings as a Lua table literal."""
     options, nginx = check.options, check.options.style == NGINX
     sign_in_url = options.sign_in_url
     if nginx and sign_in_url and not re.search(r"[?&]rd=|request_uri", sign_in_url):
@@ -89,6 +90,7 @@ def _entry(check: Check) -> str:
 
 
 def _canonical(headers: Iterable[str]) -> tuple[str, ...]:
+    """Returns the header names in lower case, with underscores and dots turned into hyphens."""
     return tuple(re.sub("[_.]", "-", name.lower()) for name in headers)
 
 

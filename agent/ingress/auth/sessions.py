@@ -77,6 +77,7 @@ class Sessions:
         return answer if self._monotonic_ms() - asked_ms < age_ms else None
 
     async def _ask(self, visit: Visit) -> pb.CheckSiteSessionResponse | CloudlessError:
+        """Asks a coordinator about a session, caches a valid answer, and returns the answer or the error."""
         asked_ms, call = self._monotonic_ms(), self._call if visit in self._known else self.call_anonymously
         request = pb.CheckSiteSessionRequest(**visit._asdict())
         try:

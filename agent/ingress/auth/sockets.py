@@ -90,6 +90,7 @@ class Sockets:
 
 
 async def _upload(reader: asyncio.StreamReader, stream: Any) -> None:
+    """Forwards the client's bytes to the console stream, and then sends an empty message as the end."""
     from cloudless.api.v1.site_pb2 import ReachConsoleRequest
 
     with contextlib.suppress(CloudlessError):

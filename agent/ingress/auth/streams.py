@@ -28,6 +28,7 @@ class OpenStreams:
         self._added = asyncio.Event()
 
     def add(self, peer: str, visit: Visit) -> None:
+        """Registers a peer's open stream with its visit, so that its session is checked periodically."""
         self._visits[peer] = visit
         self._added.set()
 

@@ -113,6 +113,7 @@ def _sticky_cookie(cookie: IngressStickyCookie, service: str) -> Iterator[str]:
 
 
 def _protocol(route: Route) -> str:
+    """Returns the options of a `server` line for HTTP/2 or TLS towards the backend."""
     if (tls := route.backend_tls) is None:
         return " proto h2" if route.h2c else ""
     verify = "none" if tls.insecure_skip_verify else f"required ca-file {ca_file(tls.ca) if tls.ca else '@system-ca'}"
@@ -121,6 +122,7 @@ def _protocol(route: Route) -> str:
 
 
 def _servers(route: Route, endpoints: Endpoints) -> Iterator[str]:
+    """Yields a backend's stickiness and wake-up rules and its `server` lines, with spare slots."""
     if route.sticky_cookie is not None:
         yield from _sticky_cookie(route.sticky_cookie, f"{route.namespace}/{route.service}:{route.port}")
     if endpoints.wakes:

@@ -121,6 +121,7 @@ def _section(title: str, lines: Iterable[str]) -> str:
 
 
 def _checkers(routing: Routing, endpoints: Mapping[str, Endpoints], setup: Setup) -> Iterator[str]:
+    """Yields the configuration sections for the checkers of forward authentication."""
     servers = {
         checker: backends.checker_servers(checker, endpoints.get(checker.backend, Endpoints()))
         for checker in routing.checkers
@@ -224,10 +225,12 @@ def _public_binds(listener: Listener, setup: Setup, tls: str = "") -> Iterator[s
 
 
 def _inner_bind(socket: str, setup: Setup) -> str:
+    """Returns the `bind` line of a Unix socket in the jail that accepts the PROXY protocol."""
     return f"bind unix@{setup.jail / socket} accept-proxy mode 600{'' if setup.user is None else f' uid {setup.user}'}"
 
 
 def _inner_server(socket: str, setup: Setup) -> str:
+    """Returns the `server` line that forwards to a Unix socket in the jail with the PROXY protocol."""
     return f"server next unix@{setup.jail / socket if setup.user is None else f'/{socket}'} send-proxy-v2"
 
 

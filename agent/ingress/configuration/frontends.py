@@ -67,6 +67,7 @@ def _no_tunnels() -> Iterator[str]:
 
 
 def _host() -> Iterator[str]:
+    """Yields the rules that refuse an invalid Host header, and set the host and site variables."""
     yield f"http-request deny deny_status 400 unless {{ req.fhdr(host) -m reg '{forwarding.HOST}' }}"
     yield "http-request set-var(txn.host) req.fhdr(host),field(1,:),lower"
     yield from site_rules("http-request")

@@ -55,6 +55,7 @@ def lines(route: Route, checks: Mapping[str, Iterable[str]], ports: Mapping[str,
 
 
 def _request(route: Route, number: int, step: options.IngressMiddleware, ports: Mapping[str, int]) -> Iterator[str]:
+    """Yields the request rules of one middleware."""
     scope = f"{route.namespace}:{route.ingress}:{number}"
     if step.request_headers is not None:
         yield from _headers("http-request", step.request_headers, "TRUE")
@@ -136,6 +137,7 @@ def _strip_prefixes(prefixes: Sequence[str]) -> Iterator[str]:
 
 
 def _strip_match(pattern: patterns.Pattern) -> Iterator[str]:
+    """Yields the rules that strip a matched path prefix, and pass it on in X-Forwarded-Prefix."""
     yield from _substitute("path", pattern, "")
     prefix = substituted("path", rf"{pattern.search}\K.*", "")
     yield f"http-request set-var(txn.prefix) {prefix} if {_CHANGED}"

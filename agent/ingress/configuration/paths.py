@@ -31,6 +31,7 @@ _INSIDE: Final = "inside"
 
 
 def as_sent_map(selection: Selection) -> str:
+    """Returns the map file that says for which backends, and when, the path is passed on as sent."""
     return "".join(
         f"{route.backend} {when}\n" for routes in selection.by_host.values() for route, when in _as_sent(routes)
     )

@@ -42,6 +42,7 @@ class Selection:
         self.ordered = {host: own for host, own in self.by_host.items() if any(route.is_ordered for route in own)}
 
     def maps(self) -> dict[str, str]:
+        """Returns the contents of the host, wildcard and path map files, by file name."""
         paths = {self.sites[host]: UNDECIDED for host in self.ordered}
         for host, routes in self.by_host.items():
             for _, keys, backend in () if host in self.ordered else _entries(routes):
@@ -117,10 +118,12 @@ def _may_be_below(route: Route, path: str) -> bool:
 
 
 def _named(route: Route) -> Iterator[tuple[str, IngressCondition]]:
+    """Yields each condition of a route with the name of its ACL."""
     return ((f"{route.backend}:{number}", test) for number, test in enumerate(route.when))
 
 
 def _sample(test: IngressCondition) -> str:
+    """Returns the HAProxy sample fetch that a condition tests."""
     return _SAMPLES[test.type].format(name=syntax.word(test.name))
 
 
@@ -135,6 +138,7 @@ def _acl(name: str, test: IngressCondition) -> Iterator[str]:
 
 
 def _spelling(kind: str, value: str) -> str:
+    """Normalizes a condition's value as the proxy normalizes a request's path, method or host."""
     if kind == "path":  # decoded like a request's
         return unquote(re.sub("(?i)%(2F|00)", r"%25\1", value))
     return {"method": value.upper(), "host": value.lower()}.get(kind, value)

@@ -51,6 +51,7 @@ def exemption(route: Route) -> Iterator[str]:
 
 
 def server(endpoints: Endpoints, *, unused: str) -> str:
+    """Returns the `server` line for monitors' requests, whose source ports do not count as activity."""
     state = "weight 0" if endpoints.quiet else f"weight {int(endpoints.asleep)} disabled"
     ports = endpoints.quiet_ports
     source = f"source {endpoints.source or '127.0.0.1'}:{ports[0]}-{ports[-1]} pool-max-conn 0"

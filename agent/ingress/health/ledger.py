@@ -50,6 +50,7 @@ class Counters:
         return replace(self, stalled=before.stalled + began if self.ended == before.ended else 0)
 
     def look_bad_since(self, before: Counters) -> bool:
+        """Returns whether the counters show new broken connections, mostly errors, or a stall."""
         ended, errors = self.ended - before.ended, self.errors - before.errors
         hangs = self.stalled > before.stalled >= _STALLED_READINGS
         return self.broken > before.broken or 2 * errors >= ended > 0 or hangs
@@ -89,6 +90,7 @@ class Ledger:
         self._backends: dict[str, _Backend] = {}
 
     def follow(self, backends: Mapping[str, Backend]) -> None:
+        """Replaces the tracked backends and endpoints, keeping the state of those that remain."""
         self._backends = {key: self._backends.get(key) or _Backend() for key in backends}
         for key, wanted in backends.items():
             known = self._backends[key]
@@ -111,6 +113,7 @@ class Ledger:
         return [(key, entry.target, entry.suspected) for key, entry in due[:limit]]
 
     def record(self, key: str, target: Target, outcome: Outcome, now_s: float) -> None:
+        """Stores a probe's outcome, and schedules another probe if it has failed."""
         backend = self._backends.get(key)
         if backend is None or (endpoint := backend.endpoints.get(target)) is None or not endpoint.probing:
             return
@@ -137,6 +140,7 @@ class Ledger:
                     endpoint.due_s = min(endpoint.due_s, endpoint.probed_s + RECHECK_S)
 
     def failing_proxies(self) -> list[str]:
+        """Returns the proxy backend names of all backends that have a failing endpoint."""
         failing = (
             backend
             for backend in self._backends.values()
@@ -153,6 +157,7 @@ class Ledger:
                     self._answered(backend, endpoint, now_s)
 
     def checks(self) -> IngressBackendChecks:
+        """Returns the report: one answering endpoint per backend, and the failures worth reporting."""
         answered, failures = [], []
         for backend in self._backends.values():
             if ids := [target.id for target, endpoint in backend.endpoints.items() if _answers(endpoint)]:
@@ -169,11 +174,13 @@ class Ledger:
         return ((key, endpoint) for key, backend in self._backends.items() for endpoint in backend.endpoints.values())
 
     def _answered(self, backend: _Backend, endpoint: _Endpoint, now_s: float) -> None:
+        """Marks an endpoint as healthy, and clears the backend's failure if it was about that endpoint."""
         endpoint.answered_s = now_s
         endpoint.outcome, endpoint.due_s, endpoint.probing, endpoint.suspected = Outcome(), math.inf, False, False
         backend.failing_s, backend.failure = 0.0, None if _is_about(backend.failure, endpoint) else backend.failure
 
     def _note_failure(self, key: str, backend: _Backend, now_s: float) -> None:
+        """Sets the backend's failure from its longest-failing endpoint."""
         oldest = min(
             (endpoint for endpoint in backend.endpoints.values() if endpoint.fails), key=lambda e: e.failing_since_s
         )

@@ -46,6 +46,7 @@ class BackendMonitor:
         self._answers: dict[tuple[str, str], int] = {}
 
     def follow(self, backends: Mapping[str, Backend]) -> None:
+        """Gives the ledger the current backends to track, and wakes the probe loop."""
         self.ledger.follow(backends)
         self._wake.set()
 
@@ -80,6 +81,7 @@ class BackendMonitor:
             pause_s = min(max(POLL_S, _PAUSE_FACTOR * (time.thread_time() - began_s)), _POLL_S_MAX)
 
     def _read(self, pid: int, answer: str) -> None:
+        """Parses HAProxy's counters, and tells the ledger which backends look bad and which servers answered."""
         if pid != self._pid:
             self._pid, self._counters, self._answers = pid, {}, {}
         counters: dict[str, Counters] = {}

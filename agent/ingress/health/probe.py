@@ -46,6 +46,7 @@ async def probe(target: Target, *, thorough: bool) -> Outcome:
 
 
 async def _speaks(target: Target, protocol: str) -> bool:
+    """Returns whether an endpoint answers an OPTIONS request in the given protocol."""
     outcome = await _attempt(target, protocol, "OPTIONS", _GUESS_S)
     return outcome.cause in ("", checks.CERTIFICATE) and (protocol, outcome.detail) != (HTTP, _BAD_REQUEST)
 
@@ -83,6 +84,7 @@ async def _connect(target: Target) -> tuple[asyncio.StreamReader, asyncio.Stream
 async def _exchange(
     target: Target, protocol: str, method: str, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
 ) -> Outcome:
+    """Sends one probe over an open connection in the given protocol, and returns its outcome."""
     if protocol == PASSTHROUGH:  # the handshake is the client's own, and may need its certificate
         return Outcome()
     if protocol == HTTPS:

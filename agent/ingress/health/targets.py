@@ -96,6 +96,7 @@ def _targets(
 
 
 def _name(route: Route) -> str:
+    """Returns the route's host, or an empty string if it is a wildcard."""
     return "" if route.host.startswith("*") else route.host
 
 

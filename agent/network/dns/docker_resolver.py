@@ -38,6 +38,7 @@ table {_TABLE} {{
 """
 
     def write() -> None:
+        """Loads the nftables redirect, and enables `route_localnet` on the link."""
         nft.run(script)
         Path(f"/proc/sys/net/ipv4/conf/{link}/route_localnet").write_text("1")
 

@@ -106,6 +106,7 @@ class Resolver:
             raise refusal
 
     def _open(self, network: IPv4Network) -> None:
+        """Binds UDP and TCP sockets on the subnet's gateway address, and starts serving them."""
         address = str(gateway(network).ip)
         datagrams = self._socket(socket.SOCK_DGRAM, address, self.port)
         try:
@@ -121,6 +122,7 @@ class Resolver:
         self._servers.spawn(self._serve(datagrams, streams, network))
 
     def _socket(self, kind: socket.SocketKind, address: str, port: int) -> socket.socket:
+        """Returns a bound socket, through the descriptor store if there is one."""
         bind = partial(_bound, kind, address, port)
         return bind() if self.descriptors is None else self.descriptors.socket(_name(kind, address), str(port), bind)
 
@@ -141,6 +143,7 @@ class Resolver:
             server.close()
 
     def _read(self, datagrams: socket.socket, network: IPv4Network) -> None:
+        """Receives a batch of UDP queries and handles each."""
         for _ in range(_BATCH):
             try:
                 message, sender = datagrams.recvfrom(dns.MESSAGE_MAX)
@@ -227,11 +230,13 @@ class Resolver:
         return referral.completed(await self._after_egress_update(source, found), bytes_max=bytes_max)
 
     async def _after_egress_update(self, source: str, found: bytes) -> bytes:
+        """Waits until the egress rules have learned the answer's addresses, and returns the answer."""
         if (update := self._egress_update(source, found)) is not None:
             await update
         return found
 
     def _egress_update(self, source: str, found: bytes) -> Coroutine[object, object, None] | None:
+        """Returns a coroutine that updates the egress rules from the answer, or `None` if none is needed."""
         return None if isinstance(found, _AliasAnswer) else self.tell(source, found)
 
     def datagram(self, message: bytes, source: str, network: IPv4Network, reply: Callable[[bytes], None]) -> None:
@@ -259,6 +264,7 @@ class Resolver:
     async def _connection(
         self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, network: IPv4Network
     ) -> None:
+        """Answers the DNS queries of one TCP connection, within limits on count and idle time."""
         if self._connections >= _CONNECTIONS_MAX:
             writer.transport.abort()
             return
@@ -293,6 +299,7 @@ def _reply(datagrams: socket.socket, receiver: tuple[str, int], answer: bytes) -
 
 
 def _name(kind: socket.SocketKind, address: str) -> str:
+    """Returns the name under which a DNS socket is kept in the descriptor store."""
     return f"dns {kind.name} {address}"
 
 

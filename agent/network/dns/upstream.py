@@ -124,6 +124,7 @@ class Upstream:
         return dns.answer(query, code=dns.SERVER_FAILURE, authoritative=False)
 
     def _remember(self, message: bytes, answer: bytes, foreign: dns.UpstreamResponse) -> None:
+        """Caches a complete positive or negative answer for its capped TTL, evicting the oldest."""
         life_s = min(foreign.ttl_s, _TTL_S_MAX if foreign.code == dns.NO_ERROR else _NEGATIVE_S_MAX)
         lasting = foreign.code in (dns.NO_ERROR, dns.NO_SUCH_NAME) and not foreign.truncated and life_s > 0
         if not lasting or len(answer) > CACHE_BYTES_MAX:

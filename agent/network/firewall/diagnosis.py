@@ -119,6 +119,7 @@ def _command(manager: str, drops: Sequence[tuple[Ruleset, BaseChain, Flow, Drop]
 
 
 def _firewalld(blocked: Sequence[Flow]) -> str:
+    """Returns the `firewall-cmd` command line that allows the blocked flows."""
     links = _unique(f"--change-interface={flow.packet[flow.side]}" for flow in blocked if not flow.public)
     ports = _unique(f"--add-port={flow.packet['dport']}/{flow.packet['protocol']}" for flow in blocked if flow.public)
     changes = (("--zone=trusted", *links) if links else (), ports)

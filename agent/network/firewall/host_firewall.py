@@ -61,6 +61,7 @@ def allow_relay_ports(bridge: str, ports: Collection[tuple[str, int]], *, replac
 
 
 def _allow_ports(comment: str, ports: Collection[tuple[str, int]], *, replace: bool) -> None:
+    """Adds rules that accept the TCP ports to the INPUT chains that drop, under the given comment."""
     if replace:
         _remove(comment)
     for chain in _shared_chains():
@@ -142,6 +143,7 @@ def closed_chains(links: Collection[str]) -> tuple[str, ...]:
 
 
 def _shared_chains(shared: Mapping[str, Collection[str]] = _SHARED) -> Iterator[Chain]:
+    """Yields the nftables base chains that iptables manages, by the given names and tables."""
     for name, tables in shared.items():
         yield from (
             chain for chain in netfilter.base_chains(name.lower()) if chain.table in tables and chain.name == name

@@ -111,6 +111,7 @@ def _matches(match: Match, packet: Packet) -> bool | None:
 
 
 def _is_in(field: str, actual: str, value: str) -> bool:
+    """Returns whether the packet's field matches a rule's subnet, port range, prefix or exact value."""
     if field in ("saddr", "daddr"):
         return ip_address(actual) in ip_network(value, strict=False)
     if field == "dport":

@@ -63,6 +63,7 @@ def _replace(redirects: Redirects) -> None:
     nft.run(_ruleset(redirects))
 
     def is_stale(flow: conntrack.Flow) -> bool:
+        """Returns whether a flow to a static address is answered from other than its current target."""
         answering = str(flow.answered_from)
         return redirects.get(str(flow.sent_to[0]), answering) != answering
 

@@ -129,6 +129,7 @@ def is_own(address: Address) -> bool:
 def _entries(
     kernel: socket.socket, ipv6: Embedding | None, wanted: bytes = b"", *, having: Callable[[bytes], object] = bool
 ) -> Iterator[dict[int, bytes]]:
+    """Dumps the connection-tracking table, and yields the attributes of each matching entry."""
     for family in (socket.AF_INET,) if ipv6 is None else (socket.AF_INET, socket.AF_INET6):
         for payload in request(kernel, _GET, F_DUMP, header(family) + wanted):
             if having(payload):
@@ -136,6 +137,7 @@ def _entries(
 
 
 def _forget(kernel: socket.socket, original: bytes) -> None:
+    """Deletes the connection-tracking entry with this original tuple, unless it has expired."""
     addresses = attributes(attributes(original).get(_TUPLE_IP, b""))
     family = socket.AF_INET if _IP_DST in addresses else socket.AF_INET6
     try:

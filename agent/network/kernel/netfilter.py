@@ -67,6 +67,7 @@ async def changes(*, settle_s: float = 0.1, at_least_every_s: float = 30.0) -> A
 
 
 def _drain(events: socket.socket, changed: asyncio.Event) -> None:
+    """Sets the `changed` event, and discards the socket's pending notifications."""
     changed.set()
     with contextlib.suppress(OSError):  # drained, or the buffer overflowed, which also signals a change
         while True:

@@ -232,6 +232,7 @@ class Netlink:
         self._change(_RTM_NEWNEIGH, _F_CREATE | _F_REPLACE, body)
 
     def _change(self, kind: int, flags: int, body: bytes) -> None:
+        """Sends a netlink request that changes something, and waits for its acknowledgement."""
         for _ in self._request(kind, flags | F_ACK, body):
             pass
 
@@ -271,6 +272,7 @@ def watch_routes() -> asyncio.Event:
 
 
 def _watch(groups: int) -> asyncio.Event:
+    """Returns an event that is set whenever the kernel reports a change in these netlink groups."""
     changed = asyncio.Event()
     loop = asyncio.get_running_loop()
     try:
@@ -290,6 +292,7 @@ def _watch(groups: int) -> asyncio.Event:
 
 
 def _address(index: int, interface: Interface) -> bytes:
+    """Returns the body of a netlink address message for the link."""
     local = interface.ip.packed
     # The address is known to be unique, and duplicate address detection would take a second.
     flags = _IFA_F_NODAD if interface.version == 6 else 0
@@ -309,16 +312,19 @@ def _route_header(version: int, prefix: int, scope: int) -> bytes:
 
 
 def _route(index: int, network: Network, metric: int = 0, *, scope: int = _RT_SCOPE_LINK) -> bytes:
+    """Returns the body of a netlink route message for the network on the link."""
     body = _route_header(network.version, network.prefixlen, scope)
     body += attribute(_RTA_DST, network.network_address.packed)
     return body + _number(_RTA_PRIORITY, metric) + _number(_RTA_OIF, index)
 
 
 def _number(kind: int, value: int) -> bytes:
+    """Returns a netlink attribute that holds a 32-bit number."""
     return attribute(kind, struct.pack("=I", value))
 
 
 def _name(name: str) -> bytes:
+    """Returns the link name as NUL-terminated bytes, or raises `OSError` if its length is invalid."""
     encoded = name.encode()
     if not 0 < len(encoded) <= _NAME_BYTES_MAX:
         raise OSError(errno.EINVAL, f"a link name must have 1 to {_NAME_BYTES_MAX} characters", name)

@@ -51,6 +51,7 @@ def remembered(check: Callable[[], str]) -> Callable[[], str]:
 
     @functools.wraps(check)
     def ask() -> str:
+        """Returns the cached result of `check`; a failure is checked again after a delay."""
         nonlocal known
         if known is None or time.monotonic() >= known[1]:
             why = check()

@@ -101,6 +101,7 @@ class Gate:
         return is_open
 
     async def _until_open(self, key: Key, port: int, accepts: Accepts) -> bool:
+        """Requests a wake-up and waits until the port accepts; returns false if the service is removed."""
         now_s = asyncio.get_running_loop().time
         began_s = now_s()
         while (service := self.services.get(key)) is not None:
@@ -119,10 +120,12 @@ class Gate:
         return False
 
     def _request(self, key: Key, now_s: float) -> None:
+        """Sends a wake request for the service, unless one was sent recently."""
         if now_s - self._asked_s.get(key, -math.inf) >= REPEAT_S / 2:
             self._asked_s[key] = now_s
             self._ask(WakeRequest(namespace=key[0], service=key[1]))
 
     def _sleep(self, key: Key) -> ServiceSleep:
+        """Returns the service's sleep state, or the default if it has none."""
         service = self.services.get(key)
         return ServiceSleep() if service is None or service.sleep is None else service.sleep

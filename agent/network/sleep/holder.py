@@ -44,6 +44,7 @@ class _Port:
     on_node: bool = False
 
     def index(self, service: CatalogueService) -> int | None:
+        """Returns the position of this TCP port among the service's ports, or `None`."""
         for at, (port, node_port) in enumerate(zip(service.ports, service.node_ports(), strict=True)):
             number = node_port if self.on_node else 0 if port.node_only else port.port
             if number == self.number and port.protocol in (None, Protocol.TCP):
@@ -121,6 +122,7 @@ class Holder:
         return Table(name, "incoming", "type filter hook prerouting priority raw + 10", chains, sets)
 
     def _apply(self, before: list[Table] | None, wanted: list[Table]) -> None:
+        """Updates the hold tables, or first creates them with their packet queue rules."""
         if before is not None:
             nft.run("".join(map(script, before, wanted)))
             return
@@ -138,6 +140,7 @@ class Holder:
             self._queue.add_rule(table.name, "enqueue")
 
     def _read(self) -> None:
+        """Holds each queued connection attempt to a sleeping service, and accepts all other packets."""
         for packet_id, attempt in self._queue.read():
             if attempt is not None and attempt in self._packets:
                 self._queue.decide(self._packets[attempt], DROP)
@@ -165,6 +168,7 @@ class Holder:
         return self._isolation.families[-1].known(address) if ":" in address else address
 
     async def _hold(self, attempt: Attempt, port: _Port) -> None:
+        """Waits for the service to wake, and then releases or refuses the queued SYN."""
         of_member = self._is_member(attempt, port.key)
         try:
             line = -port.number if port.on_node else port.number
@@ -180,6 +184,7 @@ class Holder:
             await self._stop_holding(port.key)
 
     def _is_member(self, attempt: Attempt, key: Key) -> bool:
+        """Returns whether the attempt comes from a workload that sleeps and wakes with the service."""
         client = self._assignment(self._isolation.id_at(self._fabric_address(attempt.source)))
         sleep = self._services[key].sleep if key in self._services else None
         return bool(client and sleep and client.namespace == key[0] and client.workload in sleep.members)
@@ -191,6 +196,7 @@ class Holder:
         return service is None or all(self._catalogue.admits_process(*target) for target in port.targets(service))
 
     async def _stop_holding(self, key: Key) -> None:
+        """Marks a waking service as open after a short delay, if no connection is waiting."""
         sleep = self._gate.services[key].sleep if key in self._gate.services else None
         if sleep is not None and sleep.phase is SleepPhase.WAKING:
             await asyncio.sleep(_LINGER_S)

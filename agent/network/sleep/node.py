@@ -159,6 +159,7 @@ class NodeSleep:
                 await self._holder.close()
 
     async def _poll(self) -> None:
+        """Updates the activity of the watched replicas from the connection-tracking table."""
         if self._isolation is None or self._catalogue is None or not self._watched:
             return
         from cloudless.agent.network.kernel import conntrack

@@ -70,6 +70,7 @@ class PacketQueue:
         self.socket.setblocking(False)
 
     def _bind(self, first: int, length: int) -> None:
+        """Binds the first free one of 16 queue numbers, or raises `OSError` if none is free."""
         settings = attribute(_COMMAND, struct.pack("!BxH", _BIND, 0)) + attribute(_LENGTH, struct.pack("!I", length))
         settings += attribute(_PARAMETERS, struct.pack("!IB", _COPIED_BYTES, _COPY_PACKET))
         for number in range(first, first + 16):
@@ -92,6 +93,7 @@ class PacketQueue:
                 yield packet_id, parse(fields.get(_PAYLOAD, b""), is_local=hook == _HOOK_OUTPUT)
 
     def decide(self, packet_id: int, verdict: int, *, mark: int = 0) -> None:
+        """Sends the verdict for a queued packet to the kernel, with an optional mark."""
         body = _header(self.number) + attribute(_VERDICT_HEADER, struct.pack("!II", verdict, packet_id))
         with contextlib.suppress(OSError):  # the client sends the packet again
             self.socket.send(_message(_VERDICT, 0, body + (attribute(_MARK, struct.pack("!I", mark)) if mark else b"")))

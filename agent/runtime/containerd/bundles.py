@@ -49,6 +49,7 @@ def remove(bundle: Path, *, address: str) -> None:
 
 
 def _delete_container(bundle: Path, address: str) -> None:
+    """Runs the shim's `delete` command for the bundle."""
     shim = Path((bundle / "shim-binary-path").read_text())
     flags = ["-namespace", bundle.parent.name, "-address", address, "-id", bundle.name, "-bundle", str(bundle)]
     # A containerd outside the agent's PATH usually has its runc next to its shim.

@@ -77,6 +77,7 @@ _current_lease: contextvars.ContextVar[str] = contextvars.ContextVar("containerd
 
 
 def _deadline_s(timeout: float | None) -> float:
+    """Returns the monotonic time at which the timeout ends, or infinity for `None`."""
     return math.inf if timeout is None else time.monotonic() + timeout
 
 
@@ -143,6 +144,7 @@ class Client:
 
     @property
     def metadata(self) -> tuple[tuple[str, str], ...]:
+        """Returns the gRPC metadata with the containerd namespace and the current lease, if any."""
         lease = _current_lease.get()
         named = (("containerd-namespace", self.namespace),)
         return (*named, ("containerd-lease", lease)) if lease else named

@@ -84,6 +84,7 @@ class Containers:
         self._oom.discard(container_id)
 
     def forget(self, container_id: str) -> None:
+        """Drops the container's cached name and its out-of-memory mark."""
         self._names.pop(container_id, None)
         self._oom.discard(container_id)
 

@@ -127,6 +127,7 @@ class ContainerdExec:
         return await outcome(self._waiter)
 
     async def close(self) -> None:
+        """Kills the process if it still runs, waits for it, and closes its streams."""
         self._closing = True
         try:
             if self._waiter is not None and not self._waiter.done():
@@ -172,6 +173,7 @@ class ContainerdExec:
             self._stdin = FifoWriter(self._directory / "stdin")
 
     async def _launch(self, process: dict[str, Any], request: ExecRequest) -> None:
+        """Creates and starts the exec process in containerd, and sizes its terminal."""
         if self._full_spec is not None:
             keep_in_memory(self._full_spec, process)
             process = {**process, "env": []}
@@ -274,6 +276,7 @@ class ContainerdExec:
             await asyncio.sleep(backoff.fail())
 
     def _forget_full_spec(self) -> None:
+        """Deletes the file that holds the full process spec, if there is one."""
         if self._full_spec is not None:
             self._full_spec.unlink(missing_ok=True)
 

@@ -95,6 +95,7 @@ class FileMounts:
     def _create(
         self, volume: Volume, use: str, files: Files, *, mountpoints: Mapping[Parts, bool], follows: bool
     ) -> Path:
+        """Writes a new file tree for one use of the volume, and returns its path."""
         folder = self._storage.tree(self._sandbox.replica_id, volume, f"{self._container.name}.{use}")
         try:
             return file_trees.create(

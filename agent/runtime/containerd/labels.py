@@ -259,11 +259,13 @@ def _identifier(text: str, *, readable: bool) -> str:
 
 
 def _integer(labels: Mapping[str, str], key: str) -> int:
+    """Returns the label's value as an integer, or 0 if it is missing or not a number."""
     text = labels.get(key, "")
     return int(text) if text.isascii() and text.isdigit() else 0
 
 
 def _write_ports(ports: Sequence[PortBinding]) -> str:
+    """Encodes the port bindings as one label value."""
     return ",".join(
         f"{port.name}/{port.container_port}/{port.host_port}/{port.protocol.value if port.protocol else ''}"
         for port in ports

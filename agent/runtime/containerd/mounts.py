@@ -136,6 +136,7 @@ class Mounter:
             await asyncio.to_thread(self._sub_paths.release, replica_id, keep_roots=True)
 
     async def forget(self, replica_id: str) -> None:
+        """Drops the replica's cached mounts, and releases its sub-path mounts."""
         self._cached.pop(replica_id, None)
         await asyncio.to_thread(self._sub_paths.release, replica_id)
 
@@ -186,6 +187,7 @@ class Mounter:
 
 
 def _file_sources(sandbox: Sandbox) -> object:
+    """Returns the sandbox's config maps and labels, from which volume files are generated."""
     return sandbox.config_maps, sandbox.labels
 
 

@@ -229,6 +229,7 @@ def apply_group_once(root: Path, gid: int, marker: Path, *, force: bool = False)
 
 
 def _is_written(sandbox: Sandbox, volume: Volume) -> bool:
+    """Returns whether any container mounts the volume read-write."""
     mounts = (mount for container in all_containers(sandbox.spec) for mount in container.volume_mounts)
     return any(mount.name == volume.name and not mount.read_only for mount in mounts)
 

@@ -102,6 +102,7 @@ class Planner:
         )
 
     async def update_files(self, sandbox: Sandbox) -> None:
+        """Updates the replica's file volumes and service account files, if its sandbox exists."""
         if (known := self.sandboxes.get(sandbox.replica_id)) is not None:
             await self.mounter.update_files(sandbox, self.facts(sandbox), owner=known.first_user)
             await self.prepare_account(sandbox)
@@ -287,6 +288,7 @@ class Planner:
         images: ImageStore,
         image: ResolvedImage,
     ) -> ContainerStorage:
+        """Prepares the container's persistent volumes, and returns the storage with their paths added."""
         if not any(volume.persistent for volume in sandbox.spec.volumes):
             return storage
         user = user_of(sandbox, container, image, await images.account_files(image))
@@ -309,6 +311,7 @@ class Planner:
         images: ImageStore,
         image: ResolvedImage,
     ) -> Plan:
+        """Returns the plan with its root on a volume, or with a read-only root where that is impossible."""
         # Another kernel would keep the writes to its root in its own overlay, and in a user namespace runc is denied
         # access to the volume's directory when it prepares the root.
         if _runtime_class(sandbox, container).own_kernel or self.sandboxes.users(sandbox.replica_id) is not None:
@@ -318,6 +321,7 @@ class Planner:
             return replace(plan, spec=await asyncio.to_thread(self.mounter.with_root_volume, *arguments))
 
     async def _host_paths(self, sandbox: Sandbox, container: Container) -> dict[str, Path]:
+        """Checks and pins the container's hostPath volumes, and returns their paths."""
         if not any(volume.host_path for volume in sandbox.spec.volumes):
             return {}
         return await asyncio.to_thread(host_paths.pin, sandbox, container, self.host_access.of(sandbox), self.sub_paths)

@@ -86,6 +86,7 @@ async def _remove_snapshots(client: Client, tasks: Tasks, snapshotter: str) -> N
 
 
 async def _remove_content(client: Client) -> None:
+    """Aborts all pending writes and deletes all blobs in the namespace's content store."""
     statuses = await client.call(client.content.ListStatuses, content_pb2.ListStatusesRequest())
     for status in statuses.statuses:
         with contextlib.suppress(NotFound, FailedPrecondition):

@@ -247,6 +247,7 @@ class ContainerdRuntime:
             self._abandoned.close()
 
     async def describe(self) -> tuple[RuntimeInfo, tuple[Feature, ...]]:
+        """Returns the runtime's version and availability, and the features that the host supports."""
         await self._refresh_host()
         connection = self._connection
         snapshotter = connection.images.store.snapshotter if connection else self._config.containerd_snapshotter
@@ -319,6 +320,7 @@ class ContainerdRuntime:
         await asyncio.to_thread(freezer.set_frozen, replica_id, await self.processes(replica_id), frozen)
 
     async def set_serving(self, replica_ids: frozenset[str]) -> None:
+        """Sets which replicas receive new connections through their host ports."""
         self._connected()
         await self._sandboxes.set_serving(replica_ids)
 
@@ -385,6 +387,7 @@ class ContainerdRuntime:
         return replace(own, spec=process), request
 
     async def stats(self, replica_id: str, container: str) -> ContainerStats:
+        """Returns the running container's CPU, memory, process and network counters."""
         record, task = await self._containers.running(replica_id, container)
         if not self._host.has_cgroups:
             return replace(await asyncio.to_thread(stats.of_processes, task.pid), traffic=traffic.of_process(task.pid))
@@ -399,12 +402,14 @@ class ContainerdRuntime:
         return await asyncio.to_thread(measure, [self._storage.directory(replica_id), *filter(None, layers)])
 
     async def over_limit(self, sandbox: Sandbox) -> str:
+        """Returns which storage limit the replica has exceeded, or an empty string."""
         spec = sandbox.spec
         layers = {container.name: container.resources.limits.storage_bytes for container in all_containers(spec)}
         volumes = {volume.name: volume.ephemeral.size_limit_bytes for volume in spec.volumes if volume.ephemeral}
         return await asyncio.to_thread(self._storage.over_limit, sandbox.replica_id, layers=layers, volumes=volumes)
 
     async def files(self, replica_id: str, container: str) -> FileAccess:
+        """Returns what the copier needs to access the running container's files."""
         record, task = await self._containers.running(replica_id, container)
         return files.access(record, task.pid)
 
@@ -424,6 +429,7 @@ class ContainerdRuntime:
                 yield RuntimeEvent(names[0], names[1], kind)
 
     async def prepare_image(self, sandbox: Sandbox, container: Container, *, tell: Callable[[str, str], None]) -> str:
+        """Fetches the container's secrets, and makes its image available and verified on this node."""
         if not container.image:
             return ""
         await self._planner.fetch_secrets(sandbox, container, self._lock(sandbox.replica_id))
@@ -448,6 +454,7 @@ class ContainerdRuntime:
         return await self._images.manager.pull(reference, tell=tell, every_s=_PULL_PROGRESS_S)
 
     async def fetch_ahead(self, sandbox: Sandbox, *, tell: Callable[[str, str], None]) -> str:
+        """Pulls and checks the sandbox's image in advance, and returns its manifest digest."""
         (container,) = sandbox.spec.containers
         self._images.manager.pulls.end_backoff(container.image)
         await self.prepare_image(sandbox, container, tell=tell)
@@ -487,6 +494,7 @@ class ContainerdRuntime:
         return await self._images.exporter.blob(repository, digest)
 
     def _connected(self) -> _Connection:
+        """Returns the connection to containerd, or raises `Unavailable` if the runtime is not started."""
         if self._connection is None:
             raise Unavailable("the runtime is not started", reason="RuntimeUnavailable")
         return self._connection
@@ -534,6 +542,7 @@ class ContainerdRuntime:
                     await self._tasks.add_labels(record.id, {labels.TAG_DIGEST: reported})
 
     async def _start(self, sandbox: Sandbox, container: Container, container_id: str, attempt: int) -> ContainerView:
+        """Starts the container's attempt and returns its view, or the existing one if it already ran."""
         present = await self._containers.present(container_id)
         if present is not None and present.state is ContainerState.CREATED:
             await self._tasks.remove(container_id)  # an interrupted start

@@ -74,6 +74,7 @@ class SecretWrapper:
         return self._write(f"{os.path.basename(runtime)}-with-flags", text)
 
     def _write(self, name: str, text: str) -> str:
+        """Writes an owner-only executable file if its text differs, and returns its path."""
         path = self._folder / name
         try:
             if not path.exists() or path.read_text() != text:

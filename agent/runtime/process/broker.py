@@ -165,6 +165,7 @@ class _Broker:
         self._waiting: set[int] = set()
 
     def run(self) -> None:
+        """Answers the program's intercepted system calls until the notification descriptor closes."""
         poller = select.poll()
         poller.register(self._listener, select.POLLIN)
         while poller.poll()[0][1] & select.POLLIN:
@@ -255,6 +256,7 @@ class _Broker:
         return start + bytes(4) + _MAPPED + self._loopback + bytes(4)
 
     def _is_bound(self, kind: int, port: int) -> bool:
+        """Returns whether the port is in use on the replica's address, by trying to bind it."""
         trial = _socket.socket(_socket.AF_INET, kind)
         try:
             trial.setsockopt(_socket.SOL_SOCKET, _socket.SO_REUSEADDR, kind == _socket.SOCK_STREAM)
@@ -291,6 +293,7 @@ class _Broker:
                 os.close(descriptor)
 
     def _connect_blocking(self, call: _Call, address: bytes, held: list[int]) -> None:
+        """Connects the socket, closes the held descriptors, and answers the intercepted call."""
         result = _connected(held[0], address)
         for descriptor in held:
             os.close(descriptor)

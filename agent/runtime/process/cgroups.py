@@ -91,6 +91,7 @@ class Cgroups:
 
     @staticmethod
     def _prepare_unified(mount: Path, prefix: str, controller: str) -> Path:
+        """Creates the `process` cgroup with the controller enabled along its path, and returns it."""
         parent = mount
         for part in (*Path(prefix).parts, "process"):
             _write(parent / "cgroup.subtree_control", f"+{controller}")
@@ -117,6 +118,7 @@ class Cgroups:
         return sorted(found)
 
     def oom_files(self, group: str) -> list[str]:
+        """Returns the paths of the cgroup files that count the group's OOM kills."""
         if "memory" not in self.parents:
             return []
         name = "memory.events" if "memory" in self.unified else "memory.oom_control"

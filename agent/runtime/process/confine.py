@@ -152,6 +152,7 @@ class Confinement:
         )
 
     def _ipc(self) -> Feature:
+        """Returns the `process.ipc` feature, with the reason if it is unavailable."""
         if self.private_tmp or self.brokered:
             return Feature("process.ipc", True, "POSIX semaphores, shared memory and Unix sockets of the replica's own")
         why = "the agent runs under proot" if self.has("proot") else self.probes["broker"].detail

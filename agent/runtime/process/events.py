@@ -26,6 +26,7 @@ class EventHub:
         self._listeners: set[_Listener] = set()
 
     def publish(self, event: RuntimeEvent) -> None:
+        """Queues the event for every listener, replacing a pending one for the same container and kind."""
         for listener in self._listeners:
             listener.pending[event.replica_id, event.container, event.kind] = event
             listener.wake.set()

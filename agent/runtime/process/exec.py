@@ -123,6 +123,7 @@ class ProcessExec:
         return 128 - code if code < 0 else code
 
     async def close(self) -> None:
+        """Kills the process, waits for it, and closes its streams."""
         if self.closed:
             return
         self.closed = True

@@ -57,6 +57,7 @@ def _prctl(option: int, *arguments: int) -> int:
 
 
 def _join_cgroups(record: Record) -> None:
+    """Moves the calling process into the record's cgroups."""
     for path in record.get("cgroup", []):
         with open(path + "/cgroup.procs", "w") as file:
             file.write("0")
@@ -210,6 +211,7 @@ def confine(record: Record, *, parent: int, channel: _socket.socket | None) -> N
 
 
 def _with_secrets(record: Record) -> Record:
+    """Returns the record with its secret variables, read from memory, added to the environment."""
     if "secret_env" not in record:
         return record
     hidden = read(one(record, "secret_env"))

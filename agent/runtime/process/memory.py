@@ -76,5 +76,6 @@ def problem() -> str:
 
 
 def remove(folder: Path) -> None:
+    """Deletes the replica's in-memory directory, if it has one."""
     if (directory := find(folder)) is not None:
         remove_tree(directory.parent, ignore_errors=True)

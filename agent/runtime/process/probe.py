@@ -34,15 +34,18 @@ def _result(value: int) -> tuple[int, str]:
 
 
 def _landlock() -> tuple[int, str]:
+    """Probes Landlock, and returns its ABI version or a negative value, with a description."""
     value, why = _result(_libc.syscall(_LANDLOCK_CREATE_RULESET, None, ctypes.c_size_t(0), 1))
     return value, f"ABI {value}" if value > 0 else why
 
 
 def _no_new_privs() -> tuple[int, str]:
+    """Tries to set `no_new_privs`, and returns the call's result and error text."""
     return _result(_libc.prctl(_PR_SET_NO_NEW_PRIVS, *(ctypes.c_ulong(value) for value in (1, 0, 0, 0))))
 
 
 def _seccomp() -> tuple[int, str]:
+    """Tries to install an allow-all seccomp filter, and returns the call's result and error text."""
     allow = ctypes.create_string_buffer(struct.pack("=HBBI", 0x06, 0, 0, 0x7FFF_0000), 8)
     program = struct.pack("@HP", 1, ctypes.addressof(allow))
     _no_new_privs()
@@ -75,6 +78,7 @@ def _broker() -> tuple[int, str]:
 
 
 def _mount_namespace() -> tuple[int, str]:
+    """Tries to enter a private mount namespace, and returns the result and error text."""
     value, why = _result(_libc.unshare(_CLONE_NEWNS))
     if value < 0:
         return value, why
@@ -82,6 +86,7 @@ def _mount_namespace() -> tuple[int, str]:
 
 
 def _terminals() -> tuple[int, str]:
+    """Tries to mount a private /dev/pts, and returns the result and error text."""
     value, why = _mount_namespace()
     if value < 0:
         return value, why
@@ -90,6 +95,7 @@ def _terminals() -> tuple[int, str]:
 
 
 def _user_namespace() -> tuple[int, str]:
+    """Tries to enter a new user namespace, and returns the call's result and error text."""
     return _result(_libc.unshare(_CLONE_NEWUSER))
 
 

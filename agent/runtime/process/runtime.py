@@ -117,6 +117,7 @@ class ProcessRuntime:
         self._sessions: dict[Key, set[exec.ProcessExec]] = {}
 
     async def start(self) -> None:
+        """Detects the confinement features, and adopts the replicas and containers found on disk."""
         if sys.platform != "linux":
             raise FailedPrecondition("the process runtime needs Linux", reason="FeatureMissing")
         self._directory.mkdir(mode=0o700, parents=True, exist_ok=True)
@@ -184,6 +185,7 @@ class ProcessRuntime:
         return self._locks.setdefault(replica_id, asyncio.Lock())
 
     def _folder(self, replica_id: str) -> state.ReplicaDirectory:
+        """Returns the replica's directory, or raises `NotFound` if it has no sandbox."""
         folder = state.ReplicaDirectory(self._directory, replica_id)
         if not folder.exists():
             raise NotFound(f"replica {replica_id} has no sandbox on this node")
@@ -227,6 +229,7 @@ class ProcessRuntime:
             return self._view(folder)
 
     def _address_for(self, replica_id: str) -> str:
+        """Returns the runtime's one configured address, which all replicas share."""
         return self._address
 
     async def remove_sandbox(self, replica_id: str) -> None:
@@ -260,6 +263,7 @@ class ProcessRuntime:
     async def _launch(
         self, sandbox: Sandbox, container: Container, folder: state.ReplicaDirectory, attempt: int
     ) -> ContainerView:
+        """Prepares the container's files, secrets and cgroup, starts its shim, and returns its view."""
         confinement = self._ready()
         if self._owner_refuses():  # the scheduler may not know yet
             raise FailedPrecondition(consent.MISSING, reason="FeatureMissing")
@@ -383,6 +387,7 @@ class ProcessRuntime:
             await asyncio.to_thread(self._secrets.keep, folder, container, fetched, gid=gid, by_path=by_path)
 
     async def _prepare_account(self, sandbox: Sandbox, folder: state.ReplicaDirectory) -> None:
+        """Provides the service account's files in the replica's memory directory, if it has one."""
         if sandbox.spec.service_account:
             directory = self._memory(folder) / ACCOUNT
             directory.mkdir(exist_ok=True)
@@ -410,6 +415,7 @@ class ProcessRuntime:
             await asyncio.to_thread(folder.hand_over, self._user_for(folder.replica_id))
 
     def _user_for(self, replica_id: str) -> int:
+        """Allocates a dedicated user id for the replica, or returns the shared one."""
         return self._users.allocate(replica_id) if self._ready().own_users else users.SHARED
 
     def _program(self, container: Container, folder: state.ReplicaDirectory) -> Container:
@@ -436,6 +442,7 @@ class ProcessRuntime:
         await self._watches.stop((replica_id, container), attempt, grace_ms=grace_ms, first=first)
 
     async def processes(self, replica_id: str) -> Sequence[int]:
+        """Returns the pids at the roots of the replica's running programs and exec sessions."""
         folder, found = self._folder(replica_id), []
         for container in folder.containers():
             if (attempt := self._watches.settled(folder, container)) and attempt.exit is None:
@@ -467,6 +474,7 @@ class ProcessRuntime:
         return session
 
     async def _close_sessions(self, key: Key) -> None:
+        """Kills and forgets the container's exec sessions."""
         for session in self._sessions.pop(key, set()):
             session.kill()
 
@@ -519,6 +527,7 @@ class ProcessRuntime:
         )
 
     async def step_directory(self, sandbox: Sandbox) -> StepDirectory:
+        """Returns the step's work directory, as the host and as the program see it."""
         folder = self._folder(sandbox.replica_id)
         return StepDirectory(folder.work, confine.home_of(folder, self._ready()))
 
@@ -526,6 +535,7 @@ class ProcessRuntime:
         return self._hub.listen()
 
     async def prepare_image(self, sandbox: Sandbox, container: Container, *, tell: Callable[[str, str], None]) -> str:
+        """Prepares the replica's service account and secrets; a process has no image to pull."""
         if sandbox.spec.service_account:
             async with self._lock(sandbox.replica_id):
                 await self._prepare_account(sandbox, self._folder(sandbox.replica_id))

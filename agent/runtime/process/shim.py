@@ -103,6 +103,7 @@ def _cgroup_members(record: Record) -> list[int]:
 
 
 def _kill_the_rest(record: Record) -> None:
+    """Kills and reaps all remaining children and cgroup members, until none is left or time is up."""
     deadline = time.monotonic() + _CLEANUP_S
     while time.monotonic() < deadline:
         members = _cgroup_members(record)

@@ -170,6 +170,7 @@ class ReplicaDirectory:
         write_private(self.path / "sandbox", records.encode(fields))
 
     def containers(self) -> list[str]:
+        """Returns the sorted names of the containers that have a run directory."""
         try:
             return sorted(os.listdir(self.path / "run"))
         except FileNotFoundError:
@@ -218,6 +219,7 @@ def _port(text: str) -> PortBinding:
 
 
 def _checked(name: str) -> str:
+    """Returns the name, or raises `InvalidArgument` if it is not a valid replica or container name."""
     if not _NAME.fullmatch(name):
         raise InvalidArgument(f"{name!r} is not a valid replica or container name", reason="BadName")
     return name

@@ -34,6 +34,7 @@ def ids_available(wanted: range) -> bool:
 
 
 def _maps_range(table: Path, wanted: range) -> bool:
+    """Returns whether the id map covers the whole range, or true if the map cannot be read."""
     try:
         rows = [tuple(map(int, line.split())) for line in table.read_text().splitlines()]
     except OSError:  # a kernel without user namespaces

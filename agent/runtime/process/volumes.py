@@ -34,6 +34,7 @@ class _Trees:
     secrets: Mapping[str, bytes]  # as `ReplicaSecrets.variables` returns them
 
     def tree(self, replica_id: str, volume: Volume, use: str) -> Path:
+        """Returns the in-memory path for this use of a volume, after creating its parent."""
         (self.in_memory / "trees").mkdir(exist_ok=True)
         (self.in_memory / "trees").chmod(0o711)
         return self.in_memory / "trees" / use

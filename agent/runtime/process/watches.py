@@ -55,6 +55,7 @@ class ExitWatcher:
         self._guard: asyncio.Task[None] | None = None
 
     def guard_memory(self) -> None:
+        """Starts the task that enforces memory limits by polling, unless it is already running."""
         if self._guard is None:
             self._guard = asyncio.create_task(self._guard_memory())
 
@@ -125,6 +126,7 @@ class ExitWatcher:
         raise Unavailable(f"{container} of {replica_id} did not exit after it was killed", reason="StopTimedOut")
 
     def watch(self, key: Key, attempt: state.Attempt) -> _Watch:
+        """Returns the watch of the container's attempt, starting one if there is none."""
         watch = self._watches.get(key)
         if watch is None or watch.attempt != attempt.number:
             watch = self._watches[key] = _Watch(attempt.number)

@@ -34,6 +34,7 @@ def root_of(folder: ReplicaDirectory, container: str) -> Path:
 
 
 def volume_of(folder: ReplicaDirectory, name: str) -> Path:
+    """Returns the path of the replica's named volume, after creating its parent directory."""
     (folder.path / "volumes").mkdir(mode=0o700, exist_ok=True)
     return folder.path / "volumes" / name
 

@@ -111,6 +111,7 @@ class Puller:
         route.arrived()
 
     async def _download(self, route: LayerSources, partial: Path, progress: Progress) -> None:
+        """Resumes a layer's download into the partial file, and deletes it if the digest mismatches."""
         with partial.open("a+b") as file:
             file.seek(0)
             hasher = await asyncio.to_thread(hashlib.file_digest, file, "sha256")

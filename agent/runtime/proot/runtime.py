@@ -91,6 +91,7 @@ class ProotRuntime(ProcessRuntime):
         return RuntimeInfo(self.name, found.version, True, detail), features
 
     def _address_for(self, replica_id: str) -> str:
+        """Returns a free loopback address for the replica if calls are brokered, or else the shared one."""
         if not self._ready().brokered:
             return self._address
         return loopback.address_for(replica_id, taken={folder.address for folder in state.replicas(self._directory)})
@@ -140,6 +141,7 @@ class ProotRuntime(ProcessRuntime):
         return {"CLOUDLESS_ADDRESS": folder.address}
 
     def _account_path(self, in_memory: str) -> str:
+        """Returns the fixed path at which a container sees its service account."""
         return CONTAINER_PATH
 
     def _program(self, container: Container, folder: state.ReplicaDirectory) -> Container:
@@ -238,6 +240,7 @@ class ProotRuntime(ProcessRuntime):
         return [f"{name}={value}" for name, value in found.items()]
 
     async def files(self, replica_id: str, container: str) -> FileAccess:
+        """Raises `FailedPrecondition`, because files cannot be copied under proot."""
         raise FailedPrecondition(
             "files cannot be copied to or from a replica under proot",
             reason="FeatureMissing",
@@ -254,6 +257,7 @@ class ProotRuntime(ProcessRuntime):
         return await self._images.manager.pull(reference, tell=tell, every_s=_PULL_PROGRESS_S)
 
     async def fetch_ahead(self, sandbox: Sandbox, *, tell: Tell) -> str:
+        """Pulls the sandbox's image in advance, and returns its manifest digest."""
         await self._found()
         (container,) = sandbox.spec.containers
         self._images.manager.pulls.end_backoff(container.image)

@@ -138,6 +138,7 @@ class ImageStore:
         return settings if isinstance(settings, dict) else {}, layers
 
     async def present(self, reference: str) -> bool:
+        """Returns whether the image is known and all its blobs are on disk."""
         found = self.find(reference)
         return found is not None and all(self.path(digest).exists() for digest in found[1].blobs)
 
@@ -166,6 +167,7 @@ class ImageStore:
             await asyncio.to_thread(write_private, self._signatures(digest), encode(signatures))
 
     def _signatures(self, digest: str) -> Path:
+        """Returns the path of the file that stores the digest's signatures."""
         return self.root / "signatures" / self.path(digest).name
 
     def images(self) -> list[Image]:
@@ -186,6 +188,7 @@ class ImageStore:
         self.sweep()
 
     async def touch(self, reference: str) -> None:
+        """Updates the image's last-use time and saves the index, unless it is recent."""
         if (found := self.find(reference)) and abs(self._now_ms() - found[1].used_at_ms) > _TOUCH_INTERVAL_MS:
             self._images[found[0]] = dataclasses.replace(found[1], used_at_ms=self._now_ms())
             with contextlib.suppress(ResourceExhausted):

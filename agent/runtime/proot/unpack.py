@@ -118,6 +118,7 @@ class _Hashed:
         self.hash = hashlib.sha256()
 
     def read(self, size: int) -> bytes:
+        """Reads and hashes data, and raises `ValueError` once the total exceeds the size limit."""
         data = self._source.read(size)
         self.hash.update(data)
         self._bytes += len(data)
@@ -155,6 +156,7 @@ class _Unpacker:
         self._written: set[str] = set()  # by the current layer, with their parents: its whiteouts spare them
 
     def apply(self, layer: Layer) -> None:
+        """Extracts the layer onto the root, and raises `ValueError` if its digest does not match."""
         self._written = set()
         with _open_decompressed(layer.path) as source:
             stream: Any = _Hashed(source)
@@ -168,6 +170,7 @@ class _Unpacker:
             raise ValueError("the content of a layer does not match the image's config")
 
     def _apply(self, archive: tarfile.TarFile, member: tarfile.TarInfo) -> None:
+        """Applies one tar member: deletes lower files for a whiteout, or else creates the entry."""
         self._count(member.size if member.isreg() else 0)
         path = entry_at(self._root, member.name)
         if path == self._root or os.path.basename(member.name.rstrip("/")) in (".", ".."):
@@ -232,6 +235,7 @@ class _Unpacker:
             os.utime(path, (mtime, mtime))  # cached bytecode depends on it
 
     def _link(self, target: Path, path: Path) -> None:
+        """Creates a hard link, or a copy where links are forbidden or the target is a symbolic link."""
         if target.is_symlink():
             path.symlink_to(os.readlink(target))
         elif not target.is_file():

@@ -85,6 +85,7 @@ def _compiled(engine: Engine, path: str) -> Module | None:
 
 
 def run(options: argparse.Namespace) -> int:
+    """Runs the module under WASI until it exits, traps or is signalled, and returns the exit code."""
     import wasmtime
 
     signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGTERM, signal.SIGINT})  # inherited by all later threads

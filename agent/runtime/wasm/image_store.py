@@ -38,6 +38,7 @@ class ModuleStore:
             return ()
 
     async def keep(self, digest: str, signatures: Sequence[Signed]) -> None:
+        """Stores the signatures of a manifest, if a stored module has that manifest."""
         if await asyncio.to_thread(self._modules.has_manifest, digest):
             path = self._modules.signatures(digest)
             path.parent.mkdir(mode=0o700, exist_ok=True)

@@ -115,6 +115,7 @@ class Modules:
         *,
         put: Callable[[Path, Path], object] = shutil.copyfile,
     ) -> Image:
+        """Stores the module file by its digest, points the reference at it, and returns its image."""
         with file.open("rb") as data:
             hasher = hashlib.file_digest(data, "sha256")
         module = Module(f"sha256:{hasher.hexdigest()}", manifest, now_ms)
@@ -203,6 +204,7 @@ class Modules:
         return self._root / "sha256" / f"{digest.removeprefix('sha256:')}.wasm"
 
     def _read(self) -> dict[str, Module]:
+        """Reads the index of modules by reference, which is empty if its file is missing."""
         try:
             return {name: Module(**known) for name, known in json.loads(self._names.read_text()).items()}
         except FileNotFoundError:

@@ -94,6 +94,7 @@ class ModulePuller:
         raise refused
 
     async def _only_layer(self, content: Mapping[str, Any], reference: Reference) -> Mapping[str, object]:
+        """Returns the manifest's single layer, or raises `BadDocument` if it is no acceptable module."""
         config, layers = parse_manifest(content)
         if len(layers) != 1:
             raise BadDocument(f"a module must have one layer, not {len(layers)}")
@@ -124,6 +125,7 @@ class ModulePuller:
     async def _fetch_from(
         self, host: Host, reference: Reference, layer: Mapping[str, Any], path: Path, progress: Progress
     ) -> None:
+        """Resumes the layer's download from the host into the file, and verifies its digest."""
         digest, size = str(layer["digest"]), int(layer["size"])
         hasher, have = await asyncio.to_thread(_begun, path, digest, size)
         progress.received(have)

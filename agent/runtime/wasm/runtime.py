@@ -143,6 +143,7 @@ class WasmRuntime(ProcessRuntime):
     async def _launch(
         self, sandbox: Sandbox, container: Container, folder: state.ReplicaDirectory, attempt: int
     ) -> ContainerView:
+        """Verifies the module's signatures if required, marks it as used, and starts its process."""
         found = await asyncio.to_thread(self._modules.find, container.module)
         demands = _signature_demands(sandbox, container)
         # A module that already ran here is exempt from later policy changes. Any other module is verified again, as it
@@ -163,6 +164,7 @@ class WasmRuntime(ProcessRuntime):
         return records.one(attempt.spec(), _IDENTITY) if attempt is not None else ""
 
     def _own_variables(self, container: Container, folder: state.ReplicaDirectory) -> Mapping[str, str]:
+        """Returns no variables, because a module has its secret volumes at their mount paths."""
         return {}  # a module has its secret volumes at their mount paths
 
     def _has_own_mounts(self) -> bool:
@@ -202,6 +204,7 @@ class WasmRuntime(ProcessRuntime):
     def _record(
         self, sandbox: Sandbox, container: Container, folder: state.ReplicaDirectory, group: str
     ) -> dict[str, object]:
+        """Returns the launch record for a module, with Landlock rules for the engine's files."""
         confinement = self._ready()
         fields = super()._record(sandbox, container, folder, group)
         # No private /tmp: the interpreter may be installed there, and a module cannot see /tmp anyway.
@@ -225,11 +228,13 @@ class WasmRuntime(ProcessRuntime):
         return StepDirectory(self._folder(sandbox.replica_id).work, "/data")
 
     async def exec(self, request: ExecRequest) -> Any:
+        """Raises `FailedPrecondition`, because a module cannot run another command."""
         raise FailedPrecondition(
             "cannot exec in a WebAssembly module", reason="FeatureMissing", remedy="read its logs instead"
         )
 
     def _images(self) -> ImageManager:
+        """Returns the image manager of the started runtime."""
         self._ready()
         assert self._manager is not None
         return self._manager

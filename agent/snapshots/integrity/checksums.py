@@ -103,6 +103,7 @@ class Checksums:
             self._fail(error)
 
     def note(self, name: str) -> Any:
+        """Returns the value of a named note in the database, or None."""
         rows = self.read("SELECT value FROM notes WHERE name = ?", name)
         return rows[0][0] if rows else None
 
@@ -194,6 +195,7 @@ class Checksums:
             damage.write(self._volume, damage.report(files, missing=self.note("missing") or 0, lost=lost))
 
     def read(self, query: str, *values: object) -> list[Any]:
+        """Runs a SQL query and returns its rows, or marks the database as failed and returns none."""
         try:
             return self._database.execute(query, values).fetchall()
         except sqlite3.Error as error:
@@ -201,6 +203,7 @@ class Checksums:
             return []
 
     def write(self, statement: str, *values: object) -> None:
+        """Buffers a SQL statement, and flushes the buffer when it is full."""
         self._buffered.append((statement, values))
         if len(self._buffered) >= _BUFFERED_MAX:
             self.flush()
@@ -214,6 +217,7 @@ class Checksums:
         return found
 
     def _fail(self, error: sqlite3.Error) -> None:
+        """Marks the database as failed, and as corrupt unless the error is operational."""
         self.failed = True
         self._is_corrupt |= not isinstance(error, sqlite3.OperationalError)
 
@@ -245,6 +249,7 @@ class Recording:
             self._part, self._group = part, found[: count * DIGEST_BYTES]
 
     def end(self, *, keep: bool) -> None:
+        """Stores the recorded digests as the file's current version, or discards them."""
         if keep and self._is_aligned:
             self._store()
             self._checksums.put(self._status, self._version)

@@ -37,6 +37,7 @@ def record(checksums: Checksums, removed: Sequence[Parents], entries: Sequence[E
 
 
 def forget(checksums: Checksums) -> None:
+    """Deletes all recorded paths from the checksum database."""
     checksums.write(_TABLE)
     checksums.write("DELETE FROM paths")
 
@@ -105,6 +106,7 @@ def _remove_unfinished(tree: Tree) -> None:
 
 
 def _version(entry: Entry, entries: Sequence[Entry]) -> str:
+    """Returns a text with an entry's file type, size and modification time."""
     first = entry if entry.link is None else entries[entry.link]
     return f"{stat.S_IFMT(first.mode)} {first.size} {0 if stat.S_ISDIR(first.mode) else first.mtime_ns}"
 
@@ -116,6 +118,7 @@ def _status(tree: Tree, path: Parents) -> os.stat_result | None:
 
 
 def _store(checksums: Checksums, lost: Sequence[object], *, missing: int) -> None:
+    """Stores the lost entries and the count of missing ones as notes, and publishes the report."""
     checksums.set_note("lost", json.dumps(lost))
     checksums.set_note("missing", missing)
     checksums.publish()

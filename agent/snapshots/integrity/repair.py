@@ -75,6 +75,7 @@ def accept(checksums: Checksums, tree: Tree) -> None:
 
 
 def from_snapshot(repository: Repository, snapshot: Reference) -> Source:
+    """Returns a function that reads candidate data for a damaged range from a snapshot."""
     root = repository.root(snapshot)
     entries = repository.entries(root)
     by_path: dict[Parents, Entry] = {

@@ -132,6 +132,7 @@ class Scrub:
         return total_bytes
 
     def _name_lost_files(self) -> None:
+        """Finds the paths of a copy's missing entries, if any are recorded as missing."""
         if self.copy and self.checksums.note("missing"):
             lost_files.find(self.checksums, self.tree)
 
@@ -211,13 +212,16 @@ class Scrub:
         return found
 
     def _is_settled(self, status: os.stat_result) -> bool:
+        """Returns whether a file has been unchanged for the settling time."""
         return is_before(status, file_clock_ns() - self.settled_ns)
 
     def _renew(self, status: os.stat_result, known: Recorded) -> None:
+        """Updates a file's recorded ctime and boot id, and keeps its digests."""
         if (known.ctime_ns, known.boot) != (status.st_ctime_ns, self.checksums.boot):
             self.checksums.put(status, known.version)
 
     def _record(self, file: int, path: Parents, status: os.stat_result) -> None:
+        """Reads a file from the disk and stores its checksums, or records its unreadable blocks as damage."""
         recording, unreadable = Recording(self.checksums, status), []
         for offset, data in inspection.read_from_disk(file, status.st_size):
             if data is None:

@@ -88,6 +88,7 @@ def remove_spares(top: int) -> None:
 
 
 def _spare(file: int) -> bytes:
+    """Returns the name of the spare hard link for a file number."""
     return b"%s%d" % (_SPARE, file)
 
 

@@ -41,6 +41,7 @@ class Comparison:
         records, later = self._told(), list[Record]()
 
         def lines() -> Iterator[bytes]:
+            """Yields the data of the leading entry records, and sets the first other record aside."""
             for record in records:
                 if record.kind != Kind.ENTRY:
                     later.append(record)
@@ -137,5 +138,6 @@ def _inode(tree: Tree, entry: Entry) -> int | None:
 
 
 def _rounded(start: int, end: int) -> tuple[int, int]:
+    """Widens a byte range to block boundaries."""
     first, last = blocks.span(start, end)
     return first * blocks.BLOCK_BYTES, last * blocks.BLOCK_BYTES

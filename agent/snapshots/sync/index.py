@@ -71,6 +71,7 @@ class Index:
         self._database.execute("DELETE FROM digests")
 
     def commit(self, token: str, listing: Listing) -> None:
+        """Stores the new listing and token, deletes the digests of removed files, and commits."""
         old, run = self.listing, self._database.executemany
         run("DELETE FROM paths WHERE path = ?", [[joined(path)] for path in old.keys() - listing.keys()])
         changed = [(joined(path), *known) for path, known in listing.items() if old.get(path) != known]

@@ -69,6 +69,7 @@ class Journal:
             file.write(frame.encoded())
 
     def commit(self, after: CopyState, planned: Sequence[Frame]) -> None:
+        """Syncs the journal's blocks, and writes the plan file that makes the round complete."""
         with self._blocks.open("ab") as file:
             os.fsync(file.fileno())
         sync_directory(self._directory)
@@ -78,6 +79,7 @@ class Journal:
         """Applies the committed round, if there is one. `applied` gets the size of each frame. Also raises Corrupt."""
 
         def records() -> Iterator[Record]:
+            """Yields the journal's block records, and reports each frame's size as applied."""
             for frame in _frames(self._blocks):
                 yield from frame.records()
                 applied(len(frame.body))
@@ -96,6 +98,7 @@ class Journal:
             valid = any(known.holds_for(held.token) for held in (state.read(self._volume), after))
 
             def done() -> None:
+                """Marks the checksums as valid for the new state if they were before, and writes that state."""
                 if valid:
                     known.vouch(after.token)
                     received.mended(known)

@@ -66,6 +66,7 @@ def dial(relay: socket.socket, *, direct: bool = True) -> Link:
     offer = Link(relay).hear(addresses=list, certificate=str, token=str)
 
     def secured(plain: socket.socket) -> socket.socket:
+        """Performs the pinned TLS handshake, sends the token, and returns the socket once it is welcomed."""
         with contextlib.ExitStack() as stack:
             connection = stack.enter_context(pinned.secured(plain, offer["certificate"]))
             connection.sendall(offer["token"].encode())
@@ -93,6 +94,7 @@ def accept(relay: socket.socket, *, host: str | None, names: Sequence[str]) -> L
     token, arrived = secrets.token_hex(_TOKEN_BYTES // 2), list[socket.socket]()
 
     def secure(plain: socket.socket) -> None:
+        """Performs the TLS handshake, checks the peer's token, and hands the connection over."""
         with contextlib.ExitStack() as stack:
             connection = stack.enter_context(context.wrap_socket(plain, server_side=True))
             if not hmac.compare_digest(pinned.read(connection, _TOKEN_BYTES), token.encode()):
@@ -143,6 +145,7 @@ def _established(connection: socket.socket, relay: socket.socket) -> Link:
 
 @contextlib.contextmanager
 def _peer_errors() -> Iterator[None]:
+    """Converts an OSError in the block into Unavailable with the reason `PEER_UNREACHABLE`."""
     try:
         yield
     except CloudlessError:

@@ -93,6 +93,7 @@ class Update:
         return self._groups[file, part]
 
     def _store(self) -> None:
+        """Writes the cached digest groups to the database, and marks them as not yet read back."""
         for (file, part), group in self._groups.items():
             _, inode, version = self._files[file]
             self._checksums.put_group(version, part, bytes(group))

@@ -94,15 +94,18 @@ class Receiver:
                     raise wire.malformed()
 
     def _tell(self, records: Iterator[Record]) -> None:
+        """Sends records to the source in content frames, followed by an empty message."""
         for frame in wire.frames(FrameKind.CONTENTS, records):
             self.link.send(frame)
         self.link.say()
 
     def _vouch(self, token: str) -> None:
+        """Marks the copy's checksums as valid for the state with this token."""
         with checksums.opened(self.volume) as known:
             known.vouch(token)
 
     def _range(self, asked: Mapping[str, Any]) -> Iterator[Record]:
+        """Yields one data record with the requested range of a file, with zeros for unreadable blocks."""
         path = plan.checked(asked["path"].encode("latin-1", errors="replace"))
         with contextlib.closing(Tree(self.top)) as tree, unless_changed(), tree.opened(path[:-1], path[-1]) as file:
             start, length = asked["offset"] % 2**62, min(asked["length"] % 2**62, blocks.GROUP_BYTES)
@@ -136,6 +139,7 @@ class Receiver:
                         recording.end(keep=True)
 
     def _fill(self) -> None:
+        """Receives a plan and its blocks, and applies them directly to the copy, without a journal."""
         self._next = self.link.receive()
         planned = _checked(self._frames(FrameKind.PLAN))
         self._require_base(planned)
@@ -163,6 +167,7 @@ class Receiver:
             )
 
     def _update(self, held: CopyState, pace: Pace) -> None:
+        """Receives a round into the journal, checks the free space, commits the round, and applies it."""
         self._next = self.link.receive()
         for frame in self._frames(FrameKind.BLOCKS):
             self.journal.append(frame)
@@ -195,6 +200,7 @@ class Receiver:
             self.link.say(**fields)
 
     def _frames(self, kind: FrameKind) -> Iterator[Frame]:
+        """Yields the incoming frames for as long as they are of this kind."""
         size_bytes = 0
         while self._next.kind == kind:
             if kind is FrameKind.PLAN and (size_bytes := size_bytes + len(self._next.body)) > manifest.BYTES_MAX:
@@ -203,6 +209,7 @@ class Receiver:
             self._next = self.link.receive()
 
     def _state(self) -> CopyState:
+        """Decodes and validates the copy's new state from the current frame."""
         fields = self._next.message(**_STATE)
         after = CopyState(**{name: fields[name] for name in _STATE})
         numbers = (after.epoch, after.size_bytes, after.files, after.pause_ms)
@@ -212,6 +219,7 @@ class Receiver:
 
 
 def _checked(frames: Iterator[Frame]) -> plan.Plan:
+    """Decodes a plan from its frames, and validates its notes."""
     planned = plan.decode(record for frame in frames for record in frame.records())
     notes.check(planned.notes)
     return planned

@@ -32,6 +32,7 @@ def digests_of(record: Record, seed: int) -> bytes:
 
 
 def _runs(numbers: Iterable[int]) -> Iterator[Range]:
+    """Yields a half-open range for each run of consecutive numbers."""
     for _, run in itertools.groupby(enumerate(numbers), lambda pair: pair[1] - pair[0]):
         found = list(run)
         yield found[0][1], found[-1][1] + 1

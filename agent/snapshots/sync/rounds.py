@@ -132,6 +132,7 @@ class Rounds:
         progress.transferred_bytes = received_bytes
 
     async def _serve(self, uid: str, round_id: int, relay: socket.socket, mount: Path, progress: Progress) -> None:
+        """Runs the receiving worker on one connection, and ignores an unreachable peer."""
         progress.transferred_bytes = 0
         spare_bytes, growth_bytes = await asyncio.to_thread(self.store.spare_for, uid)
         job: dict[str, Any] = {"round": round_id, "relay": relay.fileno(), "host": self.host, "names": self.names()}
@@ -145,6 +146,7 @@ class Rounds:
 
     @contextlib.asynccontextmanager
     async def _expecting(self, uid: str, round_id: int) -> AsyncIterator[asyncio.Queue[socket.socket]]:
+        """Registers a round as awaited, and yields the queue in which its connections arrive."""
         arrivals = self._waiting[uid, round_id] = asyncio.Queue()
         self._changed.set()
         self._changed.clear()

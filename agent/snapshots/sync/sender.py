@@ -91,6 +91,7 @@ class Sender:
         self._sent = {known.inode: known.stamp for known in files if known.inode not in self._comparison.written}
 
     def _fill(self) -> None:
+        """Sends the plan and all changed files without a pause, as an inconsistent first copy."""
         self._recall()
         barrier_ns = 0  # without one, the next round reads the files again
         with contextlib.suppress(FailedPrecondition):
@@ -113,6 +114,7 @@ class Sender:
         self.index.commit(token, {path: known._replace(stamp=stamps[path]) for path, known in listing.items()})
 
     def _update(self, *, whole: bool) -> None:
+        """Sends one consistent round of changes, and commits the index once the target has committed."""
         self._comparison.resume()
         self._recall()
         self.link.say(step="update", gives_way=not self._is_awaited)
@@ -143,6 +145,7 @@ class Sender:
             self.progress.done_bytes = min(self.progress.total_bytes, self.progress.done_bytes + done_bytes)
 
     def _send_idle_files(self) -> None:
+        """Sends changed files ahead of the pause, in passes, until little is left or progress slows."""
         before_bytes, may_clone = None, not self.task.stopped and reflinks.are_supported(self._tree.top)
         small_bytes = 0 if self.task.stopped else SMALL_BYTES  # a node with a full disk cannot stage, and must drain
         for _ in range(ROUNDS_MAX):
@@ -164,6 +167,7 @@ class Sender:
         return not is_before(status, file_clock_ns() - _BUSY_NS) or self.earlier.wants(status, self._sent)
 
     def _send_moment(self) -> tuple[dict[Parents, Known], Plan]:
+        """Captures the volume in one pause, sends the changed blocks, and returns the listing and plan."""
         self.progress.begin("pausing")
         with moment.taken(
             self.listing, self.freezer, self.inspector, self.volume, self._lacks, earlier=self.earlier.take
@@ -223,6 +227,7 @@ class Sender:
         return changed_bytes
 
     def _copy_has(self, inode: int, block: BadBlock) -> bool:
+        """Returns whether the index says that the copy has the good version of a damaged block."""
         return self.index.digest(inode, block.offset) == block.good
 
     def _read_copy(self, inode: int, finding: FileDamage, wanted: Range) -> Iterator[bytes]:
@@ -247,6 +252,7 @@ class Sender:
                 raise inspection.refusal(checksums, finding)
 
     def _known(self) -> dict[Parents, Known]:
+        """Returns each listed path's type, inode, link target and stamp."""
         targets = self.listing.targets
         return {
             path: Known(stat.S_IFMT(status.st_mode), status.st_ino, targets.get(path, b""), _stamp(status))
@@ -254,6 +260,7 @@ class Sender:
         }
 
     def _lacks(self, status: os.stat_result) -> bool:
+        """Returns whether a file has changed since it was last sent."""
         return self._sent.get(status.st_ino) != _stamp(status)
 
     def _plan(self, listing: Mapping[Parents, Known], own_files: dict[str, bytes]) -> Plan:
@@ -275,6 +282,7 @@ class Sender:
             self.link.send(frame)
 
     def _send_state(self, *, round: int, whole: bool) -> str:
+        """Sends the copy's new state to the target, and returns its fresh token."""
         statuses = self.listing.statuses
         sizes = {status.st_ino: allocated(status) for status in statuses.values() if stat.S_ISREG(status.st_mode)}
         token, pause_ms = secrets.token_hex(16), self.freezer.longest_pause_ms

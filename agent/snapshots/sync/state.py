@@ -40,6 +40,7 @@ def read(volume: Path) -> CopyState:
 
 
 def received(volume: Path) -> tuple[str, int]:
+    """Returns the token and the number of files of the copy's stored state."""
     held = read(volume)
     return held.token, held.files
 

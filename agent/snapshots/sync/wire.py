@@ -127,6 +127,7 @@ class Batch:
             self.flush()
 
     def flush(self) -> None:
+        """Compresses the buffered records into one frame, and sends it."""
         if self._plain:
             body = self._compressor.compress(self._plain, zstd.ZstdCompressor.FLUSH_FRAME)
             self._plain = bytearray()

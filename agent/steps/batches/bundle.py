@@ -92,6 +92,7 @@ class Receiver:
         self.supplied: dict[str, Span] = {}
 
     def feed(self, data: bytes) -> None:
+        """Decompresses a piece of a gzipped tar stream and stores its files, or raises ValueError."""
         try:
             while data:
                 self._take(self._inflater.decompress(data, artifacts.PART_BYTES))
@@ -117,6 +118,7 @@ class Receiver:
                 self._file.close()
 
     def _take(self, data: bytes) -> None:
+        """Decodes a piece of the tar stream, writes its files, and records their digests."""
         for part in self._decoder.feed(data):
             if isinstance(part, tarstream.Entry):
                 self._begin(part)
@@ -154,6 +156,7 @@ class Receiver:
 
 
 def _span_in(entry: tarstream.Entry) -> Span | None:
+    """Returns the artifact span in a tar entry's content attribute, or None if it has none."""
     if (text := dict(entry.xattrs).get(batch_files.CONTENT)) is None:
         return None
     try:

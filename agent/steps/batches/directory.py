@@ -203,10 +203,12 @@ class Directory:
 
     @contextlib.contextmanager
     def own_bundle(self, task: Task) -> Iterator[int]:
+        """Opens the directory for an item's own files, creating it if needed, and yields its descriptor."""
         with entered(self.root, name_of(task), OWN, make=True) as directory:
             yield directory
 
     def create(self, task: Task, *path: str) -> BinaryIO:
+        """Creates a new file in an item's directory, and returns it open for writing."""
         with entered(self.root, name_of(task), *path[:-1]) as directory:
             return _create(directory, path[-1], 0o644)
 
@@ -229,6 +231,7 @@ class Directory:
         return entries
 
     def add_own(self, task: Task, entries: Sequence[Given]) -> None:
+        """Adds an item's own files to its view."""
         view = self._views[name_of(task)]
         view.is_reusable = False  # unless it is filled whole
         with entered(self.root, name_of(task)) as item:
@@ -244,6 +247,7 @@ class Directory:
                 os.fsync(descriptor)
 
     def _script(self, task: Task) -> str:
+        """Returns the shell script that sets an item's directory and variables, and runs its command."""
         each, root = self._each, f'"${batch_shell.DIRECTORY_VARIABLE}"'
         item = f"{root}/{name_of(task)}"
 
@@ -305,6 +309,7 @@ class Directory:
             remove(self.root, name)
 
     def _keep_as_spare(self, name: str, view: View) -> None:
+        """Resets an item's view and directory, and moves them to the spares for reuse."""
         with entered(self.root, name) as item:
             os.unlink("run", dir_fd=item)  # first, so that a restarted agent does not take it for staged
             view.restore(item)

@@ -130,6 +130,7 @@ def _activation(*, kept: Iterable[str]) -> str:
 
 
 def _relocate(top: int, prefix: bytes) -> None:
+    """Rewrites the prefix placeholders in the installed conda packages' files to `prefix`."""
     with entered(top, relocation.LISTS) as lists:
         contents = [_read(lists, name)[0] for name in os.listdir(lists)]
     for content in contents:

@@ -193,6 +193,7 @@ class Feeder:
             self.changed()
 
     async def _tell_problem(self) -> None:
+        """Reports the runner's problem to the coordinator, or that it is fetching after an earlier one."""
         self._has_had_problem |= bool(self.runner.problem)
         if self._has_had_problem:
             unfit = self.runner.problem or batches.FETCHING
@@ -213,6 +214,7 @@ class Feeder:
             await asyncio.sleep(_DRAIN_POLL_S)
 
     def _hold(self, task: Task) -> _Held:
+        """Records that this feeder holds a task, and returns the record."""
         item = pb.ItemId(run=task.run, token=task.token, attempt=task.attempt)
         held = self._held[task.run, task.token] = _Held(task, item, task.speculative)
         return held
@@ -293,6 +295,7 @@ class Feeder:
             self._tasks.create_task(self._stage(plain))
 
     async def _stage(self, helds: Sequence[_Held]) -> None:
+        """Stages the items' files, queues them as ready or fails them, and fills the free slots."""
         began_s = self._now_s()
         try:
             await self.runner.stage([held.task for held in helds])
@@ -308,6 +311,7 @@ class Feeder:
         self._fill()
 
     def _on_end(self, task: Task) -> None:
+        """Frees an ended item's slot, queues the item for collection unless unwanted, and starts the next."""
         held = self._held.get((task.run, task.token))
         if held is None or held.task is not task or self._running.get(held.slot) is not held:
             return
@@ -343,6 +347,7 @@ class Feeder:
             self._fill()
 
     def _verdict(self, held: _Held, found: Collected) -> tuple[pb.ItemOutcome, str, str]:
+        """Returns the outcome, error code and message of an item that has ended."""
         if found.is_void:
             return pb.ITEM_OUTCOME_INTERRUPTED, "Interrupted", "another item changed a file that it shared"
         if held.excess is not None:
@@ -408,6 +413,7 @@ class Feeder:
         )
 
     async def _exchanging(self) -> None:
+        """Exchanges items with the coordinator whenever that is due, forever, with backoff on errors."""
         backoff = Backoff(first_s=0.1, max_s=RENEW_S)
         while True:
             self._to_exchange.clear()

@@ -72,6 +72,7 @@ class Feeders:
             raise NotFound("the item does not run on this node", reason="ItemNotRunning")
 
         def goes_on() -> bool:
+            """Returns whether to keep following the output: that was requested, and the item is still held."""
             is_fed = self._feeders.get(assignment.replica_id) is feeder
             return asked.follow and is_fed and feeder.task_of(run=asked.run, token=asked.token) is task
 
@@ -82,6 +83,7 @@ class Feeders:
         return replica_id in self._feeders and self._feeders[replica_id].has_items
 
     def changed(self, replica_id: str) -> None:
+        """Notifies the replica's feeder, if it has one, of a change."""
         if (feeder := self._feeders.get(replica_id)) is not None:
             feeder.changed()
 
@@ -162,4 +164,5 @@ class Feeders:
 
 
 def _masked(assignment: Assignment, text: str) -> str:
+    """Returns the end of a text with the replica's secrets masked."""
     return ReplicaMask(assignment.replica_id, assignment).ending(text)

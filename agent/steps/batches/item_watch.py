@@ -95,6 +95,7 @@ class ItemWatch:
             await self._blame_for_disk(short[0])
 
     async def _read(self) -> Reading:
+        """Reads the gauges, reclaiming cache if resources are short, and records new items' baselines."""
         reading = await asyncio.to_thread(self.gauges.read)
         is_short = pressure.shortages(reading, self.gauges.limits(), permille=pressure.RELEASE_PERMILLE)
         if is_short and await asyncio.to_thread(self.reclaim) > 0:
@@ -104,6 +105,7 @@ class ItemWatch:
         return reading
 
     async def _enforce_limit(self, tasks: list[Task]) -> None:
+        """Fails each item that has written more than its scratch limit."""
         limit_bytes = self.feeder.each.scratch_bytes
         for task, scratch in (await self.meter.scratch(tasks)).items():
             if scratch.size_bytes > limit_bytes:
@@ -111,6 +113,7 @@ class ItemWatch:
                 self._fail(task, f"{what}; raise --scratch, or write less")
 
     async def _blame_for_disk(self, shortage: Shortage) -> None:
+        """Fails the item that caused a disk shortage, if one is clearly responsible."""
         if not (tasks := list(self._before)) or self.feeder.is_clearing:
             return
         volumes = (volume for volume in self._before[tasks[0]].volumes if volume.device == shortage.volume.device)
@@ -130,6 +133,7 @@ class ItemWatch:
         self._fail(task, f"{what}; {_fewer(tasks, '--jobs')}free some of that disk, or choose other nodes with -l")
 
     async def _blame_for_memory(self, reading: Reading) -> None:
+        """Fails the item that caused a memory shortage, if one is clearly responsible."""
         if not (tasks := list(self._before)):
             return
         lost = self._before[tasks[0]].memory_available_bytes - reading.memory_available_bytes
@@ -140,10 +144,12 @@ class ItemWatch:
             self.feeder.fail(task, Excess(OUT_OF_MEMORY, f"{what}; {remedy}"))
 
     def _fail(self, task: Task, message: str) -> None:
+        """Fails an item for exceeding its scratch space, with a callback that frees that space."""
         self.feeder.fail(task, Excess(SCRATCH_EXCEEDED, message, partial(self.meter.free, task)))
 
 
 def _amount(shortage: Shortage, scratch: Scratch) -> int:
+    """Returns the scratch use in the unit of the shortage: inodes or bytes."""
     return scratch.inodes if shortage.of_inodes else scratch.size_bytes
 
 

@@ -80,6 +80,7 @@ class Project:
             return {path for path, entry in self.linked.items() if not self._is_intact(bundle, entry)}
 
     def _is_intact(self, bundle: int, entry: Given) -> bool:
+        """Returns whether a stored file still has its entry's size, mode, modification time and digest."""
         status = _status(bundle, entry)
         if (status.st_size, stat.S_IMODE(status.st_mode)) != (entry.size, entry.mode):
             return False

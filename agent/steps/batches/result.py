@@ -74,6 +74,7 @@ class Packing:
             yield tarstream.END
 
     def _pieces(self, item: int, view: bytes, changes: Changes, *, succeeded: bool) -> Iterator[bytes]:
+        """Yields the tar stream of an item's result: its output, its written files and its notes."""
         for name in (batches.STDOUT, batches.STDERR):
             with contextlib.suppress(FileNotFoundError), regular(item, name) as file:
                 yield from self._output(file, name, view) if succeeded else self._tail(file, name, view)
@@ -149,6 +150,7 @@ def _whole(name: str, data: bytes) -> bytes:
 
 
 def _content(file: int, entry: tarstream.Entry) -> Iterator[bytes]:
+    """Yields a file's tar header, content and padding."""
     yield tarstream.header(entry)
     for offset in range(0, entry.size, artifacts.PART_BYTES):
         if len(data := os.pread(file, length := min(artifacts.PART_BYTES, entry.size - offset), offset)) < length:

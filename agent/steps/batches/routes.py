@@ -106,6 +106,7 @@ class Routes:
             self._dial(party)
 
     def _learn(self, offers: Iterable[pb.DirectOffer]) -> None:
+        """Replaces the known parties with these offers, and records since when no client is offered."""
         before, self._parties = self._parties, {}
         for offer in offers:
             party = self._parties[offer.certificate] = before.pop(offer.certificate, _Party(offer))
@@ -162,6 +163,7 @@ class Routes:
                 await asyncio.sleep(backoff.fail())
 
     async def _wait(self, seconds: float) -> None:
+        """Sleeps, and counts as a waiting transfer meanwhile."""
         self._waiting += 1
         try:
             await asyncio.sleep(seconds)
@@ -200,6 +202,7 @@ class Routes:
         return found, b""
 
     async def _get_relayed(self, span: Span, part: int, length: int, *, is_wanted: bool) -> bytes:
+        """Fetches one part through the coordinators, and decompresses it if it is shorter than `length`."""
         is_wanted &= bool(self._of(is_client=True))  # one that this node does not know yet may be within reach
         get = pb.GetArtifactRequest(name=span.name, part=part, is_wanted=is_wanted)
         data = await self.use(pb.UseReplicaArtifactRequest(get=get))
@@ -250,6 +253,7 @@ class Routes:
             party.dialling.add_done_callback(lambda _: setattr(party, "dialling", None))
 
     async def _ask(self, party: _Party, request: Request, data: bytes = b"") -> tuple[Answer, bytes]:
+        """Sends a request to a party; returns NO without a link, and also drops the link on an error."""
         if (link := party.link) is None:
             return Answer.NO, b""
         try:
@@ -263,6 +267,7 @@ class Routes:
         return answered
 
     def _drop(self, party: _Party) -> None:
+        """Cancels the dialling of a party, and closes its link."""
         if party.dialling is not None:
             party.dialling.cancel()
         if party.link is not None:

@@ -72,6 +72,7 @@ class ShellRunner:
         self._directory.close()
 
     async def open(self) -> Sequence[tuple[Task, bool]]:
+        """Installs the batch's files, and returns each recovered item with whether it has started."""
         await self._install()
         found = await blocking(self._directory.recover)
         self._started = {name_of(task).encode(): task for task, has_started, _ in found if has_started}
@@ -110,6 +111,7 @@ class ShellRunner:
         """Downloads an archive and the supplied files that it names into a bundle, and returns the entries."""
 
         async def fetch(left: Iterator[tuple[str, Span]]) -> None:
+            """Downloads each remaining content into a file of the receiver."""
             for content, supplied in left:
                 with receiver.create(content) as file:
                     await self._store.read(supplied, file.write)
@@ -128,6 +130,7 @@ class ShellRunner:
         directory = self._directory
 
         def prepare() -> bool:
+            """Prepares the items, commits those without downloads, and returns whether files were created."""
             has_made_files = False
             for task in tasks:
                 has_made_files |= directory.prepare(task)
@@ -190,6 +193,7 @@ class ShellRunner:
             loop.remove_writer(queue)
 
     def _on_done(self, on_end: Callable[[Task], None]) -> None:
+        """Reads the names of ended items from the shell's pipe, and calls `on_end` for each."""
         with contextlib.suppress(BlockingIOError):
             self._unread += os.read(self._pipes[1], 65536)
         *names, rest = self._unread.split(b"\n")
@@ -199,6 +203,7 @@ class ShellRunner:
                 on_end(task)
 
     async def collect(self, tasks: Sequence[Task]) -> list[Collected]:
+        """Uploads the results and checkpoints of ended items, and returns each item's status and spans."""
         directory = self._directory
         statuses, examined = await blocking(
             lambda: ([directory.status(task) for task in tasks], [directory.examine(task) for task in tasks])

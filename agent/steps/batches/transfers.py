@@ -119,6 +119,7 @@ class Transfers(Artifacts):
         self._threads.shutdown(wait=False, cancel_futures=True)
 
     async def read(self, span: Span, write: Callable[[bytes], object]) -> None:
+        """Passes a span's content to `write`, from the node's cache or by downloading it."""
         if not span.is_supplied:
             is_small = span.size <= _WINDOW_BYTES // 8 and len(list(span.ranges())) == 1
             await (self._read_small(span, write) if is_small else super().read(span, write))
@@ -161,6 +162,7 @@ class Transfers(Artifacts):
         digest, download = Digest(), None
 
         def begin() -> None:
+            """Starts the cache's copy of the download, and registers it if the cache accepts it."""
             nonlocal download
             download = self._cache.begin(self._namespace, span.digest, span.size, is_shared=is_shared)
             if download is not None:

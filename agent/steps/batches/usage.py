@@ -68,6 +68,7 @@ class Meter:
         """Deletes the files that an item has written, except its output and its checkpoint."""
 
         def delete() -> None:
+            """Deletes the files that the item has written in its working and temporary directories."""
             for part in ("work", "tmp"):
                 for directory, name, _ in self._written(task, part):
                     with contextlib.suppress(OSError):
@@ -86,6 +87,7 @@ class Meter:
             root, names = Path(access.root), ["tmp"]
 
         def measure() -> Scratch:
+            """Returns the size and count of the files changed in /tmp since the earliest item started."""
             starts_ns = [status.st_mtime_ns for task in tasks if (status := self._status(task, _STARTED))]
             since_ns = min(starts_ns, default=self._first_start_ns)
             with contextlib.suppress(OSError), opened(Path(root), _DIRECTORY) as top, entered(top, *names) as tmp:
@@ -103,6 +105,7 @@ class Meter:
             roots = ()
 
         def measure() -> dict[Task, Activity]:
+            """Returns the memory and written bytes of each item's processes, found by their stderr."""
             owners = {(each.st_dev, each.st_ino): task for task in tasks if (each := self._status(task, "stderr"))}
             members: dict[Task, list[int]] = {task: [] for task in tasks}
             for pid in process_trees.members(roots):
@@ -121,6 +124,7 @@ class Meter:
         return None
 
     def _written(self, task: Task, *part: str) -> Iterator[tuple[int, str, os.stat_result]]:
+        """Yields the directory descriptor, name and status of each file changed since the item started."""
         if (started := self._status(task, _STARTED)) is None:
             return
         with (
@@ -156,6 +160,7 @@ def _total(entries: Iterator[tuple[int, str, os.stat_result]]) -> Scratch:
 
 
 def _activity(pids: set[int]) -> Activity:
+    """Returns the total anonymous memory and written bytes of the processes."""
     memory_bytes = 1024 * sum(_field(f"/proc/{pid}/status", "RssAnon") for pid in pids)
     return Activity(memory_bytes, sum(_field(f"/proc/{pid}/io", "wchar") for pid in pids))
 

@@ -131,6 +131,7 @@ class View:
                     self._stamps[path] = self._stamp(self._given[path], os.fstat(directory))
 
     def _make(self, item: int, directory: int, name: str, entry: Given, *, is_own: bool) -> None:
+        """Creates one entry of the view: a directory, a link, a stand-in, or a moved, linked or copied file."""
         if entry.kind == "directory":
             os.mkdir(name, 0o700, dir_fd=directory)
         elif entry.kind == "link":
@@ -164,6 +165,7 @@ class View:
             os.link(name, _held_name(entry.path), src_dir_fd=directory, dst_dir_fd=held, follow_symlinks=False)
 
     def _is_linked(self, entry: Given) -> bool:
+        """Returns whether the entry is hard-linked from the project's files instead of copied."""
         return self.project.linked.get(entry.path) is entry
 
     def _stamp(self, entry: Given, status: os.stat_result) -> tuple[int, ...]:
@@ -222,6 +224,7 @@ class View:
         return changes
 
     def _was_read(self, item: int, entry: Given, status: os.stat_result | None) -> bool:
+        """Returns whether a stand-in was read, judging by its access time."""
         if not self._host.shows_reads:
             return False
         with contextlib.suppress(FileNotFoundError), entered(item, HELD) as held:
@@ -289,6 +292,7 @@ def _has_content(file: int, entry: Given) -> bool:
 
 
 def _has_attributes(file: int) -> bool:
+    """Returns whether a file has extended attributes in the `user.` namespace."""
     with contextlib.suppress(OSError):
         return any(name.startswith("user.") for name in os.listxattr(file))
     return False

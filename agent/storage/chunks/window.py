@@ -22,12 +22,14 @@ class TransferWindow:
 
     @property
     def size(self) -> int:
+        """Returns how many chunks each transfer may hold in memory, given the number in progress."""
         if not self._memory_bytes or not self._transfers:
             return WINDOW_MAX
         return max(1, min(WINDOW_MAX, self._memory_bytes // _DEVICE_BYTES_PER_CHUNK // self._transfers))
 
     @contextmanager
     def transfer(self) -> Iterator[None]:
+        """Counts one more transfer in progress for the duration of the block."""
         self._transfers += 1
         try:
             yield

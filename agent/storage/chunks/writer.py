@@ -114,6 +114,7 @@ class BlobWriter:
         return blob
 
     async def _store(self, target: WriteTarget, offset: int, data: bytes, ticket: int, slow: set[str]) -> Extent:
+        """Encrypts the data as one chunk, stores it on holders, and returns its extent."""
         size = len(data)
         name, chunk = await compute(size, _encrypt, target.cipher, data)
         del data  # the holders may take long
@@ -121,6 +122,7 @@ class BlobWriter:
         return Extent(offset=offset, size=size, chunk=name, stored_size=len(chunk), holders=holders)
 
     async def _place(self, target: WriteTarget, name: bytes, chunk: bytes, ticket: int, slow: set[str]) -> list[str]:
+        """Stores the chunk on this node or replicates it, as the target says, and returns the holders."""
         if not target.is_local:
             return await self._replicate(target.replication_factor, name, chunk, ticket, slow)
         await self._holders.put(self._view.node_id, name, chunk, ticket)
@@ -141,6 +143,7 @@ class BlobWriter:
         sending: dict[asyncio.Task[None], str] = {}
 
         def send_next() -> None:
+            """Starts sending the chunk to the next spare holder."""
             node_id = spare.popleft()
             sending[asyncio.create_task(self._holders.put(node_id, name, chunk, ticket))] = node_id
 
@@ -194,6 +197,7 @@ class BlobWriter:
         return confirmed
 
     def _no_quorum(self, quorum: int, synced: list[str], errors: dict[str, CloudlessError]) -> CloudlessError:
+        """Returns the DiskFull or Unavailable error for too few copies, with each holder's cause."""
         causes = {}
         for node_id, holder in self._view.holders.items():
             if node_id in errors:
@@ -209,6 +213,7 @@ class BlobWriter:
 
 
 def _encrypt(cipher: ChunkCipher, data: bytes) -> tuple[bytes, bytes]:
+    """Encrypts the data, and returns the chunk's name and the encrypted chunk."""
     chunk = cipher.encrypt(data)
     return name_of(chunk), chunk
 

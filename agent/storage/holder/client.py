@@ -31,6 +31,7 @@ class HolderClient(Peers):
             await self._peer(node_id).request("PUT", f"/v1/chunks/{name.hex()}?ticket={ticket}", data)
 
     async def confirm(self, node_id: str, names: Sequence[bytes], ticket: int) -> Sequence[bytes]:
+        """Confirms the chunks at the node under the ticket, and returns the names that it has."""
         if node_id == self._view.node_id:
             return await self._own().confirm(names, ticket)
         present: set[bytes] = set()
@@ -49,6 +50,7 @@ class HolderClient(Peers):
         return chunk
 
     def _own(self) -> ChunkStore:
+        """Returns this node's chunk store, and raises Unavailable if it has none."""
         if self._store is None:
             raise Unavailable("it holds no chunks", reason="NotAHolder")
         return self._store

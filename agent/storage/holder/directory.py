@@ -114,6 +114,7 @@ class ChunkDirectory:
         return [name for name in _names_in(self._subdirectory(prefix[0])) if name.startswith(prefix)]
 
     def stored(self, prefix: bytes) -> list[StoredChunk]:
+        """Returns the name, stamp and size of each stored chunk with this prefix."""
         found = []
         for name in self.names(prefix):
             with self._locks[name[0]], _opened(self._path(name), os.O_RDONLY) as descriptor:
@@ -169,6 +170,7 @@ class ChunkDirectory:
         return True
 
     def _write(self, name: bytes, chunk: bytes, stamp: int) -> None:
+        """Writes and syncs the chunk's file, and renames it into place, keeping any higher stamp."""
         path, incoming = self._path(name), f"{self.root}/incoming/{next(self._numbers)}"
         descriptor = os.open(incoming, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, 0o600)
         try:
@@ -211,9 +213,11 @@ class ChunkDirectory:
                 self._incoming_bytes -= size
 
     def _free_bytes(self) -> int:
+        """Returns the file system's free bytes minus the reserve."""
         return layout.free_bytes(self.root) - self.reserve_bytes
 
     def _from_trash(self, name: bytes) -> bytes | None:
+        """Returns an intact copy of the chunk from the trash, or None."""
         for path in self.trash.paths(name):
             with _opened(path, os.O_RDONLY) as descriptor:
                 if descriptor is not None and (chunk := _verified(descriptor, name)) is not None:
@@ -221,6 +225,7 @@ class ChunkDirectory:
         return None
 
     def _restore(self, name: bytes, stamp: int) -> bool:
+        """Stores the chunk again from the trash, and returns whether that succeeded."""
         if (chunk := self._from_trash(name)) is None:
             return False
         try:
@@ -230,6 +235,7 @@ class ChunkDirectory:
         return True
 
     def _set_aside(self, name: bytes, descriptor: int) -> None:
+        """Moves a damaged chunk's file to `damaged/` and reports it, unless it was replaced meanwhile."""
         path, stat = self._path(name), os.fstat(descriptor)
         with self._locks[name[0]], contextlib.suppress(FileNotFoundError):
             if os.path.samestat(stat, os.stat(path)):  # otherwise a good copy has replaced it

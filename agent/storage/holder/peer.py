@@ -79,6 +79,7 @@ class Peer:
             raise Unavailable(f"the connection broke: {_cause(error)}", reason="HolderUnreachable") from None
 
     async def _exchange(self, connection: _Connection, head: bytes, body: bytes) -> bytes:
+        """Sends one request and returns the response body, pooling the connection if it is reusable."""
         reader, writer = connection
         try:
             if writer.is_closing():
@@ -102,6 +103,7 @@ class Peer:
         return content
 
     def _release(self, connection: _Connection) -> None:
+        """Returns the connection to the idle pool, or aborts it if the peer is closed."""
         if self._closed:
             connection.writer.transport.abort()
         else:

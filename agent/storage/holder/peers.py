@@ -45,6 +45,7 @@ class Peers:
             self._peers.popitem()[1].close()
 
     def _usable(self, node_id: str) -> tuple[str, ...]:
+        """Returns the holder's addresses, without those on avoided hosts."""
         addresses = self._view.holders[node_id].addresses
         return tuple(address for address in addresses if address.rpartition(":")[0] not in self.avoided)
 

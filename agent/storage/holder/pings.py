@@ -48,6 +48,7 @@ class PingListener(TlsListener):
         return copies
 
     def adopt(self, connection: socket.socket, client: str = "") -> None:
+        """Takes over an accepted connection, and asks for the process if too many are pending."""
         self._unread.append(connection)
         self._pending[connection] = client
         self._handshakes.spawn(self._sort(connection)).add_done_callback(lambda _: self._forget(connection))
@@ -82,6 +83,7 @@ class PingListener(TlsListener):
         return asyncio.StreamReaderProtocol(asyncio.StreamReader(_HEAD_BYTES_MAX), self._answer)
 
     async def _answer(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        """Answers pings on the connection until it is idle or sends anything else."""
         self._answering.append(writer)
         for oldest in self._answering[:-CONNECTIONS_MAX]:
             oldest.transport.abort()

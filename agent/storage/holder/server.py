@@ -39,6 +39,7 @@ class _Connection(web.RequestHandler):
     by_key: dict[str, list[asyncio.Transport]]  # all connections of the server, oldest first
 
     def connection_made(self, transport: Any) -> None:
+        """Registers the connection by client key, and aborts that client's oldest if it has too many."""
         self.key, self._own = protocol.peer_key(transport), transport
         same = self.by_key.setdefault(self.key, [])
         same.append(transport)
@@ -135,6 +136,7 @@ class ChunkServer:
         return response
 
     async def _answer(self, request: web.BaseRequest) -> bytes:
+        """Performs a chunk request (get, put, confirm or ping), and returns the response body."""
         target = _TARGET.fullmatch(request.raw_path)
         name, action, ticket = target.groups() if target else (None, None, None)
         if request.method == "GET" and name:

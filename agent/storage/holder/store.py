@@ -93,6 +93,7 @@ class LocalStore:
         WRITTEN.inc(len(data))
 
     async def confirm(self, names: Sequence[bytes], ticket: int) -> Sequence[bytes]:
+        """Checks the ticket, confirms the chunks under it, and returns those that are present."""
         self._check(ticket)
         return await self._in(self._writers, self.directory.confirm, names, ticket)
 
@@ -114,6 +115,7 @@ class LocalStore:
         return await self._in(self._readers, self.directory.names, prefix)
 
     async def damaged(self) -> Sequence[bytes]:
+        """Waits until there are damaged chunks, and returns their names."""
         while True:
             self._damage.clear()
             if names := await self._in(self._readers, self.directory.damaged):
@@ -124,6 +126,7 @@ class LocalStore:
         await self._in(self._writers, self.directory.discard_damaged, names)
 
     async def load_note(self) -> bytes:
+        """Returns the saved scrub progress (`scrub.json`), or b"" if there is none."""
         path = self.directory.root / "scrub.json"
         return await self._in(self._readers, lambda: path.read_bytes() if path.exists() else b"")
 
@@ -131,6 +134,7 @@ class LocalStore:
         await self._in(self._writers, write_private, self.directory.root / "scrub.json", note)
 
     def _check(self, ticket: int) -> None:
+        """Raises InvalidArgument if the ticket is negative or too far ahead of the known one."""
         if not 0 <= ticket <= self._ticket() + TICKET_LEAD_MAX:
             raise InvalidArgument(f"ticket {ticket} is far beyond the log's index", reason="TicketInvalid")
 

@@ -38,6 +38,7 @@ class Trash:
                     self.sizes[hour] = sum(size for _, size in self._files(hour))
 
     def add(self, path: str, size: int, now_ms: int) -> None:
+        """Moves the file into the current hour's trash directory, and counts its size."""
         hour = now_ms // _HOUR_MS
         with self._lock:
             directory = self._root / str(hour)
@@ -67,6 +68,7 @@ class Trash:
         return sorted(self.sizes)
 
     def _delete(self, hour: int, size: int) -> int:
+        """Deletes an hour's files until at least `size` bytes are freed, and returns the bytes freed."""
         freed = 0
         with self._lock:
             for path, taken in self._files(hour):

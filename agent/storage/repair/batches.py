@@ -94,6 +94,7 @@ class Batch:
         return name
 
     async def _fetch(self, task: RepairTask) -> bytes:
+        """Returns the task's chunk from a whole copy or decoded from shards, or raises Unavailable."""
         chunk, own = task.copy.chunk, self._view.node_id
         sources = [source for source in self._sources.get(chunk, ()) if self._usable(source.node_id, task)]
         self._rng.shuffle(sources)
@@ -114,6 +115,7 @@ class Batch:
         raise Unavailable(f"no holder returned chunk {chunk.hex()[:16]}", reason="ChunkUnavailable")
 
     async def _get(self, source: ChunkCopy) -> bytes:
+        """Fetches a copy within the repair rate limit, and returns b"" if that fails."""
         if source.node_id in self._unreachable:
             return b""
         try:
@@ -128,6 +130,7 @@ class Batch:
         return data
 
     def _usable(self, node_id: str, task: RepairTask) -> bool:
+        """Returns whether the node may be a source: local, or online and unmetered unless it is urgent."""
         holder, own = self._view.holders.get(node_id), self._view.node_id
         free = not self._metered(node_id) and not self._metered(own)
         return node_id == own or (holder is not None and holder.online and (task.urgent or free))
@@ -146,5 +149,6 @@ async def verify(store: ChunkStore, name: bytes, ticket: int) -> int:
 
 
 def _shard(chunk: bytes, position: int) -> tuple[bytes, bytes]:
+    """Erasure-codes the chunk, and returns the name and data of the shard at this position."""
     shard = erasure.encode(chunk)[position]
     return name_of(shard), shard

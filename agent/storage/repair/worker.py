@@ -123,6 +123,7 @@ class RepairWorker:
         self._finished = orders.batch
 
     async def _report_damage(self) -> None:
+        """Waits for damaged chunks, reports each as absent, and deletes its damaged file."""
         for name in await self._store.damaged():
             self._unfinished.add("damage")
             await self._comparison.absent(name)

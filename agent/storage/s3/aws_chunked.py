@@ -76,6 +76,7 @@ class ChunkDecoder:
         return trailers
 
     def _on_line(self, line: bytes) -> None:
+        """Parses a chunk's size line or closing CRLF, and verifies the signature of a finished chunk."""
         if self._after_data:
             if line != b"\r\n":
                 raise _malformed()

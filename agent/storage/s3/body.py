@@ -99,6 +99,7 @@ class Body:
         return data
 
     def _verify(self) -> None:
+        """Raises S3Error unless the body matches its announced length, trailer, hashes and checksum."""
         trailers = self._decoder.finish() if self._decoder else {}
         if self.length is not None and self.digests.size != self.length:
             raise S3Error("IncompleteBody", f"the body has {self.digests.size} of the announced {self.length} bytes")
@@ -114,6 +115,7 @@ class Body:
 
 
 def _decoder(form: str, signatures: ChunkSignatures | None) -> ChunkDecoder | None:
+    """Returns the aws-chunked decoder for this payload form, or None for a plain body."""
     if form == UNSIGNED or _SHA256.fullmatch(form):
         return None
     if form == _UNSIGNED_CHUNKS:

@@ -94,6 +94,7 @@ class Exchange:
         await self.write(b" ")
 
     async def send_xml(self, document: bytes, headers: Mapping[str, str] | None = None, status: int = 200) -> None:
+        """Sends an XML document as the response, or only appends it if a padded response has begun."""
         if self._padded:
             await self.write(document)
         else:

@@ -71,6 +71,7 @@ class S3Gateway:
         await self._server.shutdown(grace_s)
 
     async def _handle(self, http: web.BaseRequest) -> web.StreamResponse:
+        """Authorizes and runs one S3 request, answers failures as S3 errors, and records metrics."""
         started_s, now_ms, name = self._clock(), self._view.now_ms(), "Unknown"
         exchange = Exchange(http, now_ms)
         try:
@@ -97,6 +98,7 @@ class S3Gateway:
         return exchange.response if exchange.response is not None else web.Response(status=500)
 
     def _parse(self, http: web.BaseRequest, exchange: Exchange) -> tuple[Request, Via | None]:
+        """Returns the parsed S3 request, and the ingress through which it came, if any."""
         if (header := http.headers.get(ingress_link.HEADER)) is None:
             return parse_request(http.method, http.raw_path, http.headers.items(), self.domains), None
         via = self._via.read(header)

@@ -124,6 +124,7 @@ def http_date_s(text: str) -> int | None:
 
 
 def _bucket_of_host(host: str, domains: Iterable[str]) -> str:
+    """Returns the bucket name that precedes a known domain in the host, or ""."""
     name = host.partition(":")[0].lower().removesuffix(".")
     matches = [domain for domain in domains if name == domain or name.endswith(f".{domain}")]
     return name.removesuffix(max(matches, key=len)).removesuffix(".") if matches else ""

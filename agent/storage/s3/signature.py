@@ -72,6 +72,7 @@ class ChunkSignatures:
         self._verify("TRAILER", sha256, signature)
 
     def _verify(self, kind: str, hashes: str, signature: str) -> None:
+        """Checks the next signature in the chain and advances the chain, or raises S3Error."""
         expected = _sign(self._key, f"{ALGORITHM}-{kind}\n{self._context}\n{self._previous}\n{hashes}")
         if not _equal(expected, signature):
             raise S3Error("SignatureDoesNotMatch", "a chunk of the body does not match its signature")

@@ -43,6 +43,7 @@ class Slots:
                     del self._waiting[namespace]
 
     def _grant(self) -> None:
+        """Gives free slots to waiters, first to the namespace that holds the fewest."""
         while self._waiting:
             namespace = min(self._waiting, key=self._held.__getitem__)
             if not shares.has_room(self._count, self._held, namespace):

@@ -113,6 +113,7 @@ class Copier:
                         self._known[version.data_id] = Listed(version, stored)
 
     def _copy_all(self) -> None:
+        """Lists all versions of the bucket and copies their data, relisting once a key that vanished."""
         after: Position | None = ("", "")
         key, seen, relisted = "", set[str](), set[str]()
         while after is not None:

@@ -113,6 +113,7 @@ class SnapshotRun:
             return None, f"cannot read the bucket: {error}"
 
     async def _page(self, after: Position) -> tuple[list[Version], Position | None]:
+        """Returns the page of object versions after the position, and the next position or None."""
         request = object_pb2.ListObjectsRequest(
             access=self._access, after_key=after[0], after_version_id=after[1], limit=_PAGE, versions=True
         )
@@ -174,6 +175,7 @@ async def _worker() -> AsyncIterator[tuple[asyncio.StreamReader, asyncio.StreamW
 
 
 def _job(begun: pb.BeginBucketSnapshotResponse, bucket: bucket_pb2.Bucket) -> Job:
+    """Builds the worker's job from the begun snapshot: repository, key, description and retention."""
     named = ("endpoint", "bucket", "access_key_id", "secret_access_key", "prefix", "region", "ca_pem")
     name, run = bucket.metadata.name, begun.snapshots
     about = About(

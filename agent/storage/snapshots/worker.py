@@ -58,6 +58,7 @@ class Request(msgspec.Struct, kw_only=True):
 
 
 def frame(message: object) -> bytes:
+    """Encodes the message as MessagePack, prefixed with its length in four bytes."""
     data = msgspec.msgpack.encode(message)
     return len(data).to_bytes(4) + data
 
@@ -71,6 +72,7 @@ class _Runner:
         self._input, self._sending = self._socket.makefile("rb"), threading.Lock()
 
     def page(self, after: Position) -> tuple[list[Version], Position | None]:
+        """Asks the parent process for the page of versions after the position, and the next position."""
         page: tuple[list[Version], Position | None] = self.ask(tuple[list[Version], Position | None], page=after)
         return page
 
@@ -78,6 +80,7 @@ class _Runner:
         return list(self.ask(list[Any], read=ranges))
 
     def ask(self, result_type: Any, **request: Any) -> Any:
+        """Sends a request to the parent process and returns its result, or raises Unavailable."""
         self.send(**request)
         result, error = self.receive(tuple[msgspec.Raw, str])
         if error:
@@ -85,6 +88,7 @@ class _Runner:
         return msgspec.msgpack.decode(result, type=result_type)
 
     def receive(self, message_type: type[T]) -> T:
+        """Reads and decodes the next frame, and exits the process at the end of the input."""
         if not (size := int.from_bytes(self._input.read(4))):
             os._exit(1)
         return msgspec.msgpack.decode(self._input.read(size), type=message_type)

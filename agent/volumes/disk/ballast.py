@@ -66,6 +66,7 @@ class Ballast:
             position = end
 
     def lacks_blocks(self) -> bool:
+        """Returns whether fewer bytes of the image are allocated than its size minus the ballast."""
         image = os.fstat(self.image)
         return image.st_blocks * 512 < image.st_size - self.size_bytes
 

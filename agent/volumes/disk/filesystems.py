@@ -74,6 +74,7 @@ def why_no_pool() -> str:
 
 
 def _why_not(kind: str) -> str:
+    """Returns why this node cannot use a type of file system, or an empty string."""
     for program in _PROGRAMS[kind]:
         if shutil.which(program) is None:
             return f"{program} is not installed"

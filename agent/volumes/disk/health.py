@@ -74,6 +74,7 @@ class DiskProbe:
         return self._error
 
     def _probe(self) -> None:
+        """Reads from the disk if it has had activity or an error, and records any I/O error."""
         counters = Path("/sys/block", self.device, "stat")
         try:
             if self._error or counters.read_text() != self._activity:
@@ -86,6 +87,7 @@ class DiskProbe:
             self._began_s = None
 
     def _read(self) -> None:
+        """Reads the first block of the device, bypassing the page cache."""
         descriptor = os.open(f"/dev/{self.device}", os.O_RDONLY | os.O_DIRECT | os.O_CLOEXEC)
         try:
             with mmap.mmap(-1, loop.BLOCK_BYTES) as block:  # direct I/O needs an aligned buffer

@@ -55,6 +55,7 @@ def refresh_size(device: str) -> None:
 
 
 def _open_existing(image: Path) -> tuple[str, int] | None:
+    """Returns the path and an open descriptor of the loop device that has this image, or None."""
     wanted = image.stat()
     for entry in Path("/sys/block").glob("loop*/loop/backing_file"):
         # Any device may be detached meanwhile. The directory part of the path depends on the mount namespace.
@@ -98,6 +99,7 @@ def probe() -> None:
 
 
 def _free_number(control: int) -> int:
+    """Returns the number of an unused loop device."""
     try:
         return fcntl.ioctl(control, _GET_FREE)
     except OSError as error:

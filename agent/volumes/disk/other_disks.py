@@ -110,6 +110,7 @@ def homes(root: Path) -> list[str]:
 
 
 def _read(directory: Path) -> tuple[Path, Anchor]:
+    """Returns the image's directory on the other disk and that disk's anchor, from the record."""
     path = directory / _RECORD
     try:
         fields = json.loads(path.read_bytes())

@@ -42,6 +42,7 @@ def install() -> None:
 
     @functools.wraps(dag_init)
     def init_dag(dag: Any, *args: object, **kwargs: object) -> None:
+        """Initializes a DAG, translating the arguments and schedule semantics of Airflow 1 and 2."""
         kwargs |= zip(("description", "schedule_interval"), args[1:], strict=False)
         has_intervals = "schedule_interval" in kwargs
         renamed = {"schedule_interval": "schedule", "timetable": "schedule", "concurrency": "max_active_tasks"}
@@ -62,6 +63,7 @@ def install() -> None:
         operator_init(operator, *args, **{_OF_TASKS.get(key, key): value for key, value in kwargs.items()})
 
     def create_operator(cls: Any, *args: Any, **kwargs: Any) -> object:
+        """Instantiates an operator after renaming its old execution-date arguments."""
         if "execution_date" in kwargs and cls.__name__ in ("TriggerDagRunOperator", "ExternalTaskMarker"):
             kwargs |= {"logical_date": date} if (date := kwargs.pop("execution_date")) else {}
         if "use_task_execution_day" in kwargs:
@@ -73,6 +75,7 @@ def install() -> None:
 
 
 def _add_rules(module: Any) -> None:
+    """Adds the old names of trigger rules to the module's `TriggerRule` enum as aliases."""
     rules = module.TriggerRule
     rules._missing_ = lambda name: rules(_RULES[name]) if name in _RULES else None
     for old, new in _RULES.items():
@@ -93,6 +96,7 @@ def _adapt_postgres(module: Any) -> None:
 
     @functools.wraps(init)
     def init_hook(hook: Any, *args: object, **kwargs: Any) -> None:
+        """Initializes a Postgres hook, and accepts the old `schema` argument as its database."""
         init(hook, *args, **kwargs)
         hook.database = hook.database or kwargs.get("schema")
 
@@ -103,6 +107,7 @@ def _adapt_skipping(module: Any) -> None:
     """Lets a task go on after it has skipped others, as under Airflow 2, so that a branch's choice becomes its XCom."""
 
     def skip(tasks: Any, map_index: int | None) -> None:
+        """Asks the supervisor to skip the downstream tasks, unless this task is mapped."""
         if tasks and map_index == -1:
             task_runner.SUPERVISOR_COMMS.send(comms.SkipDownstreamTasks(tasks=tasks))
 
@@ -117,6 +122,7 @@ def _adapt_texts() -> None:
     variables_of = context.context_to_airflow_vars
 
     def with_execution_date(*args: object, **kwargs: object) -> dict[str, str]:
+        """Returns the context variables, with the logical date also under its old execution-date names."""
         found: dict[str, str] = variables_of(*args, **kwargs)
         renamed = {"AIRFLOW_CTX_LOGICAL_DATE": "AIRFLOW_CTX_EXECUTION_DATE"}
         renamed["airflow.ctx.logical_date"] = "airflow.ctx.execution_date"
@@ -130,6 +136,7 @@ def _adapt_variables() -> None:
     get, put = Variable.get, Variable.set
 
     def get_or_raise(key: str, *args: object, **kwargs: object) -> object:
+        """Returns a variable, and raises KeyError as Airflow 2 did if it does not exist."""
         try:
             return get(key, *args, **kwargs)
         except AirflowRuntimeError as error:
@@ -180,6 +187,7 @@ def context_of(run: Any, dag: Any) -> dict[str, object]:
 
 
 def _previous_success(run: Any) -> object:
+    """Returns the logical date of the previous successful run, or None."""
     state = {"dag_id": run.dag_id, "logical_date": run.logical_date, "state": "success"}
     found = task_runner.SUPERVISOR_COMMS.send(comms.GetPreviousDagRun(**state)).dag_run
     return found and pendulum.instance(found.logical_date)

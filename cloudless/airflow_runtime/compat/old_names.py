@@ -132,6 +132,7 @@ class _RemovedModules:
     exist."""
 
     def find_spec(self, name: str, path: Any = None, target: Any = None) -> Any:
+        """Returns a spec for a removed module that is emulated, or raises ImportError naming a successor."""
         if name in _SUCCESSORS:
             raise ImportError(f"Airflow 3 has removed {name}; use {_SUCCESSORS[name]}")
         if name in _MODULES or name in _DATABASES or name in _PACKAGES:
@@ -142,6 +143,7 @@ class _RemovedModules:
         return None
 
     def exec_module(self, module: Any) -> None:
+        """Fills a removed module with its SQL operator, or forwards its attributes to the new module."""
         if database := _DATABASES.get(module.__name__):
             operator = _sql_operator(database)
             setattr(module, operator.__name__, operator)
@@ -157,11 +159,13 @@ class _ChangedModules:
         self._adapters, self._watched = adapters, {*_CHANGED, *adapters}
 
     def find_spec(self, name: str, path: Any = None, target: Any = None) -> Any:
+        """Returns a watched module's spec, with a loader that patches the module after it is executed."""
         spec: Any = importlib.machinery.PathFinder.find_spec(name, path) if name in self._watched else None
         if spec is not None and spec.loader is not None:
             execute = spec.loader.exec_module
 
             def exec_module(module: Any) -> None:
+                """Executes the module, restores the old names, and applies the module's adapter."""
                 execute(module)
                 _complete()
                 if name in self._adapters:
@@ -184,6 +188,7 @@ def _lookup(module: str, otherwise: Any) -> Any:
     """Returns a module `__getattr__` that resolves the module's lost names, and passes others to `otherwise`."""
 
     def lookup(name: str) -> Any:
+        """Resolves a module's missing attribute to its new location, or raises an error naming a successor."""
         if name in _LOST.get(module, ()):
             return getattr(pkgutil.resolve_name(_LOST[module][name]), _RENAMED.get(name, name))
         if name in _REPLACED.get(module, ()):
@@ -199,6 +204,7 @@ def _lookup(module: str, otherwise: Any) -> Any:
 
 
 def _sql_operator(database: str) -> type:
+    """Returns a class that emulates a database's removed operator with `SQLExecuteQueryOperator`."""
     from airflow.providers.common.sql.operators.sql import SQLExecuteQueryOperator
 
     importlib.import_module(f"airflow.providers.{database}")

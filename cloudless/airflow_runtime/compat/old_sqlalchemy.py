@@ -19,6 +19,7 @@ def adapt(sqlalchemy: Any) -> None:
 
     @functools.wraps(create)
     def create_engine(*args: object, **kwargs: object) -> object:
+        """Creates an engine, and records whether it asked for version 2 semantics with `future`."""
         engine = create(*args, **kwargs)
         engine.dialect.is_future = kwargs.get("future", False)  # it asks for the meanings of version 2
         return engine
@@ -29,15 +30,18 @@ def adapt(sqlalchemy: Any) -> None:
         return is_open and not getattr(own.dialect, "is_future", False)
 
     def begin_implicitly(own: Any) -> None:
+        """Begins a transaction automatically, and remembers it as implicit."""
         autobegin(own)
         own._implicit = own.get_transaction()
 
     def begin_explicitly(own: Any) -> object:
+        """Commits any implicit transaction, and then begins a new one."""
         if is_implicit(own):
             own.commit()
         return begin(own)
 
     def execute_and_commit(own: Any, statement: Any, *values: object, **named: object) -> object:
+        """Executes a statement or plain SQL, and commits a change if the transaction is implicit."""
         options = {key: named.pop(key) for key in ("execution_options",) if key in named}
         given: Any = values[0] if len(values) == 1 else values or named.get("parameters", named or None)
         if isinstance(statement, str):
@@ -65,6 +69,7 @@ def adapt(sqlalchemy: Any) -> None:
 
 
 def _row(given: object) -> object:
+    """Returns SQL parameters as a tuple, unless they are None or a dict."""
     if given is None or isinstance(given, dict):
         return given
     return tuple(given) if isinstance(given, list | tuple) else (given,)

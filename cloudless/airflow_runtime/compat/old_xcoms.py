@@ -11,6 +11,7 @@ from airflow.sdk.execution_time import task_runner
 
 
 def install(version: str) -> None:
+    """Replaces `xcom_pull` with a version that behaves as in the given Airflow version."""
     pull = task_runner.RuntimeTaskInstance.xcom_pull
     keeps_gaps = version.split(".")[:2] in (["1", "10"], ["2", "0"], ["2", "1"], ["2", "2"])
 

@@ -30,6 +30,7 @@ def restored(value: Any, record: str) -> Any:
 
 
 def _orders(value: object) -> Iterator[list[int]]:
+    """Yields, for each nested dict, the sorted rank of each of its keys in their original order."""
     if isinstance(value, dict):
         ranks = {key: rank for rank, key in enumerate(sorted(value))}
         yield [ranks[key] for key in value]

@@ -49,6 +49,7 @@ def dag_of(item: Any) -> Any:
 
 
 def _instances(request: Any, run: Any) -> list[Any]:
+    """Returns a run's task instances that match the request's tasks, group and map index."""
     found, prefix = fabric.instances(run), f"{request.task_group_id}." if request.task_group_id else ""
     if prefix and not any(ti.task_id.startswith(prefix) for ti in found):
         raise LookupError(f"DAG {request.dag_id} has no task group {request.task_group_id}")
@@ -98,6 +99,7 @@ def get_dag(request: Any, _: Any) -> Any:
 
 
 def trigger_dag_run(request: Any, own: Any) -> Any:
+    """Starts a run of a DAG; if it exists, reruns it when requested, or returns an error response."""
     dag = dag_of(request)
     date_ms = fabric.milliseconds(request.logical_date) if request.logical_date else None
     given = {"key": request.run_id, "date_ms": date_ms, "input_json": json.dumps(request.conf or {})}

@@ -40,6 +40,7 @@ class Settings:
         self.variables = variables or Variables()
 
     def send(self, msg: Any) -> Any:
+        """Answers a request by calling the method of its name, or forwards it if there is none."""
         kind = type(msg).__name__
         if kind in _UNANSWERED:
             return None
@@ -50,6 +51,7 @@ class Settings:
         return await asyncio.to_thread(self.send, msg)
 
     def _forward(self, name: str, request: Any) -> Any:
+        """Raises NotImplementedError for a request that has no method."""
         raise NotImplementedError(f"Airflow's request {type(request).__name__} is not supported here")
 
     def get_variable(self, request: Any) -> Any:
@@ -90,6 +92,7 @@ class Supervisor(Settings):
         self.root = space.root if (space := workspace.mounted()) else None
 
     def _forward(self, name: str, request: Any) -> Any:
+        """Passes a request to the state stores or to `other_runs`, or raises NotImplementedError."""
         from . import other_runs, state_stores  # most tasks need no gRPC
 
         if "state_store" in name:
@@ -124,6 +127,7 @@ class Supervisor(Settings):
         """Returns the tasks of this run, ordered by when they pushed an XCom with the key, latest first."""
 
         def pushed(task_id: str) -> float:
+            """Returns the latest time at which a task pushed the XCom key, or 0."""
             outputs = self.outputs(task_id).values()
             return max((float(output.get("pushed", {}).get(key, 0)) for output in outputs), default=0)
 
@@ -131,7 +135,10 @@ class Supervisor(Settings):
         return sorted(passed, key=pushed, reverse=True)
 
     def stored_xcoms(self, request: Any) -> dict[int, Any]:
+        """Returns a task's XComs for a key by map index, from this run or else from another one."""
+
         def values(outputs: dict[int, Any]) -> dict[int, Any]:
+            """Returns the XCom with the requested key from each output that has it, by map index."""
             found = {}
             for at, output in outputs.items():
                 with contextlib.suppress(KeyError):
@@ -189,6 +196,7 @@ class Supervisor(Settings):
         self.output["xcom"].pop(request.key, None)
 
     def skip_downstream_tasks(self, request: Any) -> None:
+        """Adds the tasks' step names to the output's list of steps to skip."""
         steps = (step_name(task if isinstance(task, str) else task[0]) for task in request.tasks)
         self.output["skip"] = sorted({*self.output.get("skip", ()), *steps})
 
@@ -212,6 +220,7 @@ class Supervisor(Settings):
                     keys[key] = date.isoformat() if date and key == self.run.partition_key else None
 
     def create_hitl_detail_payload(self, request: Any) -> None:
+        """Puts a question's redacted subject and body into the output; only one question is allowed."""
         if "form" not in self.given or "answer" in self.given:
             raise NotImplementedError("only a HITLOperator can ask for input, and only once")
         self.output |= {"subject": redact(request.subject), "body": redact(request.body or "")}

@@ -38,6 +38,7 @@ def share_bytes(tasks: int, instances: int) -> int:
 
 
 def _encoded(value: object) -> bytes:
+    """Returns a value as compact JSON in UTF-8."""
     return json.dumps(value, ensure_ascii=False, separators=(",", ":")).encode(errors="backslashreplace")
 
 
@@ -75,6 +76,7 @@ def stored(value: object, root: Path, run: int) -> dict[str, object]:
 
 
 def _written(data: bytes, root: Path, run: int) -> dict[str, object]:
+    """Writes an XCom to a new file in the workspace, and returns the reference that replaces it."""
     path = f"xcoms/{run}/{uuid.uuid4().hex}.json"
     shared_directory((root / path).parent)
     with (root / path).open("wb") as file:

@@ -29,6 +29,7 @@ def prepare(task: Any, wait: Wait, xcom: dict[str, object]) -> None:
 
 
 def _is_airflows(item: object) -> bool:
+    """Returns whether an object is defined in one of Airflow's modules."""
     return str(getattr(item, "__module__", "")).startswith("airflow.")
 
 
@@ -50,6 +51,7 @@ def _may_restart(task: Any) -> bool:
 
 
 def _leave_between_pokes(task: Any, wait: Wait, xcom: dict[str, object]) -> None:
+    """Patches a sensor so that it reschedules itself instead of sleeping through a long interval."""
     limit_s = task.execution_timeout.total_seconds() if task.execution_timeout else math.inf
     if pokes := wait.saved.get("pokes", 0):
         task.on_execute_callback = []

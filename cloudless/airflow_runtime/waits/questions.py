@@ -12,6 +12,7 @@ from ..names import CHOICE, TIMED_OUT
 
 
 def described(task: Any) -> dict[str, object]:
+    """Describes a human-in-the-loop task's options, parameters, users and timeout as JSON."""
     schemas = {
         name: param.schema | ({"default": param.value} if param.has_value else {})
         for name, param in ((name, task.params.get_param(name)) for name in task.params)
@@ -35,6 +36,7 @@ def resume(own: Any, ti: Any) -> None:
 
 
 def _event(own: Any, task: Any) -> dict[str, object]:
+    """Builds the trigger event with the user's answer, or with a timeout error."""
     answer = dict(own.given["answer"])
     timed_out, chosen = answer.pop(TIMED_OUT, False), answer.pop(CHOICE, task.defaults)
     if chosen is None:
@@ -50,6 +52,7 @@ def _event(own: Any, task: Any) -> dict[str, object]:
 
 
 def _responder(own: Any) -> tuple[dict[str, str], datetime]:
+    """Returns the user who answered the form and the time of the answer, from the run's history."""
     from .. import fabric
 
     history = fabric.call(

@@ -156,6 +156,7 @@ def _shared_writer(write: _Write) -> _Write:
     known: dict[int, tuple[Any, bytes]] = {}  # by id(), which stays unique while the cache holds the object
 
     def write_shared(value: object, message: spec_pb2.WorkloadSpec) -> None:
+        """Writes the value into the message, reusing the bytes cached for the same object."""
         found = known.get(id(value))
         if found is not None and found[0] is value:
             message.MergeFromString(found[1])
@@ -175,6 +176,7 @@ def _shared(read: _Read) -> _Read:
     known: dict[bytes, Any] = {}
 
     def read_shared(message: spec_pb2.WorkloadSpec) -> object:
+        """Converts the message, reusing the object cached for the same serialized bytes."""
         data = message.SerializeToString()
         found = known.get(data)
         if found is None:
@@ -189,4 +191,5 @@ def _shared(read: _Read) -> _Read:
 
 
 def _empty(descriptor: Any) -> Message:
+    """Returns a new empty message of the descriptor's type."""
     return GetMessageClass(descriptor)()

@@ -117,6 +117,7 @@ def pieces(
 
 
 def _file_section(name: str, path: Path) -> Iterator[bytes]:
+    """Yields a file as one section: its head, its content in pieces, and its SHA-256 digest."""
     digest = hashlib.sha256()
     with path.open("rb") as file:
         yield _section_head(name, os.fstat(file.fileno()).st_size)
@@ -138,6 +139,7 @@ def encode_header(info: BackupInfo) -> bytes:
 
 
 def _sections(state: bytes, identity: Mapping[str, bytes]) -> Iterator[tuple[str, bytes]]:
+    """Yields the name and content of the state and then of each identity file, validating those."""
     if len(identity) >= SECTIONS_MAX:
         raise ValueError(f"too many identity files for a backup: {len(identity)}")
     yield STATE, state
@@ -273,6 +275,7 @@ def extract(path: Path, directory: Path) -> BackupInfo:
     writing: list[BinaryIO] = []
 
     def open_section(name: str, length: int) -> Sink:
+        """Syncs and closes the previous section's file, and creates a private file for the next."""
         _close_durably(writing)
         target = directory / name
         for folder in reversed([parent for parent in target.parents if directory in parent.parents]):
@@ -358,6 +361,7 @@ class _Reader:
         self._offset = file.seek(0)
 
     def take(self, length: int, what: str) -> bytes:
+        """Reads exactly `length` bytes into the running checksum and returns them, or raises Corrupt."""
         if length > self.left:
             raise self.corrupt(f"it is truncated in {what}: {self.left} of {length} bytes are present")
         data = self._file.read(length)
@@ -372,6 +376,7 @@ class _Reader:
         return self._whole.digest()
 
     def corrupt(self, cause: str) -> Corrupt:
+        """Returns a Corrupt error that names the backup, the current offset and the cause."""
         where = f"{self._source} cannot be used (byte {self._offset})"
         return Corrupt(f"{where}: {cause}", reason="BackupDamaged", remedy=_REMEDY)
 
@@ -384,6 +389,7 @@ def _decode_header(data: bytes, reader: _Reader) -> BackupInfo:
 
 
 def _check_name(name: str, before: list[str], leading: tuple[str, ...], reader: _Reader) -> None:
+    """Raises Corrupt if a section's name is invalid, out of order or in conflict with an earlier one."""
     if len(before) < len(leading):
         if name != leading[len(before)]:
             raise reader.corrupt(f"its {'second' if before else 'first'} section is not the {leading[len(before)]}")

@@ -101,6 +101,7 @@ class NodeSource:
         return f"node/{self.offer.node_id[:63]} at {self.address}"
 
     def fetch(self, names: Sequence[str]) -> Iterator[Iterator[bytes]]:
+        """Requests the named files from the node, and yields an iterator over the content of each."""
         with _connected(self.address, self.key) as (link, _):
             _send(link, RecoveryWanted(names=names).SerializeToString())
             for _name in names:
@@ -113,6 +114,7 @@ class NodeSource:
 
 @contextmanager
 def _connected(address: str, key: RecoveryKey) -> Iterator[tuple[ssl.SSLSocket, RecoveryOffer]]:
+    """Connects to a node over TLS with the recovery key, and yields the socket and the node's offer."""
     own = Ed25519PrivateKey.generate()
     pem = own.private_bytes(_PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption())
     pem += _certificate("recovery", own.public_key(), issuer=key.id, signer=key.signing_key, ca=False)
@@ -165,6 +167,7 @@ def _name(text: str) -> x509.Name:
 
 
 def _send(link: ssl.SSLSocket, message: bytes) -> None:
+    """Sends a message after its length in 8 bytes."""
     link.sendall(len(message).to_bytes(8) + message)
 
 
@@ -179,6 +182,7 @@ def _read_length(link: ssl.SSLSocket) -> int:
 
 
 def _pieces(link: ssl.SSLSocket, length: int) -> Iterator[bytes]:
+    """Yields exactly `length` bytes from the socket in pieces, or raises EOFError."""
     while length:
         if not (piece := link.recv(min(length, _PIECE_BYTES))):
             raise EOFError("it closed the connection")

@@ -84,6 +84,7 @@ class RecoveryKey:
 
     @property
     def text(self) -> str:
+        """Returns the key with a checksum, in Crockford base32 and in groups of five characters."""
         data = self._secret + self._derive("checksum")[:_CHECK_BYTES]
         digits = base64.b32encode(data).decode().translate(str.maketrans(_RFC_4648, _CROCKFORD))
         return "-".join([PREFIX, *(digits[start : start + 5] for start in range(0, len(digits), 5))])
@@ -103,6 +104,7 @@ class RecoveryKey:
 
     @property
     def sealing(self) -> SealingKey:
+        """Returns the two public keys and the authentication key that the fabric keeps."""
         return SealingKey(
             self.decryption_key.public_key().public_bytes_raw(),
             self.signing_key.public_key().public_bytes_raw(),

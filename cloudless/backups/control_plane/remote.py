@@ -169,6 +169,7 @@ def _one_word(text: str) -> str:
 
 
 def read_file(path: Path, *, remedy: str = "") -> str:
+    """Returns the text of a credentials file of at most 1 MiB, or raises InvalidArgument."""
     try:
         with path.open("rb") as file:
             data = file.read(_FILE_BYTES_MAX + 1)

@@ -133,6 +133,7 @@ class Retrieval:
             return sealing.unseal(counted(next(files)), self.key, part.name)
 
         def counted(pieces: Iterable[bytes]) -> Iterator[bytes]:
+            """Yields the pieces unchanged, and reports the number of bytes received so far."""
             nonlocal received_bytes
             for piece in pieces:
                 received_bytes += len(piece)

@@ -68,6 +68,7 @@ class ControlPlane(Data):
         )
 
     def loss(self, lost: Machines) -> Loss | None:
+        """Returns the loss, with the newest surviving copy, if all coordinators are lost; otherwise None."""
         if not self._coordinators or self._coordinators - lost.coordinators:
             return None
         left = (copy for copy, on in self._copies if not (on.nodes & lost.nodes or on.coordinators & lost.coordinators))
@@ -209,6 +210,7 @@ class Volume(Data):
         )
 
     def loss(self, lost: Machines) -> Loss | None:
+        """Returns the loss, with the newest surviving copy, if the volume's node is lost; otherwise None."""
         if not self._is_lost and self._node not in lost.nodes:
             return None
         known = (snapshot for snapshot in self._snapshots if self._outlives(snapshot, lost))
@@ -270,6 +272,7 @@ def _usable(
 
 
 def _snapshot(snapshot: volumesnapshot_pb2.VolumeSnapshot) -> pb.DataCopy:
+    """Describes a volume snapshot as a copy of data, with its location and time."""
     status = snapshot.status
     external = status.location != _IN_FABRIC
     place = status.location.rpartition("/")[0] if external else "object store"
@@ -321,6 +324,7 @@ class Bucket(Data):
             self.message.next_step = "if the original fabric is gone, run `cloudlessctl backup target --take-over`"
 
     def loss(self, lost: Machines) -> Loss | None:
+        """Returns what the bucket loses with these machines and its newest surviving copy, or None."""
         if self._is_empty:
             return None
         own, records = self.message, self._store.control_plane.loss(lost)

@@ -34,6 +34,7 @@ def machines_of(facts: Facts) -> list[Machines]:
 
 
 def together(machines: list[Machines]) -> Machines:
+    """Returns the union of the machines' nodes and coordinators."""
     return Machines(
         {node for machine in machines for node in machine.nodes},
         {coordinator for machine in machines for coordinator in machine.coordinators},

@@ -97,6 +97,7 @@ def _losses(data: Iterable[Data], lost: Machines) -> list[tuple[Data, Loss]]:
 
 
 def _cost(name: str, losses: list[tuple[Data, Loss]], now_ms: int) -> Any:
+    """Builds the report of what a machine's loss costs: the data lost and since when, up to a limit."""
     found = [
         pb.DataLoss(
             kind=item.message.kind,
@@ -120,4 +121,5 @@ def _since(copy: pb.DataCopy, now_ms: int) -> str:
 
 
 def _rank(data: pb.ProtectedData) -> tuple[bool, int, str, str, str]:
+    """Returns a sort key: the control plane first, then by protection level, namespace, kind and name."""
     return data.kind != CONTROL_PLANE, _LEVELS.index(data.protection), data.namespace, data.kind, data.name

@@ -93,6 +93,7 @@ def find(objects: S3Directory, password: str, *, on_found: Callable[[int], objec
 
 
 def _repositories(objects: S3Directory) -> Iterator[tuple[str, str]]:
+    """Yields the directory and name of each repository in the bucket, searching breadth first."""
     if REPOSITORY.fullmatch(name := objects.url.split("/")[-2]) and ROOTS in objects.directories():
         yield "", name
         return
@@ -113,6 +114,7 @@ def _repositories(objects: S3Directory) -> Iterator[tuple[str, str]]:
 
 
 def _snapshots(objects: S3Directory, directory: str, name: str, key: bytes) -> list[Stored]:
+    """Returns the snapshots of one repository with their descriptions, without the partial ones."""
     repository = Repository(RetryingObjects(_Below(objects, directory), Progress(), reading=True), key)
     written_at_ms = objects.times(directory + ROOTS)
 
@@ -147,6 +149,7 @@ def matching(snapshots: Sequence[Stored], wanted: str) -> list[Stored]:
     """Returns the snapshots that `wanted` names: by id, name, KIND/NAME or KIND/NAMESPACE/NAME. Raises NotFound."""
 
     def matches(stored: Stored) -> bool:
+        """Returns whether a snapshot has the wanted source, name or digest prefix."""
         if "/" in wanted:
             return wanted in (stored.source, f"{stored.about.kind}/{stored.about.source}")
         return wanted == stored.about.name != "" or bool(
@@ -177,6 +180,7 @@ def latest_of_histories(snapshots: Sequence[Stored]) -> list[Stored]:
     latest = {stored.history: stored for stored in sorted(snapshots, key=lambda snapshot: snapshot.reference)}.values()
 
     def is_superseded(old: About, by: About) -> bool:
+        """Returns whether `by` continues `old` after a restore, or only `old`'s source was deleted."""
         # While the original still gets copies, the other one is a rehearsal, and the user must choose.
         is_restored = by.continues == old.source_created_at_ms != 0 and old.taken_at_ms <= by.source_created_at_ms
         return is_restored or (old.inactive == "deleted" and by.inactive != "deleted")

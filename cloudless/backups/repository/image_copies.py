@@ -26,6 +26,7 @@ class ImageRepository(Repository):
     """Cuts chunks of a fixed size, because a blob never changes, and only nodes have the content-defined chunker."""
 
     def split(self, blocks: Iterable[bytes]) -> Iterator[bytes]:
+        """Joins the blocks, and yields chunks of a fixed size."""
         data = b"".join(blocks)
         return (data[start : start + CHUNK_BYTES] for start in range(0, len(data), CHUNK_BYTES))
 

@@ -67,6 +67,7 @@ def _resolved(entry: Entry, entries: Sequence[Entry]) -> Entry:
 
 
 def _described(entry: Entry) -> SnapshotFile:
+    """Converts a manifest entry into a `SnapshotFile` for a listing."""
     return SnapshotFile(
         name=entry.name.decode(errors="backslashreplace"),
         type=_TYPES.get(stat.S_IFMT(entry.mode), "other"),

@@ -84,6 +84,7 @@ class Reading:
         return packs, ReadBackResult(altered or min(missing, default=""), bool(altered), root.about)
 
     def _first_altered(self, root: Root, suspects: Collection[str]) -> str:
+        """Returns the name of the first suspect pack that has a corrupt chunk, or an empty string."""
         if not suspects:
             return ""
         repository, sizes = self.repository(), {piece.id: piece.size for piece in root.manifest}

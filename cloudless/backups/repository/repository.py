@@ -136,6 +136,7 @@ class Repository:
             yield from self._cut(bytes(pending))
 
     def _cut(self, data: bytes) -> list[bytes]:
+        """Splits data into content-defined chunks."""
         return [data] if len(data) <= _CHUNK_BYTES_MIN else [bytes(chunk.data) for chunk in self._chunker.cut_buf(data)]
 
     def references(self) -> list[Reference]:
@@ -143,6 +144,7 @@ class Repository:
         return references_in(self.objects.sizes(ROOTS))
 
     def root(self, snapshot: Reference) -> Root:
+        """Downloads, verifies and decrypts a snapshot's root object."""
         if not manifest.DIGEST.fullmatch(snapshot.root):
             raise damaged("its record has no valid digest")
         stored = self._get(snapshot.object_name, _ROOT_BYTES_MAX)
@@ -207,10 +209,12 @@ class Repository:
         """Yields chunks like `fetch`, but a missing or altered one yields its error, and the others follow."""
 
         def download(ids: Sequence[str]) -> bytes:
+            """Downloads the range of one pack that covers these chunks."""
             first, end = locations[ids[0]], max(locations[chunk].offset + locations[chunk].size for chunk in ids)
             return self._get(PACKS + first.pack, end - first.offset, first.offset)
 
         def unpack(ids: Sequence[str], downloading: Future[bytes]) -> Iterator[tuple[str, bytes | Corrupt]]:
+            """Yields the id of each downloaded chunk with its verified plaintext, or with its Corrupt error."""
             for chunk_id in ids:
                 pack, offset, size = locations[chunk_id]
                 start = offset - locations[ids[0]].offset
@@ -405,6 +409,7 @@ class SnapshotWriter:
         return self._write_root(parent, about)
 
     def _write_root(self, root: Root, about: About | None) -> Reference:
+        """Encrypts and uploads the snapshot's root object, and returns the reference to it."""
         listed, notes = root.manifest, root.notes
         document: dict[str, Any] = {
             "manifest": manifest.encode_pieces(listed, root.locations),

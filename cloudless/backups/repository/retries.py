@@ -51,6 +51,7 @@ class RetryingObjects:
         return self._retried(lambda: self.objects.sizes(prefix))
 
     def _count(self, data: bytes) -> None:
+        """Adds the data's length to the transferred bytes of the progress."""
         with self._lock:
             self.progress.transferred_bytes += len(data)
 

@@ -108,6 +108,7 @@ def _text(name: bytes) -> str:
 
 
 def _ranges(pieces: Iterable[Piece]) -> list[Range]:
+    """Returns the (offset, length) ranges that the pieces cover, with adjacent ones merged."""
     ranges: list[Range] = []
     for offset, size, _ in pieces:
         start = ranges.pop()[0] if ranges and sum(ranges[-1]) == offset else offset

@@ -41,6 +41,7 @@ class Verifier:
         return Verdict("; ".join(problems), (*files, *lacking))
 
     def _bad_chunks(self, root: Root, on_progress: Callable[[int, int], object]) -> dict[str, str]:
+        """Verifies the chunks not yet checked, and returns the error of each corrupt one by its id."""
         sizes, locations = self._repository.chunk_sizes(root), root.locations
         new = {chunk: size for chunk, size in sizes.items() if (chunk, size) not in self._known[locations[chunk]]}
         done_bytes, total_bytes = 0, sum(new.values())

@@ -110,6 +110,7 @@ class Packer:
         return [self._cut() for _ in range(len(self._pending) // PART_BYTES)]
 
     def end_content(self) -> Span:
+        """Returns the span of the content that was just added, and starts the next content."""
         span = Span(self.name, self._start, self.size - self._start, str(self._digest))
         self._start, self._digest = self.size, Digest()
         return span
@@ -119,6 +120,7 @@ class Packer:
         return [self._cut()] if self._pending else []
 
     def _cut(self) -> tuple[int, bytes]:
+        """Removes one part from the pending bytes, and returns its number and data."""
         data = bytes(self._pending[:PART_BYTES])
         del self._pending[:PART_BYTES]
         self._parts += 1

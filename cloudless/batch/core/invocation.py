@@ -51,6 +51,7 @@ class Invoker:
         return words, template._replace(is_evaluated=template.is_evaluated or self._whole.is_evaluated)
 
     def _values(self, text: str, rows: Rows) -> list[str]:
+        """Returns the values that fill an item's placeholders: its cells, its text, or none."""
         if self._form == value_lists.BARE:
             return []
         return [value for row in rows for value in row] if self._form and rows else [text]

@@ -66,6 +66,7 @@ class Template(NamedTuple):
 
 
 def _as_text(word: str, values: Mapping[str, str]) -> str:
+    """Replaces each placeholder in a word with its value, unquoted."""
     return _PLACEHOLDER.sub(lambda found: values[found[0]], word)
 
 
@@ -128,6 +129,7 @@ def spelled(words: Sequence[str], values: Mapping[str, str]) -> list[str]:
     """Returns the words with the values as text. In a shell script, each is quoted as its place requires."""
 
     def literal(placeholder: str, quote: str) -> str:
+        """Returns a placeholder's value, escaped for the shell quotes that surround it."""
         value = values[placeholder]
         if quote == '"':
             return re.sub(r'[$`"\\]', r"\\\g<0>", value)
@@ -172,6 +174,7 @@ def _substitutions(script: str) -> Iterator[str]:
 
 
 def _has_code_argument(script: str) -> bool:
+    """Returns whether a script passes a placeholder as code to an interpreter, or cannot be parsed."""
     lexer = shlex.shlex(script.replace("`", " ; "), posix=True, punctuation_chars=True)
     lexer.whitespace_split, lexer.commenters = True, ""
     try:

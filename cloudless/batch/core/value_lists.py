@@ -63,18 +63,23 @@ def expanded(words: Sequence[str], form: str, count: int) -> list[str]:
 
 
 def _placeholder(position: int, part: str, count: int) -> str:
+    """Returns the marked placeholder for one position, or an empty string if it is out of range."""
     position += count + 1 if position < 0 else 0
     return f"{{{MARK}{position}{part}}}" if 1 <= position <= count else ""
 
 
 def _repeated(text: str, count: int, separator: str) -> str:
+    """Repeats a text once per value, with its placeholders numbered, if it has one for all values."""
     if not _ALL.search(text):
         return text
     return separator.join(_ALL.sub(rf"{{{MARK}{position}\g<1>}}", text) for position in range(1, count + 1))
 
 
 def _in_script(script: str, form: str, count: int) -> str:
+    """Expands each placeholder for all values in a shell script into one placeholder per value."""
+
     def with_context(word: re.Match[str]) -> str:
+        """Repeats a shell word once per value, or only its unquoted parts if its quotes are unbalanced."""
         if word[0].count('"') % 2 or word[0].count("'") % 2:
             return _UNQUOTED.sub(lambda one: _repeated(one[0], count, " "), word[0])
         return _repeated(word[0], count, " ")

@@ -217,6 +217,7 @@ class _Selection:
         return False
 
     def _stand_in(self, path: str) -> None:
+        """Adds a regular file to the tree as a stand-in, without its content."""
         if os.path.isfile(path):
             self._tree.stand_ins.add(path)
 
@@ -280,6 +281,7 @@ class _Selection:
 
 
 def _check_line_ends(script: Path) -> None:
+    """Raises InvalidArgument if the script's first line ends with CRLF."""
     with script.open("rb") as file:
         line = file.readline(4096)
     if line.endswith(b"\r\n"):

@@ -118,6 +118,7 @@ class Tree:
 
 
 def _entry(name: str, status: os.stat_result, *, is_stand_in: bool = False) -> tarstream.Entry:
+    """Returns the tar entry of a file or directory; a stand-in has its size in an attribute."""
     mode, mtime_ns = portable.mode_of(status), status.st_mtime_ns
     if stat.S_ISDIR(status.st_mode):
         return tarstream.Entry(name, tarstream.Kind.DIRECTORY, mode, mtime_ns=mtime_ns)
@@ -194,6 +195,7 @@ def walk(
 
 
 def _is_environment(directory: str) -> bool:
+    """Returns whether a directory is a virtualenv or a conda environment."""
     return any(os.path.exists(os.path.join(directory, name)) for name in ("pyvenv.cfg", "conda-meta"))
 
 

@@ -77,6 +77,7 @@ def blocks_of(path: Path, splitting: Splitting) -> list[Block]:
 
 
 def _cuts_by_records(data: mmap.mmap, start: int, splitting: Splitting) -> Iterator[int]:
+    """Yields the offset after every group of `splitting.records` records."""
     boundary = splitting.record_end + splitting.record_start
     for count in itertools.count(1):
         if (start := data.find(boundary, start + (not splitting.record_end))) < 0:

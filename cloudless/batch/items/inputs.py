@@ -97,6 +97,7 @@ def _escaped(text: str) -> str:
 
 
 def _shortened(name: str) -> str:
+    """Returns the name, cut and given a hash suffix if it exceeds the length limit."""
     if len(encoded := name.encode()) <= _NAME_BYTES_MAX:
         return name
     return f"{encoded[: _NAME_BYTES_MAX - 13].decode(errors='ignore')}~{hashlib.sha256(encoded).hexdigest()[:12]}"
@@ -118,6 +119,7 @@ def check_file(path: Path) -> None:
 
 
 def _check_text(text: str, number: int) -> None:
+    """Raises InvalidArgument if an input is not UTF-8, contains a NUL or is too long."""
     try:
         is_valid = len(text.encode()) <= batches.TEXT_BYTES_MAX and "\0" not in text
     except UnicodeEncodeError:

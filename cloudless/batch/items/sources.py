@@ -52,10 +52,12 @@ def table_of(sources: Sequence[Source], *, link: bool, colsep: str, has_header: 
 
 
 def _joined(rows: Sequence[Row]) -> Row:
+    """Concatenates the cells of several rows into one row."""
     return tuple(itertools.chain.from_iterable(rows))
 
 
 def _separator(colsep: str) -> re.Pattern[str]:
+    """Compiles the regular expression of --colsep, or raises InvalidArgument."""
     remedy = r"it is a regular expression, such as , or '\t' or '\|' or '\s+'"
     try:
         if "[[:" in colsep:

@@ -181,6 +181,7 @@ class Collector:
             self._observer.note(text)
 
     def _warn(self, planned: Planned, warnings: Iterable[str]) -> None:
+        """Reports warnings about an item to the observer, up to a limit for the whole batch."""
         for warning in warnings:
             self._warnings += 1
             if self._warnings <= _WARNINGS_MAX:

@@ -86,6 +86,7 @@ class Journal(Generic[L]):
             self._file.write(b"\n")
 
     def close(self) -> None:
+        """Deletes the staging directory, and closes the journal file."""
         shutil.rmtree(self._staging, ignore_errors=True)
         self._file.close()
 
@@ -100,6 +101,7 @@ class Journal(Generic[L]):
         os.fsync(self._file.fileno())
 
     def note_batch(self, name: str) -> None:
+        """Appends the batch's name to the journal, unless the journal was loaded with that name."""
         if name != self.batch:
             self._append(Line(batch=name, views=True))
             self._file.flush()

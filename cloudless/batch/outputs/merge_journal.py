@@ -44,10 +44,12 @@ class Write(NamedTuple):
 
 
 def _encoded(path: str) -> str:
+    """Returns the path percent-encoded."""
     return quote(os.fsencode(path))
 
 
 def _decoded(path: str) -> str:
+    """Returns the path that a percent-encoded text stands for."""
     return os.fsdecode(unquote_to_bytes(path))
 
 
@@ -111,6 +113,7 @@ class MergeJournal:
         )
 
     def state_of(self, path: str) -> str:
+        """Returns a file's digest, or a marker for a link, a directory, a special file or a missing path."""
         try:
             if os.path.islink(path):
                 return LINK + _encoded(os.readlink(path))

@@ -57,6 +57,7 @@ class Printer(Observer):
         self._print_due()
 
     def result(self, result: MapResult) -> None:
+        """Passes a result on without its output, queues that output, and prints all that is due."""
         self._inner.result(dataclasses.replace(result, stdout=b""))
         if result.directory is not None and not result.stdout and not result.error:
             self._ended[result.number] = result.directory / batches.STDOUT
@@ -87,6 +88,7 @@ class Printer(Observer):
             self._spill.truncate(0)
 
     def _chunks(self, place: Path | tuple[int, int]) -> Iterator[bytes]:
+        """Yields an item's output in chunks, from its file or from a range of the spill file."""
         if isinstance(place, Path):
             with contextlib.suppress(FileNotFoundError), place.open("rb") as file:  # --keep allows a deleted output
                 yield from _read(file, place.stat().st_size)

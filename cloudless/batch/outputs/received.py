@@ -86,10 +86,12 @@ def _note(received: Received, entry: tarstream.Entry, digest: artifacts.Digest) 
 
 
 def _opener(mode: int) -> Callable[[str, int], int]:
+    """Returns an opener for `open` that creates files with the given permissions."""
     return lambda path, flags: os.open(path, flags, mode)
 
 
 def set_date(written: Written) -> None:
+    """Sets a written file's timestamps to the modification time of its archive entry."""
     if (mtime_ns := written.entry.mtime_ns) is not None:
         with contextlib.suppress(OSError, OverflowError):
             os.utime(written.content, ns=(mtime_ns, mtime_ns))

@@ -111,6 +111,7 @@ class Results:
 
 
 def _sync(paths: Sequence[str]) -> None:
+    """Calls fsync on each of the files that is not empty."""
     for path in filter(os.path.getsize, paths):
         with open(path, "rb" if portable.POSIX else "rb+", buffering=0) as file:
             os.fsync(file.fileno())

@@ -142,6 +142,7 @@ def _add(out: zstd.ZstdFile, path: str, content: IO[bytes], size: int, *, is_pro
 
 
 def _add_text(out: zstd.ZstdFile, path: str, text: bytes) -> None:
+    """Adds an executable file with the given content to the archive."""
     _add(out, path, io.BytesIO(text), len(text), is_program=True)
 
 

@@ -82,6 +82,7 @@ def lists_in(listed: Path, home: Path) -> list[object] | None:
 
 
 def load(key: str) -> Entry | None:
+    """Returns the cached entry and marks its files as used, or None if any of them is incomplete."""
     with contextlib.suppress(OSError, msgspec.DecodeError):
         entry = msgspec.json.decode((path := _directory() / f"{key}.json").read_bytes(), type=Entry)
         if all(os.path.getsize(extent.path) >= extent.offset + extent.size for extent in entry.extents):
@@ -101,6 +102,7 @@ def keep(archive: Iterable[bytes]) -> Entry:
     digest = artifacts.Digest()
 
     def pieces() -> Iterator[bytes]:
+        """Yields the archive's pieces, and adds each to the digest."""
         for piece in archive:
             digest.update(piece)
             yield piece

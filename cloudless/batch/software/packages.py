@@ -191,6 +191,7 @@ def _warnings_about_ignored_locks(path: Path) -> tuple[str, ...]:
 
 
 def _canonical(name: str) -> str:
+    """Returns a package's name normalized as in PEP 503."""
     return re.sub(r"[-_.]+", "-", name).lower()
 
 

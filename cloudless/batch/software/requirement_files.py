@@ -36,6 +36,7 @@ def included_by(text: str, directory: Path) -> list[Path]:
 
 
 def _path(text: str) -> str:
+    """Converts a `file:` URL into a path, and returns any other text unchanged."""
     return urllib.request.url2pathname(urllib.parse.urlsplit(text).path) if text.startswith("file:") else text
 
 

@@ -51,6 +51,7 @@ def targets_of(nodes: Iterable[Mapping[str, str]], options: MapOptions) -> list[
 
 
 def unknown_python(options: MapOptions) -> InvalidArgument:
+    """Returns the error that asks for --python, because the image's Python version is unknown."""
     what = f"packages for {options.image} depend on the version of its Python"
     return InvalidArgument(what, reason="BadInput", remedy="state it, as in --python 3.12")
 

@@ -90,6 +90,7 @@ class Catalogue:
         return next(filter(self._is_intact, reversed(self._contents.get(digest, []))), None)
 
     def part(self, digest: str, number: int) -> bytes | None:
+        """Returns one part of the content with this digest, or None if it is unknown or unreadable."""
         with contextlib.suppress(OSError):
             return content.part(number) if (content := self.find(digest)) else None
         return None

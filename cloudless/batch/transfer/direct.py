@@ -101,6 +101,7 @@ class Server:
         self._listener.close()
 
     def _accept(self) -> None:
+        """Accepts TLS connections up to a limit until closed, and serves each in its own thread."""
         while not self._is_closed:
             try:
                 plain = self._listener.accept()[0]

@@ -53,6 +53,7 @@ class Relay:
         sending, size_bytes, changed = deque[Future[None]](), 0, list[str]()
 
         def store(span: Span, part: int) -> None:
+            """Uploads a part unless it exists, and records its digest as changed if it cannot be sent."""
             if not (may_exist and self._exists(span, part)) and not self._send(span, part):
                 changed.append(span.digest)
 

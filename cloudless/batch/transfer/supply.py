@@ -59,6 +59,7 @@ class Supply:
         self._lacks_shared = ""  # the digest of a file for all items that a node waits for in vain
 
     def add(self, group: str, content: Content) -> Span:
+        """Registers content for nodes to fetch, and returns the span that names it."""
         self.catalogue.add(content)
         span = Span.supplied(group, content.size, content.digest)
         if group == artifacts.SHARED_GROUP:

@@ -31,6 +31,7 @@ class _Steps:
         self._steps: list[StepBuilder] = []
 
     def _add(self, name: str, kind: str, body: Any, fields: Mapping[str, Any]) -> StepBuilder:
+        """Appends a new step of this kind, and returns its builder."""
         self._steps.append(step := StepBuilder(name, {kind: body, **_camel(fields)}))
         return step
 
@@ -243,6 +244,7 @@ class _Dumper(yaml.SafeDumper):
     """Writes YAML, and also quotes the text that only YAML 1.2 reads as a number, such as 1e3."""
 
     def represent_text(self, text: str) -> yaml.ScalarNode:
+        """Returns a YAML string node, quoted if the text is unprintable or would read as another type."""
         style = '"' if plain_kind(text) != "str" or not text.isprintable() else None
         return self.represent_scalar("tag:yaml.org,2002:str", text, style)
 

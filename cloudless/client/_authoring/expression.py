@@ -30,6 +30,7 @@ class Expression:
         self._simple = bool(_NAME.fullmatch(cel))  # it needs no parentheses as an operand
 
     def _followed_by(self, text: str) -> Expression:
+        """Returns a new expression of this one with `text` appended."""
         result = Expression(_operand(self) + text)
         result._simple = True
         return result

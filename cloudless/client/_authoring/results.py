@@ -69,6 +69,7 @@ class WorkflowTestResult:
 
 
 def _outputs(result: Mapping[str, Any]) -> Any:
+    """Returns a result's phase, error code, output, and each step's state and output, normalized."""
     steps = {name: {key: step[key] for key in ("state", "output")} for name, step in result["steps"].items()}
     error = result["error"] and result["error"]["code"]
     return _normalised({"phase": result["phase"], "error": error, "output": result["output"], "steps": steps})

@@ -96,6 +96,7 @@ class ScenarioRunner:
         return self._result(problems)
 
     def _start(self, workflow: str, given: str, parent: Parent | None) -> int:
+        """Starts a simulated run of the workflow with the input `given`, and returns its number."""
         number, graph = len(self._runs) + 1, self._graphs[workflow]
         at = self._scenario.at if parent is None else ""
         schedule = self._graphs[self._main].definition.schedule
@@ -123,9 +124,11 @@ class ScenarioRunner:
         return number
 
     def _step_id(self, workflow: str, node: str) -> str:
+        """Returns the node's ID, prefixed with its workflow unless that is the main one."""
         return node if workflow == self._main else f"{workflow}/{node}"
 
     def _send(self, number: int, event: events.Event) -> None:
+        """Advances the numbered run by one event."""
         self._advance(number, self._runs[number].header.origin.workflow, event)
 
     def _advance(self, number: int, workflow: str, event: events.Event) -> None:
@@ -193,6 +196,7 @@ class ScenarioRunner:
         return 0
 
     def _broadcast(self, sender: Run, name: str, payload: str) -> None:
+        """Delivers a signal to each token of the live runs that was already waiting for it."""
         for run in [self._runs[number] for number in self._live]:
             last = next(iter(sender.outbox)) if run is sender else run.header.last_id
             for token in run.tokens.values():
@@ -202,6 +206,7 @@ class ScenarioRunner:
                     self._send(run.id, events.Deliver(token.id, payload))
 
     def _start_child(self, run: Run, effect: StartChild) -> int:
+        """Starts the called workflow and returns its run number, or 0 if stubbed, obsolete or refused."""
         token, workflow = calls.calling(run, effect.token, effect.attempt), run.header.origin.workflow
         graph = self._graphs[workflow]
         if token is None or self._stubs.name_for(self._step_id(workflow, token.node), graph.nodes[token.node], token):
@@ -251,6 +256,8 @@ class ScenarioRunner:
         return True
 
     def _input(self, run: Run, token: Token) -> Any:
+        """Returns the parsed input of the token's task, with references to large values expanded."""
+
         def records(reference: Reference) -> Iterator[tuple[int, str]]:
             """Yields the index and detail of each succeeded item that a reference to a large value covers."""
             for body in reference.tokens:
@@ -325,6 +332,7 @@ def step_ids(graphs: Mapping[str, Graph], main: str) -> list[str]:
 
 
 def _pending() -> dict[str, Any]:
+    """Returns the result entry of a step that has not started."""
     return {"state": "pending", "attempts": 0, "input": None, "output": None, "error": None}
 
 

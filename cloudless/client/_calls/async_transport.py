@@ -43,6 +43,7 @@ class AsyncTransport(Router):
         """Runs a deployment in a thread, because it reads files. It gets a function that makes a call."""
 
         async def send(call: Call) -> Any:
+            """Makes the call on the asyncio transport, discarding its findings."""
             with findings_to(lambda _: None):
                 return await self.call(
                     call.service, call.method, call.request, write=call.write, at_most_once=call.at_most_once
@@ -144,6 +145,7 @@ class AsyncTransport(Router):
         return waiting.pop(0)
 
     async def _answers(self, address: str) -> bool:
+        """Returns whether the address responds to a short health check, even with an error."""
         try:
             await self._channel(address).unary_unary(HEALTH_CHECK)(b"", timeout=_routing.HEDGE_MS / 1000)
         except grpc.RpcError as error:
@@ -213,6 +215,7 @@ class OpenStream:
                 running.cancel()
 
     async def _write(self) -> None:
+        """Writes all requests to the call, leaving any error for the reader to see."""
         with contextlib.suppress(grpc.RpcError, asyncio.InvalidStateError):  # the reader gets the call's status
             if isinstance(self._request, list):
                 for request in self._request:

@@ -16,6 +16,7 @@ class ChangeWarning(UserWarning):
 
 
 def warn_of(finding: Finding) -> None:
+    """Issues a `ChangeWarning` for the finding, unless it only reports newly opened access."""
     if finding.reason == Reason.REACH_OPENED:  # it is what the program asked for
         return
     # Python would show a warning once for each place, but the same finding on a later write is news.

@@ -34,6 +34,7 @@ class Pages:
         self._options.page_size = self._options.page_size or PAGE_SIZE
 
     def add(self, response: Any) -> None:
+        """Appends a page's items, and points the request at the next page or marks the list complete."""
         self.items += getattr(response, self._field)
         self.revision = self.revision or getattr(response, "revision", 0)
         self._options.page_token = response.next_page_token
@@ -58,6 +59,7 @@ class Cursor:
         return self._left_ms() if self._left_ms is not None else None
 
     def received(self, revision: int) -> None:
+        """Resets the failure count, marks the stream connected, and advances the revision."""
         self._failures, self._connected = 0, True
         self.revision = max(self.revision, revision)
 

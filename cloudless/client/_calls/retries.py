@@ -180,6 +180,7 @@ def deadline(clock: Clock, timeout_ms: int) -> Callable[[], int]:
     end_ms = clock.monotonic_ms() + timeout_ms
 
     def left_ms() -> int:
+        """Returns the milliseconds left, and raises DeadlineExceeded if there are none."""
         left = end_ms - clock.monotonic_ms()
         if left <= 0:
             raise DeadlineExceeded("timed out")

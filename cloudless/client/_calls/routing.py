@@ -202,6 +202,7 @@ class Router:
         return self._first
 
     def _retries(self, method: str, request: Message, *, write: bool, timeout_ms: int | None) -> Retries:
+        """Checks the request's size, and returns the retry state for one call."""
         check_request_size(request)
         return Retries(
             method,
@@ -262,6 +263,7 @@ class Router:
         return self._search_at_ms is None or self._clock.monotonic_ms() >= self._search_at_ms
 
     def _reached(self, address: str) -> None:
+        """Records that the address answered, and makes it the first to try."""
         with self._lock:
             self._first = address
             self._answered.add(address)
@@ -327,6 +329,7 @@ class Router:
             self._adopt((answered, *others))
 
     def _adopt(self, learnt: tuple[str, ...]) -> None:
+        """Replaces the coordinators' addresses with the learned ones, and notifies the callback."""
         with self._lock:
             self.addresses = learnt
             self._digest = addresses_digest(learnt)

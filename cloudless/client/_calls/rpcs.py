@@ -32,6 +32,7 @@ def unary(request: Any, response: type) -> Steps[Any]:
 
 
 def streamed(request: Any, response: type, timeout_s: float | None) -> Steps[None]:
+    """Opens the request's streaming RPC, and emits each response."""
     rpc = _rpc_of(request, response, streams=True)
     yield Open(rpc.service, rpc.name, request, None if timeout_s is None else milliseconds(timeout_s))
     while (message := (yield Receive())) is not None:

@@ -86,6 +86,7 @@ class Transport(Router):
             self._search()
 
     def _follow_if_outdated(self) -> None:
+        """Follows a CA rotation if the credentials are outdated or another thread is following one."""
         if self._outdated or self._following.locked():
             self._follow_rotation()
 
@@ -113,6 +114,7 @@ class Transport(Router):
         else:
 
             def begin(address: str) -> Any:
+                """Starts the RPC at the address, and returns its future."""
                 invoke = getattr(self._stub(address, service), method)
                 return invoke.future(request, timeout=retries.left_s(), metadata=self._metadata(attempts))
 
@@ -175,6 +177,7 @@ class Transport(Router):
         ended = threading.Event()
 
         def begin() -> str:
+            """Opens the stream at a reachable coordinator, and returns that address."""
             address = self._reachable(waiting)
             running[:] = [getattr(self._stub(address, service), method)(request, timeout=timeout_s, metadata=metadata)]
             if ended.is_set():
@@ -187,6 +190,7 @@ class Transport(Router):
                 running[0].cancel()
 
         def messages(address: str) -> Iterator[Any]:
+            """Yields the stream's messages, failing over to another coordinator before the first one."""
             begun = False
             while True:
                 started_ms, used = self._clock.monotonic_ms(), self._credentials
@@ -228,6 +232,7 @@ class Transport(Router):
         return waiting.pop(0)
 
     def _answers(self, address: str) -> bool:
+        """Returns whether the address responds to a short health check, even with an error."""
         try:
             self._channel(address).unary_unary(HEALTH_CHECK)(b"", timeout=_routing.HEDGE_MS / 1000)
         except grpc.RpcError as error:

@@ -40,7 +40,7 @@ class FakeTasks:
     def run(
         self, type: str, input: Any = None, *, retries: int = 0, key: str = "", headers: Mapping[str, str] | None = None
     ) -> TaskOutcome:
-        """Does one task to its end. Give the same `key` twice to test a task that is delivered again."""
+        """Runs the handler on one task, with retries, and returns the outcome; reuse `key` to redeliver."""
         return asyncio.run(self.run_async(type, input, retries=retries, key=key, headers=headers))
 
     async def run_async(

@@ -83,6 +83,7 @@ async def attempt(handler: Handler, task: Task) -> Report:
 
 
 def failure(error: BaseException, task: Task) -> task_pb2.FailTaskRequest:
+    """Converts a handler's exception to a failure report, logging it if it is unexpected."""
     if isinstance(error, BusinessError):
         try:
             payload = json_values.checked(error.payload, "the business error's payload")
@@ -113,6 +114,7 @@ async def _in_thread(handler: Handler, task: Task) -> Any:
     ended: asyncio.Future[tuple[Any, BaseException | None]] = loop.create_future()
 
     def work() -> None:
+        """Calls the handler, and passes its result or exception to the event loop's future."""
         outcome: tuple[Any, BaseException | None]
         try:
             outcome = handler(task), None
@@ -148,6 +150,7 @@ def _span(task: Task) -> contextlib.AbstractContextManager[object]:
 
 @cache
 def _opentelemetry() -> tuple[Any, Any] | None:
+    """Returns OpenTelemetry's trace module and a propagator, or None if it is not installed."""
     try:
         from opentelemetry import trace
         from opentelemetry.trace.propagation.tracecontext import TraceContextTextMapPropagator

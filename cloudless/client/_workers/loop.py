@@ -109,6 +109,7 @@ class Consumer:
         return running.result()
 
     async def _renew(self, id: task_pb2.TaskAttempt, task: Task, running: asyncio.Task[Report]) -> None:
+        """Renews the lease periodically, and cancels the task once it is no longer wanted."""
         lease_ms = self._subscription.lease_ms
         while True:
             await asyncio.sleep(lease_ms / _RENEWALS_PER_LEASE / 1000)
@@ -158,6 +159,7 @@ class Consumer:
 
 
 def _is_refusal(report: Report) -> bool:
+    """Returns whether the report is a failure with the code `_REFUSED`."""
     return isinstance(report, task_pb2.FailTaskRequest) and report.code == _REFUSED
 
 

@@ -77,6 +77,7 @@ class BaseWorker:
                 wake()
 
     async def _serve(self) -> None:
+        """Opens a client, and runs the handlers' tasks until the worker is stopped."""
         if not self._subscriptions:
             raise InvalidArgument("the worker has no handler", remedy='add one with @worker.handler("TYPE")')
         if self._wake is not None:
@@ -91,6 +92,7 @@ class BaseWorker:
             await self._consume(partial(_call, client._transport), client.namespace)
 
     async def _consume(self, call: Callable[[str, Any], Any], namespace: str) -> None:
+        """Polls for each task type until stopped, then gives running tasks the grace period."""
         stopping = asyncio.Event()
         self._wake = partial(asyncio.get_running_loop().call_soon_threadsafe, stopping.set)
         if self._stopped:
@@ -139,10 +141,12 @@ class Worker(BaseWorker):
 
     @contextlib.contextmanager
     def _stopped_by_signals(self) -> Iterator[None]:
+        """Makes SIGINT and SIGTERM stop the worker during the block; a second signal cancels it."""
         loop, task = asyncio.get_running_loop(), asyncio.current_task()
         assert task is not None
 
         def on_signal(*_: object) -> None:
+            """Stops the worker gracefully, or cancels it if it is already stopping."""
             if self._stopped:
                 loop.call_soon_threadsafe(task.cancel)
             self.stop()
@@ -157,6 +161,7 @@ class Worker(BaseWorker):
 
 
 async def _call(transport: AsyncTransport, method: str, request: Any) -> Any:
+    """Calls a Worker RPC; a poll is sent at most once, and its coordinator is avoided if it times out."""
     if method != "PollTasks":
         return await transport.call("Worker", method, request, write=True)
     try:

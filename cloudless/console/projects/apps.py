@@ -53,6 +53,7 @@ async def _opened(exchange: Exchange, share: str, asked: _Revisions, number: int
 
 
 async def source(exchange: Exchange) -> web.Response:
+    """Responds with the files of an app's revision, why they are read-only, and any warnings."""
     share = await admit(exchange.api, "GetAppContent")
     asked = await read_form(exchange.request, _Revisions)
     base, reading = await _opened(exchange, share, asked, asked.revision)
@@ -84,6 +85,7 @@ def _why_read_only(base: Revision, reading: Reading) -> str:
 
 
 async def diff(exchange: Exchange) -> web.Response:
+    """Responds with the differences in files and images between two revisions of an app."""
     share = await admit(exchange.api, "GetAppContent")
     asked = await read_form(exchange.request, _Revisions)
 

@@ -50,6 +50,7 @@ class Pasted(Form, frozen=True):
     variables: dict[str, str] = {}
 
     def with_text_as_file(self) -> Pasted:
+        """Returns a copy in which the pasted text is `compose.yaml` and the variables are an env file."""
         if not self.text:
             return self
         files = {"compose.yaml": self.text.encode(errors="replace"), SHELL: dotenv(self.variables)}

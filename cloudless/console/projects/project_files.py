@@ -30,6 +30,7 @@ class File:
     mode: int = 0  # 0: unknown, as from a browser
 
     def status(self) -> os.stat_result:
+        """Returns a synthetic `stat` result with the file's mode and size."""
         mode = self.mode or (0o755 if (self.data or b"").startswith(b"#!") else 0o644)
         return _status(stat.S_IFREG | mode, _OMITTED_BYTES if self.data is None else len(self.data))
 
@@ -70,6 +71,7 @@ class Mounted:
         return found
 
     def _files(self, projected: Any) -> Iterator[tuple[str, File]]:
+        """Yields the path and file of each config map and secret item of a projected volume."""
         for source in projected.config_maps:
             put = self._resources.get(("configmap", source.name))
             for item in source.items:
@@ -94,6 +96,7 @@ class ProjectFiles(Workstation):
     restored: dict[Path, File] = field(default_factory=dict, kw_only=True, repr=False)  # those, as they were
 
     def status(self, path: Path) -> os.stat_result | None:
+        """Returns a synthetic `stat`; an absent path gives `None` if it may be a directory, else raises."""
         if self.is_file(path):
             return self._file(path).status()
         if path == self.directory or next(self.files_below(path), None):

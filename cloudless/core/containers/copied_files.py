@@ -28,6 +28,7 @@ class CopiedFiles(NamedTuple):
 
     @property
     def paths(self) -> frozenset[str]:
+        """Returns the file paths that the items of its config map and secret sources name."""
         items = [source.items for source in config_map_sources(self.files)]
         items += [source.items for source in secret_sources(self.files)]
         return frozenset(item.path for listed in items for item in listed)

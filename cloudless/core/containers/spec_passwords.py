@@ -72,6 +72,7 @@ def _candidates(container: Container, hook: PreStop | None) -> Iterator[str]:
 
 
 def _passwords_in_pairs(named: Iterable[tuple[str, str]]) -> Iterator[str]:
+    """Yields the passwords and tokens in named values, found by the name or by the value's form."""
     for name, text in named:
         yield from [text] if _NAME.search(name) else ()
         yield from ("".join(groups) for groups in _INLINE.findall(text))

@@ -17,6 +17,7 @@ _ONLY_FOR_PROOT: Final = Ignored("it concerns only proot")
 
 
 def _has_type(*types: str) -> Callable[[spec.SecurityProfile | None], bool]:
+    """Returns a predicate that tests whether a security profile has one of these types."""
     return lambda profile: profile is not None and profile.type in types
 
 

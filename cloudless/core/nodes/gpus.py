@@ -22,6 +22,7 @@ class Claim(NamedTuple):
     named: tuple[str, ...] = ()
 
     def uses(self, device: CdiDevice) -> bool:
+        """Returns whether the claim has this device, by allocation or by name."""
         return any(is_same(gpu.device, device) for gpu in self.allocated) or any(
             covers(name, device) for name in self.named
         )

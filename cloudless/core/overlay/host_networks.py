@@ -82,4 +82,5 @@ def _overlapping_pairs(
 
 
 def _prefix_length(network: IPv4Network) -> int:
+    """Returns a network's prefix length, as a sort key."""
     return network.prefixlen

@@ -66,6 +66,7 @@ def _ipv6(packet: bytes, ipv6: Embedding) -> Addresses | None:
 
 
 def _ipv4_addresses(packet: bytes) -> Addresses | None:
+    """Returns an IPv4 packet's source and destination address, or None if it is malformed."""
     if len(packet) < _IPV4_HEADER_MIN or packet[0] >> 4 != 4 or int.from_bytes(packet[2:4], "big") != len(packet):
         return None
     return packet[12:16], packet[16:20]
@@ -92,6 +93,7 @@ def unreachable(packet: bytes, ipv6: Embedding | None = None) -> bytes:
 
 
 def _unreachable_ipv6(packet: bytes) -> bytes:
+    """Builds the ICMPv6 "address unreachable" reply to a packet, or nothing for an ICMPv6 error."""
     if packet[6] == _ICMPV6 and packet[40:41] < bytes([_ICMPV6_ECHO]):  # lower types are errors
         return b""
     message = struct.pack("!BBHI", _ICMPV6_UNREACHABLE, _ADDRESS_UNREACHABLE, 0, 0) + packet

@@ -107,6 +107,7 @@ def in_order(endpoints: Iterable[Endpoint], *, own: Collection[str], worked: End
     near = [ip_network((address, 64 if ":" in address else 24), strict=False) for address in own]
 
     def rank(endpoint: Endpoint) -> int:
+        """Ranks an endpoint: the last one that worked, then nearby, then global, then other addresses."""
         if endpoint == worked:
             return 0
         address = ip_address(endpoint[0])
@@ -168,6 +169,7 @@ def preferred(sessions: Sequence[Condition], *, now: float) -> int:
     newest."""
 
     def rank(at: int) -> tuple[bool, bool, str, float]:
+        """Returns a sort key that prefers answering and direct sessions, then by initiator, then the newest."""
         session = sessions[at]
         doubtful = session.asked_at is not None and now - session.asked_at >= DOUBT_S
         return doubtful, session.relayed, session.begun_by, -session.since

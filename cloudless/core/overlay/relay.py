@@ -95,7 +95,7 @@ class Relay:
         return len(self._members)
 
     def take(self, datagram: bytes, source: Endpoint, *, now: float) -> tuple[bytes, Endpoint] | None:
-        """Handles a datagram. Returns the datagram to send and its destination, if any."""
+        """Relays a datagram or answers a STUN request, and returns what to send and where, if anything."""
         if now - self._swept_at >= 1:
             self._sweep(now)
         if datagram[:1] == RELAYED:
@@ -125,6 +125,7 @@ class Relay:
         return wrap(inner[1], name), receiver.endpoint
 
     def _cookie(self, source: Endpoint, now: float, *, age: int = 0) -> bytes:
+        """Returns the HMAC cookie for a source address in the current or an earlier time period."""
         text = f"{int(now) // _COOKIE_LIFE_S - age} {source[1]} {source[0]}"
         return hmac.digest(self._secret, text.encode(), "sha256")[:COOKIE_BYTES]
 

@@ -33,6 +33,7 @@ def blocks(subnet: str) -> range:
 
 
 def lies_in(subnet: str, networks: Iterable[str]) -> bool:
+    """Returns whether a subnet is entirely inside one of the networks."""
     first, last = _first_and_last_address(subnet)
     return any(start <= first and last <= end for start, end in map(_first_and_last_address, networks))
 
@@ -50,6 +51,7 @@ def overlaps(subnet: str, networks: Iterable[str]) -> bool:
 
 
 def holds(subnets: Iterable[str], address: str) -> bool:
+    """Returns whether an IPv4 address is in one of the subnets."""
     try:
         number = int(IPv4Address(address))
     except ValueError:

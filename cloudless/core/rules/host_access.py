@@ -140,5 +140,6 @@ def device_entries(entries: tuple[str, ...]) -> tuple[str, ...]:
 
 
 def _check_count(key: str, entries: tuple[str, ...]) -> None:
+    """Raises ValueError if there are more than `ENTRIES_MAX` entries."""
     if len(entries) > ENTRIES_MAX:
         raise ValueError(f"{key}: {len(entries)} entries are too many; use at most {ENTRIES_MAX}")

@@ -98,6 +98,7 @@ def schedule_violations(schedule: Schedule | None, path: str) -> Iterator[Violat
 
 
 def _time_zone_remedy(name: str, known: frozenset[str]) -> str:
+    """Returns a suggestion of the closest known time zone, or general advice."""
     word = name.lower().replace(" ", "_")
     by_lower = {zone.lower(): zone for zone in sorted(known)}
     by_city = {zone.lower().rpartition("/")[2]: zone for zone in sorted(known, reverse=True) if "/" in zone}

@@ -232,6 +232,7 @@ def _words(words: Sequence[str], known: Iterable[str], path: str, *, starred: bo
 
 
 def _could_match(pattern: str, words: Iterable[str]) -> bool:
+    """Returns whether any word has the prefix and the suffix of a wildcard pattern."""
     first, *_, last = pattern.split("*")
     return any(word.startswith(first) and word.endswith(last) for word in words)
 

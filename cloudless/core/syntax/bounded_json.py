@@ -57,6 +57,7 @@ class _CountingDecoder(json.JSONDecoder):
         """Wraps a scanner so that it counts values, and raises TooManyValues at the limit."""
 
         def counted(text: str, position: int) -> tuple[Any, int]:
+            """Scans one JSON value, and raises TooManyValues beyond the limit."""
             self._values += 1
             if self._values > VALUES_MAX:
                 raise TooManyValues

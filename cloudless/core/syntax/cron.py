@@ -225,6 +225,7 @@ def _dues(cron: str, time_zone: str, after_s: int) -> Iterator[int]:
 
 
 def _by_clock_time(expression: str, zone: ZoneInfo, after_s: int) -> Iterator[int]:
+    """Yields due times in epoch seconds by wall clock, once each across clock changes."""
     last_s = after_s
     for wall in CronSim(expression, _naive_datetime(after_s + _offset_s(zone, after_s))):
         at_s = _first_instant(zone, wall)
@@ -247,6 +248,7 @@ def _first_instant(zone: ZoneInfo, wall: datetime) -> int:
 
 
 def _by_elapsed_time(expression: str, zone: ZoneInfo, after_s: int) -> Iterator[int]:
+    """Yields due times in epoch seconds by elapsed time, so that a repeated hour runs again."""
     start_s = after_s + 1
     while True:  # once for each period with a constant offset
         offset_s = _offset_s(zone, start_s)

@@ -102,6 +102,7 @@ def parse_age(text: str) -> int:
 
 
 def format_age(ms: int) -> str:
+    """Formats milliseconds as a duration that may include days, such as `2d3h`."""
     days, rest = divmod(ms, _DAY_MS)
     return f"{days}d{format_duration(rest) if rest else ''}" if days else format_duration(ms)
 
@@ -142,6 +143,7 @@ def format_cpu(millis: int) -> str:
 
 
 def format_bytes(count: int) -> str:
+    """Formats a byte count in the largest unit that divides it exactly."""
     for unit in ("Pi", "Ti", "Gi", "Mi", "Ki", "P", "T", "G", "M", "k"):
         if count and count % _BYTE_UNITS[unit] == 0:
             return f"{count // _BYTE_UNITS[unit]}{unit}"

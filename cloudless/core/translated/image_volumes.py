@@ -54,6 +54,7 @@ def with_volumes(metadata: Metadata, spec: WorkloadSpec, paths: Mapping[str, Col
     project, service = metadata.labels.get(COMPOSE_PROJECT, ""), metadata.labels.get(COMPOSE_SERVICE, "")
 
     def mount(container: str, path: str) -> VolumeMount:
+        """Returns the mount of the anonymous volume for one of a container's image paths."""
         owner = container.removeprefix(_GUEST) if container.startswith(_GUEST) else service
         return VolumeMount(
             anonymous_volume_name(project=project, service=owner, workload=metadata.name, path=path), path

@@ -45,6 +45,7 @@ class _Value:
 
     @property
     def text(self) -> str:
+        """Returns the scalar's text, base64-decoded if it is a Secret's data."""
         try:
             return base64.b64decode(self.node.value).decode("latin-1") if self.is_encoded else str(self.node.value)
         except (binascii.Error, ValueError):  # the parser reports it
@@ -153,6 +154,7 @@ def _is_included(document: MappingNode, wanted: set[str]) -> bool:
 
 
 def _index_scalars(documents: list[MappingNode]) -> dict[tuple[Name, Path], _Value]:
+    """Returns every scalar of the documents by its object's kind and name and its path."""
     return {
         (name, path): _Value(node, is_encoded=name[0] == "Secret" and path[0] == "data")
         for name, document in ((_kind_and_name(root), root) for root in documents)

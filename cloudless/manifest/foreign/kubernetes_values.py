@@ -111,6 +111,7 @@ def put_bytes(target: Writer, path: str, size_bytes: int, at: tuple[int, int]) -
 
 
 def put_switch(target: Writer, path: str, source: Reader, key: str) -> None:
+    """Copies a boolean field from the source to a path in the target, if it is set."""
     if (on := switch(source, key)) is not None:
         target.switch(path, on=on, at=source.place(key))
 
@@ -121,6 +122,7 @@ def put_number(target: Writer, path: str, source: Reader, key: str) -> None:
 
 
 def put_seconds(target: Writer, path: str, source: Reader, key: str) -> None:
+    """Copies a non-zero number of seconds from the source to the target as a duration."""
     if seconds := integer(source, key):
         target.text(path, f"{seconds}s", source.place(key))
 

@@ -71,6 +71,7 @@ def _collect(node: Node, path: str, place: Place, origins: dict[str, Place], ite
 
 
 def _relocated(problem: FileProblem, origins: dict[str, Place], items: set[str]) -> FileProblem:
+    """Returns a problem with its position and field paths mapped back to the user's source file."""
     known = problem.path
     while known not in origins:
         known = known[: max(known.rfind("."), known.rfind("["), 0)]

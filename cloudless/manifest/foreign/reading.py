@@ -48,6 +48,7 @@ class Translation:
             raise ExpansionExceeded(FileProblem(self.file, *at, "", f"the file expands to more than {limit}", remedy))
 
     def report(self, at: tuple[int, int], path: str, message: str, remedy: str = LEAVE_OUT) -> None:
+        """Records a problem at a position in the source file."""
         self.count(at, path, message, remedy)
         self.problems.append(FileProblem(file_of(at) or self.file, *at, path, message, remedy))
 
@@ -141,6 +142,7 @@ class Reader:
         return self.text_of(self.take(key), key)
 
     def text_of(self, node: Node | None, key: str) -> str:
+        """Returns a scalar node's text; for another node, reports a problem and returns an empty string."""
         if node is None:
             return ""
         if isinstance(node, Scalar):
@@ -149,6 +151,7 @@ class Reader:
         return ""
 
     def number(self, key: str) -> int | None:
+        """Takes a field as a whole number, or returns None if it is missing or invalid."""
         node = self.take(key)
         if node is None:
             return None
@@ -219,6 +222,7 @@ class Reader:
         selector.items[key], selector.keys[key] = value, (value.line, value.column)
 
     def refuse(self, key: str, message: str, remedy: str = LEAVE_OUT) -> None:
+        """Marks a field as read, and reports a problem at its position."""
         self._left.pop(key, None)
         self.translation.report(self.place(key), self.below(key), message, remedy)
 
@@ -306,6 +310,7 @@ class Writer:
             self.put(path, Scalar(*at, "str", text), at)
 
     def number(self, path: str, number: int | None, at: tuple[int, int]) -> None:
+        """Writes an integer at a path, unless it is None."""
         if number is not None:
             self.put(path, Scalar(*at, "int", str(number)), at)
 

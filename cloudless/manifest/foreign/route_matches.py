@@ -111,6 +111,7 @@ def of_path_regex(regex: str) -> Match:
 
 
 def _has_alternatives(regex: str) -> bool:
+    """Returns whether a regular expression has a `|` outside all groups."""
     depth = 0
     for token in re.findall(r"\\.|\[[^]]{0,256}\]|.", regex):
         depth += (token == "(") - (token == ")")  # noqa: S105

@@ -56,6 +56,7 @@ class _Parser:
         return found
 
     def _next(self) -> str:
+        """Consumes and returns the next token, or an empty string at the end."""
         return self._left.pop() if self._left else ""
 
     def expect(self, token: str) -> None:

@@ -117,6 +117,7 @@ def _survivor(copies: Sequence[Copy]) -> GoodBackup | None:
 
 
 def _copies(statuses: Sequence[control_pb2.GetStatusResponse]) -> list[Copy]:
+    """Returns the coordinators' backup copies, each rated as recent and as complete or not."""
     changed_at_ms = max((status.fabric_changed_at_ms for status in statuses), default=0)
     key_saved = not any(status.recovery_key_file for status in statuses)
     return [
@@ -156,6 +157,7 @@ def _of_recovery(statuses: Sequence[control_pb2.GetStatusResponse]) -> Iterator[
 
 
 def _of_schedule(status: control_pb2.GetStatusResponse) -> Problem | None:
+    """Returns the problem of a coordinator whose scheduled backups fail or are overdue, or None."""
     name, interval_ms, made_at_ms = status.coordinator_id, status.backup_interval_ms, status.last_backup_at_ms
     age_ms = max(0, status.wall_clock_ms - made_at_ms)
     newest = f"the latest backup of {name} is {span(age_ms)} old" if made_at_ms else f"{name} has no backup"

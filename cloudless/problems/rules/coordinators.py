@@ -43,6 +43,7 @@ def size(size_bytes: int) -> str:
 
 
 def _leader(statuses: Sequence[control_pb2.GetStatusResponse]) -> Iterator[Problem]:
+    """Yields a critical problem if no coordinator knows a leader."""
     if not any(status.leader_id for status in statuses):
         step = "bring a majority of the voters back"
         if statuses[0].store_engine == "etcd":
@@ -76,6 +77,7 @@ def _members(statuses: Sequence[control_pb2.GetStatusResponse]) -> Iterator[Prob
 
 
 def _address(status: control_pb2.GetStatusResponse) -> Iterator[Problem]:
+    """Yields a problem if nodes have not reconnected since a coordinator's address changed."""
     if not status.left_behind:
         return
     name, nodes = status.coordinator_id, sorted(status.left_behind)
@@ -92,6 +94,7 @@ def _address(status: control_pb2.GetStatusResponse) -> Iterator[Problem]:
 
 
 def _disk(status: control_pb2.GetStatusResponse) -> Iterator[Problem]:
+    """Yields a problem if a coordinator's disk is nearly full."""
     if not status.data_total_bytes:
         return
     name, free_bytes = status.coordinator_id, status.data_free_bytes

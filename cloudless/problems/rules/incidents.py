@@ -33,6 +33,7 @@ def _incidents(facts: Facts) -> Iterator[Problem]:
 
 
 def _undelivered(facts: Facts) -> Iterator[Problem]:
+    """Yields a problem for each workflow with open tasks whose notification was not delivered."""
     by_workflow: dict[tuple[str, str], list[task_pb2.HumanTask]] = defaultdict(list)
     for task in facts.tasks:
         if task.undelivered:  # an older coordinator ignores the filter

@@ -46,6 +46,7 @@ def _of_volume(
     snapshots: list[volumesnapshot_pb2.VolumeSnapshotStatus],
     now_ms: int,
 ) -> Iterator[_Finding]:
+    """Yields a volume's findings: a damaged snapshot, a failed check, a skipped snapshot, a late standby."""
     status, target = volume.status, f"{volume.metadata.name} -n {volume.metadata.namespace}"
     describe = f"see `cloudlessctl describe volume {target}`"
     if status.check.damaged:
@@ -72,6 +73,7 @@ def _of_volume(
 
 
 def _of_bucket(bucket: bucket_pb2.Bucket, now_ms: int) -> Iterator[_Finding]:
+    """Yields a finding if a bucket's snapshot has failed or is overdue."""
     spec, taken = bucket.spec.snapshots, bucket.snapshots
     if not (bucket.spec.HasField("snapshots") or bucket.HasField("snapshots")):
         return

@@ -48,6 +48,7 @@ _Found = tuple[str, str, str, int, ProtectionGap]  # namespace, reason, title, a
 
 
 def _volumes(facts: Facts) -> Iterator[_Found]:
+    """Yields each ready volume that has no copy on another machine, with its protection gap."""
     machines = machines_by_node(facts.nodes)
     for volume in facts.volumes:
         if volume.deleting or volume.status.copy_of or volume.status.phase != volume_pb2.VOLUME_PHASE_READY:
@@ -64,6 +65,7 @@ def _volumes(facts: Facts) -> Iterator[_Found]:
 
 
 def _unmanaged(facts: Facts) -> Iterator[_Found]:
+    """Yields each host path and container directory that no volume covers, with its protection gap."""
     for data in facts.unmanaged.data if facts.unmanaged is not None else ():
         reason = "HostPathsUnprotected" if data.kind == "host path" else "DirectoriesUnprotected"
         cause = "no volume covers it" if data.kind == "host path" else "it is erased with its replica"
@@ -72,6 +74,7 @@ def _unmanaged(facts: Facts) -> Iterator[_Found]:
 
 
 def _buckets(facts: Facts) -> Iterator[_Found]:
+    """Yields each bucket whose objects are on only one node, with its protection gap."""
     health = {(entry.namespace, entry.name): entry for entry in (facts.storage.buckets if facts.storage else ())}
     for bucket in facts.buckets:
         key = bucket.metadata.namespace, bucket.metadata.name

@@ -58,6 +58,7 @@ def _of_keys(answer: upgrade_pb2.GetUpgradeResponse) -> Iterator[Problem]:
 
 
 def _named(names: list[str]) -> str:
+    """Joins the first few names with commas, and appends how many more there are."""
     return ", ".join(names[:_NAMED_MAX]) + (f" and {len(names) - _NAMED_MAX} more" if names[_NAMED_MAX:] else "")
 
 
@@ -77,6 +78,7 @@ def _differs(one: str, other: str) -> bool:
 
 
 def _by_version(versions: Mapping[str, str]) -> str:
+    """Returns a text that says which machines run each version."""
     parts = []
     for version in sorted(set(versions.values())):
         names = sorted(name for name, own in versions.items() if own == version)

@@ -63,6 +63,7 @@ def problems(facts: Facts) -> Iterator[Problem]:
 
 
 def _of_diverged(copy: pb.PersistentVolume, *, is_absent: bool) -> Problem:
+    """Returns the TwoWriters problem for a kept copy that has diverged from its volume."""
     namespace, kept, name, node = (
         copy.metadata.namespace,
         copy.metadata.name,
@@ -101,6 +102,7 @@ def _of_external(
 
 
 def _of_integrity(copy: pb.PersistentVolume) -> Iterator[Problem]:
+    """Yields a copy's problems of damaged files, failed scrubs and damaged older snapshots."""
     status, namespace = copy.status, copy.metadata.namespace
     name, found = status.copy_of or copy.metadata.name, described(status.damage.report)
     disk = f"the disk of {status.node_id}"

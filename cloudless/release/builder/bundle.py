@@ -89,6 +89,7 @@ class Bundler:
         """Returns the cached segment of a package, and packs it if it is missing."""
 
         def members() -> Iterator[Member]:
+            """Downloads a pinned package, yields its files, and then deletes the archive."""
             archive = self._download(pin)
             yield from packages.members(pin, archive)
             archive.unlink()
@@ -102,6 +103,7 @@ class Bundler:
         return stem.with_name(stem.name + (".light.gz" if self._light else ".gz"))
 
     def _program(self, part: str) -> Path:
+        """Builds the cached segment with Cloudless's own files of one part, and returns its path."""
         return self._segment(self._own / part, program.members(part), essential=part == parts.NODE)
 
     def _segment(self, stem: Path, members: Iterable[Member], *, essential: bool) -> Path:
@@ -119,6 +121,7 @@ class Bundler:
         return path
 
     def _with_bytecode(self, members: Iterable[Member]) -> Iterator[Member]:
+        """Yields the members, followed by the compiled bytecode of their Python files."""
         with tempfile.TemporaryDirectory(dir=self._scratch) as directory:
             tree = Path(directory)
             for member in members:
@@ -143,6 +146,7 @@ class Bundler:
             return [str(self._unpacked("interpreter", pins, members) / EXECUTABLE)]
 
     def _headers(self, architecture: str) -> Path:
+        """Unpacks Python's C headers for an architecture into the cache, and returns their directory."""
         pin = next(pin for pin in packages.pins(architecture) if pin.name == "python")
 
         def members() -> Iterator[Member]:
@@ -153,6 +157,7 @@ class Bundler:
         return self._unpacked("headers", [pin], members()) / HEADERS
 
     def _unpacked(self, name: str, pins: list[Pin], members: Iterable[Member]) -> Path:
+        """Writes the members into a cached directory unless it exists, and returns that directory."""
         digest = hashlib.sha256(repr([pin.sha256 for pin in pins]).encode()).hexdigest()
         directory = self._shared / f"{name}-{digest[:16]}-{self._recipe}"
         if not directory.exists():
@@ -188,6 +193,7 @@ class Bundler:
 
 
 def _joined(segments: Iterable[Path], last: Iterable[Member]) -> Iterator[bytes]:
+    """Yields the bytes of each segment, and then the packed last members."""
     for path in segments:
         yield path.read_bytes()
     yield from _packed(last)

@@ -94,6 +94,7 @@ def _requirements() -> dict[str, list[str]]:
 
 
 def _wheels(architecture: str, scratch: Path) -> Iterator[Pin]:
+    """Resolves and downloads the wheels for an architecture, and yields a pin for each."""
     command = [sys.executable, "-m", "uv", "--system-certs", "--no-python-downloads", "pip", "compile", "-"]
     command += ["--format=pylock.toml", "--only-binary=:all:", f"--python-version={PYTHON}"]
     command += [f"--python-platform={MACHINES[architecture]}-manylinux_{GLIBC.replace('.', '_')}"]

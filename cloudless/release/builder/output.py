@@ -65,6 +65,7 @@ class Output:
     def _complete(
         self, architectures: Sequence[str], cache: Path, scratch: Path, progress: Callable[[str], None], *, sdist: bool
     ) -> None:
+        """Builds the release files that are missing: bundles, installer, wheel, SBOM and sdist."""
         tools = Tools(cache=cache, scratch=scratch, progress=progress)
         bundler = Bundler(cache=cache, own=self.directory / "segments", scratch=scratch, tools=tools, light=self._light)
         sbom = scratch / f"cloudless-{__version__}.cdx.json"
@@ -97,6 +98,7 @@ class Output:
             self._add(scratch / f"cloudless-{__version__}.tar.gz")
 
     def _add(self, file: Path, listed: Sequence[metadata.Part] = ()) -> None:
+        """Moves a built file into the output directory, and records its digest and parts."""
         record = self._records[file.name] = _Record(_sha256(file), list(listed))
         (self.directory / file.name).unlink(missing_ok=True)  # a copy must not write through a hard link
         shutil.move(file, self.directory / file.name)

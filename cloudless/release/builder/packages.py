@@ -162,6 +162,7 @@ def _tls() -> ssl.SSLContext:
 
 
 def _of_wheel(archive: Path) -> Iterator[Member]:
+    """Yields the used files of a wheel, with their paths in the bundle's package directory."""
     with zipfile.ZipFile(archive) as wheel:
         for entry in wheel.infolist():
             name = re.sub(r"^[^/]*\.data/(purelib|platlib)/", "", entry.filename)
@@ -185,6 +186,7 @@ def _gzipped(archive: Path, entry: zipfile.ZipInfo) -> bytes:
 
 
 def _of_conda(pin: Pin, archive: Path) -> Iterator[Member]:
+    """Yields a conda package's Python files, pinned libraries and licenses."""
     info = {entry.name: data for entry, data in conda_files(archive, "info")}
     paths = {path["_path"]: path for path in json.loads(info["info/paths.json"])["paths"]}
     # A library's name is a link to a file with the same digest.

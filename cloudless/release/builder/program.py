@@ -82,5 +82,6 @@ def members(part: str) -> Iterator[Member]:
 
 
 def _record_line(name: str, data: bytes) -> str:
+    """Returns a file's line for a wheel's RECORD: its name, digest and size."""
     digest = base64.urlsafe_b64encode(hashlib.sha256(data).digest()).decode().rstrip("=")
     return f"{name},sha256={digest},{len(data)}\n"

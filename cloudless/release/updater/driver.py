@@ -72,6 +72,7 @@ class Updater:
         return True
 
     def _advance(self, record: Record, event: Event) -> Record:
+        """Applies an event to the record, cleans up finished work, saves the record and returns it."""
         after = state.advance(record, event)
         assert record.attempt is not None  # `advance` has checked it
         role = record.attempt.role
@@ -116,6 +117,7 @@ class Updater:
         return record
 
     def _prepare(self, attempt: Attempt) -> Event:
+        """Verifies and unpacks the staged release, tests its updater, and returns Prepared or Failed."""
         previous, candidate = self._directories(attempt)
         inbox, version = self._inboxes[attempt.role], ""
         try:
@@ -165,6 +167,7 @@ class Updater:
         return verdict
 
     def _commit(self, attempt: Attempt) -> Event:
+        """Marks the new release as good, and updates the pinned root if the release has rotated it."""
         installation = self._installation
         previous, candidate = self._directories(attempt)
         with contextlib.suppress(FileNotFoundError, metadata.ReleaseRefused):  # root has changed the pin meanwhile
@@ -176,16 +179,19 @@ class Updater:
         return Completed()
 
     def _revert(self, attempt: Attempt) -> Event:
+        """Switches back to the previous release, and restarts the daemons."""
         previous, candidate = self._directories(attempt)
         self._switch(attempt, release=previous, replaced=candidate)
         return Completed()
 
     def _switch(self, attempt: Attempt, *, release: Path, replaced: Path) -> None:
+        """Points the links and units at a release, reloads systemd, and restarts the daemons."""
         releases.switch(self._installation, self._installation.roles(), release=release, replaced=replaced)
         self._host.reload()
         self._host.restart(attempt.roles)
 
     def _tidy(self) -> None:
+        """Deletes the work directory and old releases."""
         installation = self._installation
         remove_tree(self._work, ignore_errors=True)
         try:
@@ -194,6 +200,7 @@ class Updater:
             log.warning("upgrade.old_release_kept", cause=str(error))
 
     def _directories(self, attempt: Attempt) -> tuple[Path, Path]:
+        """Returns the directories of the previous release and of the candidate."""
         return self._installation.programs / attempt.previous, self._installation.programs / attempt.candidate
 
 

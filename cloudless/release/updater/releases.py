@@ -27,6 +27,7 @@ def mark_good(installation: Installation, *, release: Path, replaced: Path) -> N
 
 
 def point(link: Path, release: Path) -> None:
+    """Atomically makes a symbolic link point to a release directory beside it."""
     temporary = link.with_suffix(".new")
     temporary.unlink(missing_ok=True)
     temporary.symlink_to(release.name)

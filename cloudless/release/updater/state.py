@@ -107,6 +107,7 @@ def _result(attempt: Attempt, outcome: str, failed: Failed) -> UpgradeResult:
 
 
 def _end(record: Record, attempt: Attempt, result: UpgradeResult) -> Record:
+    """Returns the record without an attempt, and with the result stored for the attempt's role."""
     return Record(None, {**record.results, attempt.role: result})
 
 

@@ -53,6 +53,7 @@ class Systemd:
         self._systemctl = ("systemctl", "--user") if installation.home else ("systemctl",)
 
     def is_wanted(self, role: str) -> bool:
+        """Returns whether a role's unit is active or has a pending job."""
         unit = self._show(role)
         return unit["ActiveState"] not in ("inactive", "failed") or bool(unit["Job"])
 
@@ -75,6 +76,7 @@ class Systemd:
         )
 
     def log(self, role: str) -> str:
+        """Returns the last lines of a role's service from the journal."""
         with contextlib.suppress(OSError):
             run_command("journalctl", "--sync", timeout_s=30)
         field = "_SYSTEMD_USER_UNIT" if self._installation.home else "_SYSTEMD_UNIT"
@@ -100,6 +102,7 @@ class Systemd:
         time.sleep(seconds)
 
     def _show(self, role: str) -> dict[str, str]:
+        """Returns the properties of a role's unit from `systemctl show`."""
         unit = f"cloudless-{role}.service"
         return _properties(run_command(*self._systemctl, "show", "-p", ",".join(_SHOWN), unit, timeout_s=_TIMEOUT_S))
 
@@ -118,6 +121,7 @@ class Scripts(Systemd):
         return run_command("tail", "-n", str(_LOG_LINES), str(self._installation.state / f"{role}.log"), timeout_s=30)
 
     def _show(self, role: str) -> dict[str, str]:
+        """Returns the properties that a role's script prints for `show`."""
         return _properties(run_command(str(self._installation.script(role)), "show", timeout_s=_TIMEOUT_S))
 
 

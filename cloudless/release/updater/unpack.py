@@ -74,6 +74,7 @@ def add_part(archive: Path, name: str, *, release: Path) -> None:
 
 
 def _unpack_archive(path: Path, top: Path) -> None:
+    """Extracts a gzipped tar archive, and refuses it if it is malformed or a link leaves it."""
     try:
         with tarfile.open(path, "r:gz") as archive:
             _extract(archive, top)

@@ -213,5 +213,6 @@ def in_progress(namespace: str, name: str, step: str) -> FailedPrecondition:
 
 
 def _phase_of(update: Any) -> AppUpdatePhase | None:
+    """Converts the phase of a protobuf update to `AppUpdatePhase`, or None if it is unknown."""
     value = update.DESCRIPTOR.fields_by_name["phase"].enum_type.values_by_number.get(update.phase)
     return AppUpdatePhase.__members__.get(value.name.removeprefix("APP_UPDATE_PHASE_")) if value else None

@@ -118,6 +118,7 @@ def describe_use(metric: AutoscalerMetric, current: int) -> str:
 
 
 def _format_count(millis: int) -> str:
+    """Formats a count given in thousandths as a decimal number."""
     return f"{millis / 1000:g}"
 
 

@@ -86,6 +86,7 @@ def _statement(statement: Any, bucket: str) -> list[Permission]:
 
 
 def _action(name: str) -> str:
+    """Returns the canonical spelling of a policy action, and raises if it is unsupported."""
     if name.lower() not in _ACTIONS:
         raise _unsupported(f"the Action {name[:60]!r}")
     return _ACTIONS[name.lower()]
@@ -116,6 +117,7 @@ def _as_list(value: object) -> list[Any]:
 
 
 def _check_fields(value: object, known: Collection[str]) -> None:
+    """Raises InvalidArgument unless the value is a dict with only known keys."""
     if not isinstance(value, dict):
         raise _malformed(f"expected an object with {', '.join(known)}")
     for name in value:
@@ -124,6 +126,7 @@ def _check_fields(value: object, known: Collection[str]) -> None:
 
 
 def _without_repeats(pairs: list[tuple[str, object]]) -> dict[str, object]:
+    """Returns the pairs as a dict, and raises InvalidArgument for a duplicate key."""
     if len(fields := dict(pairs)) < len(pairs):
         raise _malformed("an object has a field twice")
     return fields

@@ -37,6 +37,7 @@ def blocked(name: str) -> PermissionDenied:
 
 
 def not_public() -> PermissionDenied:
+    """Returns the AccessDenied error for an unsigned request that no public access covers."""
     remedy = "get a key with `cloudlessctl bucket credentials`, or see spec.publicAccess of the bucket"
     return PermissionDenied(
         "the request is not signed, and no public access covers it", reason="AccessDenied", remedy=remedy

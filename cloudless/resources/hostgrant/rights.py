@@ -90,6 +90,7 @@ def covers(grant: NodeGrant, needs: Iterable[Right]) -> bool:
 
 
 def rights_of(grant: NodeGrant) -> tuple[Right, ...]:
+    """Returns all rights that the grant lists."""
     return (
         *(Right("host-path", path) for path in grant.host_paths),
         *(Right("device", name) for name in grant.devices),

@@ -20,6 +20,7 @@ def webhook_path(namespace: str, app: str) -> str:
 
 
 def webhook_violations(spec: IngressSpec) -> Iterator[Violation]:
+    """Yields violations for rules that are no exact webhook address, and for unsupported fields."""
     for index, rule in enumerate(spec.rules):
         is_exact = rule == IngressRule(rule.host, rule.path, EXACT) and _PATH.fullmatch(rule.path)
         if not rule.host or rule.host.startswith("*") or not is_exact:

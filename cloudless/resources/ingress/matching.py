@@ -60,6 +60,7 @@ R = TypeVar("R", bound=Matchable)
 
 
 def routes_of(spec: IngressSpec) -> Iterator[Route]:
+    """Yields a route for each rule, then a fallback route per host for any default backend."""
     for number, rule in enumerate(spec.rules):
         path, path_type = rule.path or "/", rule.path_type or PREFIX
         if path_type == PREFIX:

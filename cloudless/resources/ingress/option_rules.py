@@ -216,6 +216,7 @@ def _validate_regex(text: str, at: str, *, to: str = "") -> Iterator[Violation]:
 
 
 def _validate_texts(form: _Form, at: str, *texts: str) -> Iterator[Violation]:
+    """Yields violations for too many texts, and for each text that does not match the form."""
     yield from _validate_count(len(texts), ENTRIES_MAX, at)
     for text in texts[:ENTRIES_MAX]:
         if not re.fullmatch(form.pattern, text):

@@ -108,6 +108,7 @@ def _tokens(text: str) -> Iterator[re.Match[str]]:
 
 
 def _repeat_bounds(repeat: str) -> list[int]:
+    """Returns the numbers in a quantifier, and raises ValueError if they are no valid range."""
     counts = [int(digits) for digits in re.findall("[0-9]+", repeat)]
     if counts != sorted(counts) or max(counts, default=0) > REPEATS_MAX:
         raise ValueError(f"{repeat[:20]} is not a range within 0 to {REPEATS_MAX}")
@@ -123,6 +124,7 @@ def _loop(atom: str, repeat: str) -> str:
 
 
 def _translate_set(text: str) -> str:
+    """Translates a bracketed character class to PCRE, and raises ValueError for a bad range."""
     start = "[^" if text.startswith("[^") else "["
     members = _MEMBER.findall(text[len(start) : -1])
     parts = []
@@ -151,4 +153,5 @@ def _translate_character(text: str) -> str:
 
 
 def _escape(character: str) -> str:
+    """Returns an ASCII letter or digit as it is, and any other character as a hex escape."""
     return character if character.isascii() and character.isalnum() else f"\\x{ord(character):02x}"

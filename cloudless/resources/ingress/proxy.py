@@ -106,6 +106,7 @@ def name_violations(names: Sequence[str], at: str) -> Iterator[Violation]:
 
 
 def service_violations(services: Sequence[LabelledService], at: str) -> Iterator[Violation]:
+    """Yields violations of the limits on the services' number, names and labels."""
     yield from name_violations([service.name for service in services], at)
     for service in services[:ENTRIES_MAX]:
         texts = (text for pair in service.labels.items() for text in pair)

@@ -197,6 +197,7 @@ def _validate_tls(spec: IngressSpec) -> Iterator[Violation]:
 
 
 def _validate_all_options(spec: IngressSpec) -> Iterator[Violation]:
+    """Yields violations of body size, timeout, basic auth, allowed networks and proxy options."""
     if not 0 <= spec.max_body_size_bytes <= BODY_BYTES_MAX:
         yield Violation("spec.maxBodySize", "the size is out of range", "use a size such as 100Mi, or leave it out")
     if not 0 <= spec.timeout_ms <= TIMEOUT_MS_MAX:

@@ -75,6 +75,7 @@ def admits(policies: Iterable[NetworkPolicy], client: CatalogueReplica, server: 
 
 
 def _has_port(rule: NetworkPolicyRule, server: CatalogueReplica, port: int) -> bool:
+    """Returns whether the rule lists no ports, or allows this TCP port of the server."""
     return not rule.ports or any(
         port in (numbered(allowed) or named(allowed, server))
         for allowed in rule.ports

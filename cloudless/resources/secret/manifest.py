@@ -65,6 +65,7 @@ class SecretManifest(Document):
         return cls(reader.file, reader.root.line, metadata, type, data, *settings)
 
     def body(self) -> dict[str, Any]:
+        """Returns the type and the settings that are set, without the secret's data."""
         expiry = format_time(self.expires_at_ms) if self.expires_at_ms else ""
         settings = {"audiences": list(self.audiences), "immutable": self.immutable, EXPIRY: expiry}
         return {"type": self.type} | {key: value for key, value in settings.items() if value}

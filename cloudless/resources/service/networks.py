@@ -44,6 +44,7 @@ def are_joined(namespace: str, network: AppNetwork, other_namespace: str, other:
 
 
 def _admits(network: AppNetwork, namespace: str) -> bool:
+    """Returns whether the network lists the namespace, or is open to all namespaces."""
     return namespace in network.namespaces or EVERYBODY in network.namespaces
 
 

@@ -42,5 +42,6 @@ def how_to_settle(namespace: str, name: str, paths: Sequence[str]) -> str:
 
 
 def _format_paths(paths: Sequence[str]) -> str:
+    """Joins the first few paths with commas, replacing unprintable characters with "?"."""
     text = ", ".join(paths[:_NAMED_MAX]) + (" and more" if len(paths) > _NAMED_MAX else "")
     return "".join(character if character.isprintable() else "?" for character in text)

@@ -89,6 +89,7 @@ def location_violations(spec: Any) -> Iterator[Violation]:
 
 
 def _validate_node_path(text: str, path: str) -> Iterator[Violation]:
+    """Yields a violation unless the text is a normalized host path other than the root."""
     if problem := path_problem(text) or ("contains : or *" if {":", "*"} & set(text) else ""):
         yield Violation(path, f"{text[:80]!r} {problem}", "write a path of the node, such as /mnt/hdd/media")
     elif text == "/":

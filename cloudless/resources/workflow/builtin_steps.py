@@ -254,6 +254,7 @@ def _secret(c: Checker, path: str, purpose: str, secret: SecretKeyReference | No
 
 
 def _check_header(c: Checker, path: str, name: str, seen: set[str]) -> None:
+    """Reports an invalid, duplicate or framing header name, and adds the name to `seen`."""
     if not _HEADER.fullmatch(name):
         c.report(path, f"{name[:70]!r} is not the name of a header", "use letters, digits and -")
     elif name.lower() in seen or name.lower() in _FRAMING:
@@ -267,6 +268,7 @@ def _check_address(c: Checker, path: str, address: str) -> None:
 
 
 def _url_template(c: Checker, path: str, text: str) -> str:
+    """Checks a URL and returns it as a URL template, or "" if the template is invalid."""
     before = len(c.violations)
     c.template(path, text)
     if len(c.violations) > before:

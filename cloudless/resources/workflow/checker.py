@@ -70,6 +70,7 @@ class Checker:
         return NULL if self.violations else evaluation.value_of(value)
 
     def duration(self, path: str, value_ms: int) -> int:
+        """Records a violation if the duration is out of range, and returns it unchanged."""
         self.violations += duration(value_ms, path)
         return value_ms
 
@@ -119,6 +120,7 @@ class Checker:
         return text
 
     def timer(self, path: str, timer: Timer, text: str) -> Value:
+        """Compiles a timer's text as a template, first checking it if it has no expression."""
         if not templates.has_expression(text):
             try:
                 timers.check(timer, text)

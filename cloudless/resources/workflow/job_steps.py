@@ -45,6 +45,7 @@ def filled(job: WorkloadSpec, task_input: Mapping[str, Any]) -> WorkloadSpec:
 
 
 def _filled(container: Container, values: Mapping[str, Any]) -> Container:
+    """Returns the container with its command, args and variable values taken from `values`."""
     env = values["env"]
     return replace(
         container,

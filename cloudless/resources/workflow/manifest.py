@@ -24,6 +24,7 @@ class WorkflowManifest(Document):
     spec_docs = DOCS
 
     def violations(self) -> Iterable[Violation]:
+        """Returns the violations from compiling the workflow, or none if libraries for that are missing."""
         from cloudless.resources.workflow.compiler import compile_workflow  # other manifests need not wait for it
         from cloudless.workflow.expressions.context import INSTALL_LIBRARIES
 

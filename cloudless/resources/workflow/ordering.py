@@ -47,6 +47,7 @@ class Ordering:
         return name in self.positions
 
     def _check_needs(self) -> None:
+        """Reports unknown steps and cycles in `needs`, and records each step's transitive predecessors."""
         needs: dict[str, list[str]] = {}
         for index, step in enumerate(self._steps):
             needs[step.name] = [
@@ -63,6 +64,7 @@ class Ordering:
             self._c.report(self._at(self.positions[cycle[0]], "needs"), what, "remove one, or repeat with loop or next")
 
     def _check_next(self) -> None:
+        """Reports steps that also use `needs`, unknown targets, and unreachable steps."""
         before, following = len(self._c.violations), {}
         for index, step in enumerate(self._steps):
             if step.needs:
@@ -110,5 +112,6 @@ def targets(step: WorkflowStep) -> Iterator[tuple[str, str]]:
 
 
 def suggestion(c: Checker, name: str, known: Iterable[str]) -> str:
+    """Returns a remedy that suggests the closest known name, or else a generic one."""
     close = difflib.get_close_matches(name[:70], list(known), n=1) if len(c.violations) < _SUGGESTIONS_MAX else []
     return f"did you mean {close[0]!r}?" if close else "use the name of a step"

@@ -32,6 +32,7 @@ def sensor_of(c: Checker, path: str, step: WorkflowStep) -> Sensor | None:
 
 
 def pool_of(c: Checker, path: str, step: WorkflowStep, spec: WorkflowSpec) -> Pool | None:
+    """Returns the step's pool and concurrency limits, or None if it has neither."""
     of_step = c.within(f"{path}.maxActive", step.max_active, 0, limits.POOL_SLOTS_MAX)
     of_run = c.within("spec.maxActiveJobs", spec.max_active_jobs, 0, limits.POOL_SLOTS_MAX) if step.job else 0
     if not step.pool:

@@ -192,6 +192,7 @@ class StepCompiler:
         self.add(node, position)
 
     def add(self, node: Node, position: int | None = None) -> None:
+        """Inserts a node at `position` or the end, and raises TooLarge if the graph exceeds its limits."""
         self.nodes.insert(len(self.nodes) if position is None else position, node)
         self._bytes += len(msgspec.json.encode(node))
         if len(self.nodes) > limits.NODES_MAX:

@@ -84,6 +84,7 @@ def _refusal(definition: Definition, given: str) -> str | None:
 
 
 def _needs_input(definition: Definition) -> bool:
+    """Returns whether the workflow refuses both null and {} as its input."""
     return all(_refusal(definition, text) for text in (json_values.NULL, "{}"))
 
 
@@ -141,6 +142,7 @@ def _partitions(c: Checker, spec: WorkflowSpec) -> tuple[dict[str, str], ...]:
 
 
 def _schedule(c: Checker, schedule: WorkflowSchedule) -> Schedule:
+    """Validates a workflow's schedule, and compiles it to the engine's with defaults filled in."""
     path, default = "spec.schedule", defaults.SCHEDULE
     filled = workloads.Schedule(
         schedule.cron,

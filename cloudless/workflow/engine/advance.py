@@ -17,7 +17,7 @@ from cloudless.workflow.engine.transitions import handlers, interventions, migra
 
 
 def _several(draft: RunDraft, several: events.Several) -> None:
-    """Handles each of several events, and skips those that are refused."""
+    """Applies each of several events to the draft in order, and skips those that are refused."""
     for event in several.events:
         with contextlib.suppress(NotFound, FailedPrecondition):  # a handler raises before it changes the draft
             _HANDLERS[type(event)](draft, event)

@@ -66,6 +66,7 @@ class _Parser(Cursor):
         self._names = names
 
     def _sign(self) -> str:
+        """Returns the next token's text, with a spelled-out operator replaced by its symbol."""
         return _SPELLED.get(self.peek().text, self.peek().text)
 
     def choice(self) -> Tree:

@@ -32,6 +32,7 @@ class Tree(NamedTuple):
 
 
 def tree(kind: str, value: object = None, *parts: Tree) -> Tree:
+    """Builds a tree node, and raises ExpressionError if the tree becomes too high."""
     height = 1 + max((part.height for part in parts), default=0)
     if height > HEIGHT_MAX:
         raise ExpressionError(f"the expression chains more than {HEIGHT_MAX} operations")
@@ -85,6 +86,7 @@ class Cursor:
 
     @contextmanager
     def nested(self) -> Iterator[None]:
+        """Counts one level of nesting for the block, and raises an error beyond the limit."""
         self._nesting += 1
         if self._nesting > NESTING_MAX:
             raise self.error(f"it is nested more than {NESTING_MAX} levels deep")

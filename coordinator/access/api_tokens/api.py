@@ -93,6 +93,7 @@ def _violations(request: pb.CreateApiTokenRequest, holder: User) -> Iterator[Vio
 
 
 def _to_proto(token: ApiToken) -> pb.ApiToken:
+    """Converts the token to its message, without the hash of its secret."""
     return to_proto(replace(token, secret_sha256=""), pb.ApiToken)
 
 

@@ -88,6 +88,7 @@ def granted(token: ApiToken, held: tuple[RoleBinding, ...]) -> tuple[RoleBinding
 
 
 def is_usable(state: State, token: ApiToken, now_ms: int) -> bool:
+    """Returns whether the token is unexpired, its owner valid, and any issuer still a cluster admin."""
     if token.issuer:  # an invitation lapses with the right to make it
         issuer = state.users.get(token.issuer.removeprefix(_USER))
         if issuer is None or not rbac.is_cluster_admin(issuer):
@@ -141,6 +142,7 @@ def revoke_api_token(t: Transition, command: RevokeApiToken) -> ApplyResult:
 
 
 def end_console_sessions(t: Transition, command: EndConsoleSessions) -> ApplyResult:
+    """Increments the token's logout count, which invalidates its console sessions."""
     token = find(t.state, command.token_id)
     if token is None:
         raise not_found()

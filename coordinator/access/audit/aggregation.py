@@ -104,6 +104,7 @@ class FailureLimiter:
         return True
 
     def due(self, now_ms: int, *, everything: bool = False) -> list[AuditRecord]:
+        """Takes and returns the records and summaries that are due and within the rate limits."""
         records = []
         for record in self._repeats.due(now_ms, everything=everything):
             if self._within_budget(record, now_ms):
@@ -133,6 +134,7 @@ class FailureLimiter:
         return False
 
     def _count_with_rest(self, record: AuditRecord, now_ms: int) -> None:
+        """Adds the record's count to the single summary of all records over the limits."""
         summary = _summary(record)
         if not self._rest.count(summary):
             self._rest.open(summary, now_ms, delay_ms=SUMMARY_DELAY_MS)
@@ -145,6 +147,7 @@ def _identity(record: AuditRecord) -> AuditRecord:
 
 
 def _summary(record: AuditRecord) -> AuditRecord:
+    """Returns a TooManyRecords summary with the record's time, coordinator and count."""
     return AuditRecord(
         time_ms=record.time_ms,
         action=SUMMARY,

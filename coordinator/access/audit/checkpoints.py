@@ -42,12 +42,14 @@ class Checkpoints(LeaderLoop):
         self._signing = asyncio.Lock()
 
     async def lead(self, term: int) -> float | None:
+        """Signs a checkpoint and prunes, and returns 0 to run again at once if more may be left."""
         try:
             return 0 if await self.sign(prune=True) == PRUNE_MAX else None
         finally:
             await self.follow()
 
     async def follow(self) -> None:
+        """Updates the gauge of how many audit records are kept."""
         state = self._store.snapshot.state
         RECORDS.value = state.audit_sequence - state.audit_checkpoint.first_sequence + 1
 

@@ -33,6 +33,7 @@ class Filter:
     outcome: str = ""
 
     def sql(self) -> tuple[str, list[object]]:
+        """Returns the filter's SQL condition and its parameter values."""
         given = {
             "time_ms >= ?": self.since_ms,
             "time_ms < ?": self.until_ms,
@@ -86,6 +87,7 @@ async def checkpoints(store: Store[State], first: int, last: int) -> AsyncIterat
 
 
 def _batch(table: DiskTable, first: int, last: int, view: View) -> list[Row]:
+    """Returns one page of the table's rows with sequence numbers from `first` to `last`."""
     return view.page(table, limit=_ROWS, start=(first,), stop=(last + 1,)).rows
 
 

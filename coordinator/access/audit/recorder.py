@@ -60,6 +60,7 @@ class Recorder:
         return len(self._queue) > QUEUE_MAX // 2 or self._clock.monotonic_ms() - self._waiting_since_ms > STALLED_MS
 
     def add(self, record: AuditRecord) -> None:
+        """Queues the record, or counts it as dropped if the queue is full."""
         if len(self._queue) >= QUEUE_MAX:
             if not self._dropped:
                 log.error("audit.dropping_records", queued=len(self._queue))
@@ -119,6 +120,7 @@ class Recorder:
             log.error("audit.records_lost", records=len(self._queue))
 
     def _collect(self, *, everything: bool = False) -> None:
+        """Moves the due records of repeated reads and failures into the queue."""
         now_ms = self._clock.monotonic_ms()
         counters: tuple[RepeatCounter | FailureLimiter, ...] = (self._reads, *self._failures.values())
         for counted in counters:
@@ -151,6 +153,7 @@ class Recorder:
             return True
 
     def _advance(self, written: int) -> None:
+        """Removes the written records from the queue, and queues a record that counts any dropped ones."""
         del self._queue[:written]
         self._batch, self._waiting_since_ms = None, self._clock.monotonic_ms()
         QUEUED.value = len(self._queue)

@@ -23,6 +23,7 @@ VALID_KEYS_PER_USER_MAX: Final = 1_000
 
 
 def record(t: Transition, command: RecordCertificates) -> ApplyResult:
+    """Stores new or renewed member certificates, and when users' keys were last used."""
     authority, changed = authority_of(t.state), "unchanged"
     for certificate in command.certificates:
         root = certificate.root_sha256

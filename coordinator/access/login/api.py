@@ -106,6 +106,7 @@ class Logins:
         )
 
     def _may_redirect_to(self, uri: str) -> bool:
+        """Returns whether the URI is the console's, a loopback one, or listed and no site's callback."""
         if (console := _CONSOLE_REDIRECT.fullmatch(uri)) and console[1] in console_hosts(self._backend.state):
             return True
         # The owner of a site could catch a code that is sent to it.
@@ -171,6 +172,7 @@ class Logins:
             yield self._provider
 
     def _tickets(self) -> tickets.Tickets:
+        """Returns a `Tickets` whose key is derived from the fabric's signing key."""
         return tickets.Tickets(self._backend.signer.derive("cloudless login tickets"))
 
     def _seal(self, flow: str, values: Mapping[str, str], ttl_ms: int) -> str:
@@ -248,6 +250,7 @@ def _refusal(answer: Mapping[str, object]) -> CloudlessError:
 
 
 def _is_code(value: object) -> bool:
+    """Returns whether the value is a non-empty printable string within the length limit for codes."""
     return isinstance(value, str) and 0 < len(value) <= _CODE_LENGTH_MAX and value.isprintable()
 
 

@@ -96,6 +96,7 @@ def _matches(claim: object, patterns: list[str]) -> bool:
 
 
 def _claimed_issuer(token: str) -> str:
+    """Returns the JWT's issuer without verifying it, and raises Unauthenticated if it is malformed."""
     try:
         if len(token) <= TOKEN_LENGTH_MAX:
             return str(jwt.decode(token, options={"verify_signature": False}).get("iss"))

@@ -68,6 +68,7 @@ def _hash(password: str) -> str:
 
 
 def _verify(password: str, stored: str) -> bool:
+    """Returns whether the password matches the hash; without a hash, takes as long and returns False."""
     if not stored:
         _hash(password)
         return False

@@ -41,6 +41,7 @@ class DeletePolicy(Command):
 
 
 def _check_invariants(policies: Map[Key, Policy], epoch: int) -> None:
+    """Asserts that each policy's revision is positive and no newer than the table's epoch."""
     for key, policy in policies.items():
         assert 0 < policy.revision <= epoch, f"{key} is newer than {epoch}"
 
@@ -96,6 +97,7 @@ def delete_policy(t: Transition, command: DeletePolicy) -> ApplyResult:
 
 
 def _store(t: Transition, policy: Policy) -> None:
+    """Stores the policy, and advances the table's epoch to this entry."""
     t.put(TABLE, policy)
     t.set_epoch(TABLE, t.index)
 

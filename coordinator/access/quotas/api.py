@@ -26,6 +26,7 @@ class Quotas(KindHandlers[Quota, QuotaSpec]):
     write_access = CLUSTER_ADMIN
 
     def with_status(self, state: State, record: Quota) -> Quota:
+        """Returns the quota with the namespace's current use of each limited resource as its status."""
         namespace, hard = record.metadata.namespace, record.spec.hard
         use = namespace_use(state, namespace, hard)
         if RUNS in hard:

@@ -138,6 +138,7 @@ def use(t: Transition, command: UseAccessToken) -> ApplyResult:
 
 
 def revoke(t: Transition, command: RevokeAccessTokens) -> ApplyResult:
+    """Marks the secret's token with this ID as revoked, or all its tokens if no ID is given."""
     key, token_id = (command.namespace, command.secret), command.token_id
     _require_secret(t.state, key)
     if token_id and find(t.state, key, token_id) is None:

@@ -109,6 +109,7 @@ class Secrets:
         name = required(request.name, "name")
 
         def roll_back(state: State, envelope: Envelope) -> PutSecret:
+            """Returns the command that makes the requested earlier version the secret's current one."""
             record, now_ms = self._find(request.namespace, name), self._backend.clock.now_ms()
             return proposals.roll_back(state, envelope, record, request.version, now_ms=now_ms)
 

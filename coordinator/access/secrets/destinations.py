@@ -87,6 +87,7 @@ def opened(to: SnapshotDestination, repository: str, values: Mapping[str, bytes]
 
 
 def location(to: SnapshotDestination, values: Mapping[str, bytes], repository: str = "") -> S3Location:
+    """Returns the S3 location of the destination, with the credentials and CA from `values`."""
     text = {key: values.get(key, b"").decode(errors="replace") for key in (*_REQUIRED[:2], "CA_PEM")}
     return S3Location(
         endpoint=to.endpoint.rstrip("/"),

@@ -95,6 +95,7 @@ def _context(secret: Secret, part: str) -> bytes:
 
 
 def _key_context(name: str, namespace: str, master_key: int) -> bytes:
+    """Returns the associated data that binds a sealed key to its name, namespace and master key."""
     return f"cloudless key v1/{master_key}/{namespace}/{name}".encode()
 
 

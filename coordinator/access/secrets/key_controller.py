@@ -73,6 +73,7 @@ class KeyController(LeaderLoop):
         self._report("rotate", error)
 
     def on_bug(self, error: Exception) -> None:
+        """Reports an OSError as a failure of the rotation, and raises any other error again."""
         if not isinstance(error, OSError):
             raise error
         self._report("rotate", error)

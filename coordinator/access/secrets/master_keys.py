@@ -114,6 +114,7 @@ def silent_coordinators(state: State, reports: tuple[CoordinatorReport, ...]) ->
 
 
 def offer_external_key(t: Transition, command: OfferExternalKey) -> ApplyResult:
+    """Stores or clears the candidate external key, and discards the coordinators' answers."""
     keys = keys_of(t.state)
     if keys.migrating and command.key is not None:
         raise FailedPrecondition(
@@ -126,6 +127,7 @@ def offer_external_key(t: Transition, command: OfferExternalKey) -> ApplyResult:
 
 
 def report_master_key(t: Transition, command: ReportMasterKey) -> ApplyResult:
+    """Records a coordinator's report on the candidate key, or on the current purge."""
     keys = keys_of(t.state)
     if keys.candidate is not None and command.check == keys.candidate.check:
         t.put(TABLE, replace(keys, answers=_with(keys.answers, command.report)))

@@ -43,5 +43,6 @@ def remove(t: Transition, name: str) -> None:
 
 
 def stale_keys(state: State) -> Iterator[SealedKey]:
+    """Returns the sealed keys that are not under the current master key."""
     current = master_key_of(state)
     return (key for key in state.table(SealedKey).values() if key.master_key != current)

@@ -93,6 +93,7 @@ class AccessTokenSigner:
         return jwt.encode(payload, jwt.Key.from_secret(key, _ALGORITHM), headers=_HEADERS)
 
     def _decode(self, text: str) -> Principal:
+        """Verifies a token's signature and returns its principal, or raises Unauthenticated."""
         try:
             key = jwt.Key.from_secret(self.key(), _ALGORITHM)
             payload = jwt.decode(text, key, algorithms=[_ALGORITHM], issuer=self._issuer, options=_CHECKS)

@@ -49,6 +49,7 @@ class Apps(KindHandlers[App, AppSpec]):
     derived = staticmethod(statuses_touched)
 
     async def write(self, request: PutRequest, metadata: Metadata, spec: AppSpec) -> tuple[ApplyResult, State]:
+        """Proposes a PutApp with the caller's role, keeping the stored app's Compose project label."""
         stored = self._backend.state.table(App).get((metadata.namespace, metadata.name))
         if stored is not None and (project := stored.metadata.labels.get(COMPOSE_PROJECT)):
             metadata = replace(metadata, labels={COMPOSE_PROJECT: project, **metadata.labels})  # see `members.belongs`
@@ -56,6 +57,7 @@ class Apps(KindHandlers[App, AppSpec]):
         return await self._backend.write_or_dry_run(command, dry_run=request.dry_run)
 
     def renderer(self, state: State) -> Callable[[App], Message]:
+        """Returns a function that converts an app into its API message with its derived status."""
         resources, backends = cache(partial(resources_in, state)), Backends(state)
 
         def render(app: App) -> Message:

@@ -168,6 +168,7 @@ class Applying:
             self._outcome.warnings += mounted_files.not_rolled_back(self._request.content, replaced)
 
     def _merged_metadata(self, asked: Metadata) -> Metadata:
+        """Merges the requested metadata into the stored app's, and updates the derived annotations."""
         before = self._before.metadata if self._before else asked
         puts = (request_of(resource) for resource in self._wanted.values() if not resource.HasField("stored"))
         projects = {put.metadata.labels[COMPOSE_PROJECT] for put in puts if COMPOSE_PROJECT in put.metadata.labels}
@@ -198,6 +199,7 @@ class Applying:
         return []
 
     async def _put_app(self) -> None:
+        """Validates and stages the app's record, keeping the settings that were made outside its source."""
         request, before = self._request, self._before or App()
         asked = from_proto(request.spec, AppSpec)
         # What was set outside the source survives a deployment that does not mention it.
@@ -287,6 +289,7 @@ class Applying:
                 await self._delete(name)
 
     async def _delete(self, name: Name) -> None:
+        """Stages the deletion of one resource, and records it in the outcome."""
         await resources.delete(self._stage, self._metadata.namespace, name, erase_data=self._request.erase_data)
         self._outcome.changes[name] = "deleted"
 
@@ -379,6 +382,7 @@ class Applying:
         return pb.AppContent()
 
     async def _add_revision(self) -> None:
+        """Stages a new revision with its sealed content, unless nothing has changed."""
         request, current, before = self._request, self._app.current, self._current_content()
         # A revision is whole even if this apply names only some services, so that a rollback restores them all.
         known = resources.by_name(before, self._metadata)

@@ -87,6 +87,7 @@ async def delete_app(stage: Stage, namespace: str, request: pb.DeleteAppRequest)
 
 
 async def _remember_restrictions(stage: Stage, app: App) -> None:
+    """Stages an annotation on the app that remembers the restrictions made outside its files."""
     if text := narrowing.to_remember(StoredState(stage.state), Resource("App", app.metadata, app)):
         metadata = replace(app.metadata, annotations={**app.metadata.annotations, RESTRICTED_BY: text})
         await stage.backend.write(

@@ -125,5 +125,6 @@ def _leading_to(state: Stored, ingress: Resource, workload: Resource, port: str)
 
 
 def _with_backend(ingress: Resource, service: str, port: str) -> Resource:
+    """Returns the ingress with only its first rule, pointed at another service and port."""
     rule = replace(ingress.spec.rules[0], service=service, port=port)
     return ingress._replace(spec=replace(ingress.spec, rules=(rule,)))

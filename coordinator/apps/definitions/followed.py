@@ -27,6 +27,7 @@ def check_variables(name: str, git: AppGitSource, *, before: pb.AppSource, wante
 
 
 def _lost_variables(before: pb.AppSource, wanted: pb.AppSource) -> list[str]:
+    """Returns the names of the variables that the new source still uses but would lose."""
     text = b"\n".join(wanted.files.values()).decode(errors="replace")
     words = set(re.findall(r"\w+", text))
     lost = {key for key, value in before.variables.items() if value and key in words and key not in wanted.variables}

@@ -102,6 +102,7 @@ async def _admit(backend: Backend, puts: Iterable[PutWorkload]) -> None:
 
 
 async def _are_admitted(backend: Backend, puts: Iterable[PutWorkload]) -> bool:
+    """Returns whether the workloads pass admission, instead of raising Denied."""
     try:
         await _admit(backend, puts)
     except Denied:  # the write reports it, with the findings of all workloads

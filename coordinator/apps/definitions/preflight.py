@@ -221,6 +221,7 @@ class _Check:
         self._stage.backend.pulls_ahead.release(self._key)
 
     async def _fetch(self, tell: Callable[[str], None]) -> Fetched:
+        """Pulls the workload's images on its nodes, and returns a timeout as a start obstacle."""
         try:
             async with asyncio.timeout(_PULL_S):
                 return await fetch_images(self._stage.backend.hub, self._stage.state, self._record, tell)

@@ -76,6 +76,7 @@ def add_app_revision(t: Transition, command: AddAppRevision) -> ApplyResult:
 
 
 def record_pulled_images(t: Transition, command: RecordPulledImages) -> ApplyResult:
+    """Records the pulled digests of an app's tags that differ from those of its current revision."""
     app = history.find_app(t.state, command.namespace, command.name)
     every = {**app.pulled_images, **command.digests} if len(app.pulled_images) < MEMBERS_MAX else command.digests
     pulled = {tag: digest for tag, digest in sorted(every.items()) if app.current.images.get(tag) != digest}

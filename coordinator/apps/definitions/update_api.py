@@ -77,9 +77,11 @@ class Updates(BaseHandlers):
         return pb.UndoAppUpdateResponse(update=to_proto(draft.update, pb.AppUpdate), unprotected=outside)
 
     async def _undo_revision(self, request: pb.UndoAppUpdateRequest, before: Draft, number: int) -> Draft:
+        """Plans and, unless it is a dry run, commits the undoing of a revision, and returns the result."""
         key, actor = (before.namespace, before.name), current().caller.actor
 
         async def write(stage: Stage) -> AppUpdateState | None:
+            """Stages the undoing of a revision after the erasure check, and returns the app's update state."""
             if not request.erase_data:
                 await NodeImages(self._backend).refuse_erasure(list(before.records.values()))
             app, cause = find_app(stage.state, *key), f"{actor} undid revision {number}"
@@ -121,6 +123,7 @@ class Updates(BaseHandlers):
         drafts = [self._draft(request)]
 
         def prepare(_: State) -> Command:
+            """Lets `decide` fill a fresh draft, and returns the draft's log entry or a NoOp."""
             drafts.append(self._draft(request))
             decide(drafts[-1])
             return drafts[-1].entry() or NoOp()

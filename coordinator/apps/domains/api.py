@@ -198,6 +198,7 @@ async def _ways(state: State, namespace: str) -> list[Way]:
 
 
 def _services(state: State, routes: Sequence[Way]) -> list[Service]:
+    """Returns the stored services that the routes lead to."""
     keys = ((route.resource.key[1], route.target.removeprefix("service/")) for route in routes)
     return [service for key in keys if (service := state.table(Service).get(key))]
 

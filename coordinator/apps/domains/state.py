@@ -21,6 +21,7 @@ TABLE: Final = Table(kind="hostaudience", record=HostAudience, field="host_audie
 
 
 def set_host_audience(t: Transition, command: SetHostAudience) -> ApplyResult:
+    """Stores or deletes a host's remembered guards, and drops the apps' former routes for that host."""
     records, namespace, host = t.state.table(HostAudience), command.namespace, command.host
     expect_revision(records.get((namespace, host)), command.expected_revision, resource=f"the audience of {host}")
     holders = {*records.get(("", host), HostAudience()).metadata.labels} - {namespace}

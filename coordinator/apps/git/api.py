@@ -59,6 +59,7 @@ class AppGit(BaseHandlers):
         return pb.NotifyAppPushResponse()
 
     def _is_signed(self, app: App, request: pb.NotifyAppPushRequest) -> bool:
+        """Returns whether a push carries the app's webhook secret, as an HMAC signature or a token."""
         secret = b""
         if app.spec.git and app.spec.git.webhook_secret and len(request.body) <= WEBHOOK_BYTES_MAX:
             with suppress(CloudlessError):

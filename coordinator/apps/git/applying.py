@@ -100,6 +100,7 @@ class CommitApplying:
         """Records a progress message for the commit, which stays in its phase."""
 
         def record(state: State) -> RecordAppGit:
+            """Builds the command that shows the commit's progress message in the app's git status."""
             git = unsettled(find_app(state, *self._key), self._given.epoch, self._commit.id)
             return RecordAppGit(*self._key, git, replace(git, commit=self._commit, message=printable(progress)))
 
@@ -191,6 +192,7 @@ class CommitApplying:
         )
 
     async def _plan(self, *, approved: bool) -> tuple[Outcome, State]:
+        """Applies the commit as a dry run, and returns its outcome and the resulting state."""
         stage = Stage(self._backend, dry_run=True)
         return await Applying(stage, self._request(dry_run=True, approved=approved)).run(), stage.state
 
@@ -208,6 +210,7 @@ class CommitApplying:
                     await self._backend.write(command, suffix=f"/upload/{number}")
 
     async def _apply(self, stage: Stage) -> None:
+        """Stages the commit's resources, and the record that it was applied."""
         outcome = await Applying(stage, self._request(approved=self._approved), unattended=True).run()
         opened = (str(finding) for finding in outcome.findings if finding.reason == Reason.REACH_OPENED)
         record = self._settled(stage.state, APPLIED, "\n".join([*opened, *outcome.warnings, *self._given.warnings]))

@@ -42,6 +42,7 @@ class GitController(LeaderLoop):
         log.warning("git.controller_delayed", cause=error.message)
 
     async def lead(self, term: int) -> None:
+        """Keeps each namespace's follower and each app's build job in place, and removes unused ones."""
         apps = {key: app for key, app in self._store.snapshot.state.table(App).items() if app.spec.git and app.git}
         if self._followed != apps.keys():
             await self._remove_unused(set(apps))

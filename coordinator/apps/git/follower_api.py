@@ -79,6 +79,7 @@ class Followers(BaseHandlers):
         return found
 
     def _app(self, state: State, name: str) -> App:
+        """Returns the named app among those of the calling follower, and notes it for the audit."""
         if (app := self._apps(state).get(name)) is None:
             raise outdated()
         note_for_audit(namespace=app.metadata.namespace, resource=f"app/{name}")
@@ -139,6 +140,7 @@ class Followers(BaseHandlers):
         self, request: pb.ReportGitProgressRequest, context: object
     ) -> pb.ReportGitProgressResponse:
         def record(state: State) -> RecordAppGit:
+            """Builds the command that stores the reported progress in the app's git status."""
             app = self._app(state, request.app)
             return RecordAppGit(app.metadata.namespace, request.app, followed(app)[1], _after(state, app, request))
 

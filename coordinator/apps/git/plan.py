@@ -69,6 +69,7 @@ def keep_build(state: State, app: App) -> PutWorkload | DeleteWorkload | RecordA
 
 
 def build_failed(app: App, cause: str) -> RecordAppGit:
+    """Returns the command that marks the app's commit as failed, with the build's cause."""
     _, git = followed(app)
     after = replace(git, phase=FAILED, message=f"the build failed: {cause}", blocked="")
     return RecordAppGit(app.metadata.namespace, app.metadata.name, git, after)
@@ -152,4 +153,5 @@ def build_architecture(state: State, app: App) -> str:
 
 
 def _put(name: str, namespace: str, spec: WorkloadSpec, revision: int) -> PutWorkload:
+    """Builds the command that writes a managed follower or build workload."""
     return PutWorkload(Metadata(name, namespace, labels={"app": NAME, **MANAGED}), spec, revision)

@@ -10,6 +10,8 @@ from cloudless.coordinator.rpc.gateway.foreign import Exchange, ForeignApi, Fore
 
 
 async def _notify(exchange: Exchange) -> Reply:
+    """Passes a webhook's body, signature and token to NotifyAppPush, and answers 204."""
+
     def header(name: str) -> str:
         return exchange.headers.get(name, "").encode(errors="replace").decode()
 

@@ -51,6 +51,7 @@ def followed(app: App) -> tuple[AppGitSource, AppGitState]:
 
 
 def request_app_sync(t: Transition, command: RequestAppSync) -> ApplyResult:
+    """Requests a poll of the app's repository, optionally approving the waiting commit or rebuilding."""
     app = find_app(t.state, command.namespace, command.name)
     _, git = followed(app)
     if command.approved:
@@ -64,6 +65,7 @@ def request_app_sync(t: Transition, command: RequestAppSync) -> ApplyResult:
 
 
 def record_app_git(t: Transition, command: RecordAppGit) -> ApplyResult:
+    """Replaces an app's git status if it is still the expected one, and emits events for changes."""
     app, before, after = find_app(t.state, command.namespace, command.name), command.before, command.after
     if app.git != before:
         raise Conflict(f"app {command.name} has changed meanwhile", reason=DECIDED_BEFORE, remedy="try again")

@@ -24,6 +24,7 @@ def _has_values(state: State, record: WorkloadRecord) -> dict[tuple[str, str], b
     """Returns whether each variable has a value, by container and name. A secret's sizes are known without its key."""
 
     def sizes(name: str) -> dict[str, int]:
+        """Returns the size of each value of a secret, by key."""
         stored = state.table(SecretRecord).get((record.metadata.namespace, name))
         return {entry.key: entry.size_bytes for entry in stored.secret.entries} if stored else {}
 

@@ -127,6 +127,7 @@ class Offsite(BaseHandlers):
         values = destinations.given({name: value for name, value in merged.items() if value})
 
         def try_bucket() -> str:
+            """Tests that the target's bucket can be used, and returns the probe's message."""
             with contextlib.closing(S3Directory(destinations.location(target.destination, values))) as directory:
                 return probe.try_directory(directory)
 
@@ -212,6 +213,7 @@ class Offsite(BaseHandlers):
         resources_in = functools.cache(functools.partial(members.resources_in, state))
 
         def is_current(app: App, saved: SavedApp) -> bool:
+            """Returns whether the app's saved copy matches its present state, or the app is down."""
             present = resources_in(app.metadata.namespace)
             with contextlib.suppress(FailedPrecondition, Corrupt):  # the next attempt to copy it reports that
                 is_down = backups.is_down(app, present)

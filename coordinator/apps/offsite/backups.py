@@ -167,6 +167,7 @@ def is_down(app: App, present: Members) -> bool:
 
 
 def _volume(state: State, volume: PersistentVolume) -> pb.AppBackupVolume:
+    """Describes a volume for an app's backup: its spec, size and snapshot location."""
     policy = policy_of(state, volume)
     return pb.AppBackupVolume(
         metadata=to_proto(volume.metadata, spec_pb2.Metadata),

@@ -57,6 +57,7 @@ class CopyLoop(LeaderLoop):
         self._tried_at_ms = {}
 
     async def lead(self, term: int) -> float | None:
+        """Saves at most one due copy, records the results, and returns 0 to be called again at once."""
         store = self.backend.store
         state, now_ms = store.snapshot.state, store.now_ms()
         if (target := protection_of(state).offsite) is None or not target.covers_all:
@@ -105,6 +106,7 @@ class ControlPlaneSaving(CopyLoop):
         return [coverage.control_plane(state)]
 
     async def lead(self, term: int) -> float | None:
+        """Saves the control plane if that is due, and returns a delay that limits the share of time spent."""
         began_ms, stored = self.backend.clock.monotonic_ms(), self._stored
         await super().lead(term)
         if self._stored is not stored:
@@ -113,6 +115,7 @@ class ControlPlaneSaving(CopyLoop):
         return max(PERIOD_S, (self._not_before_ms - self.backend.clock.monotonic_ms()) / 1000)
 
     async def save(self, state: State, target: OffsiteTarget, copy: SavedCopy, last: SavedCopy | None) -> bool:
+        """Uploads a control-plane backup unless a recent one is there, and returns whether it did."""
         backend, to, now_ms = self.backend, target.destination, self.backend.store.now_ms()
         values = destinations.credentials(state, Envelope.of(backend.keyring), "", to, now_ms=now_ms)
         with contextlib.closing(

@@ -111,6 +111,7 @@ def _destination(bucket: Bucket) -> SnapshotDestination | None:
 
 
 def _pending_copies(state: State, wanted: Iterable[SavedCopy]) -> Iterator[pb.OffsiteGap]:
+    """Yields a gap for each wanted copy that has not been saved yet."""
     saved = {copy.wanted: copy for copy in protection_of(state).saved_copies}
     for copy in (saved.get(key, key) for key in wanted):
         if not copy.saved_at_ms:
@@ -119,6 +120,7 @@ def _pending_copies(state: State, wanted: Iterable[SavedCopy]) -> Iterator[pb.Of
 
 
 def _pending_bucket(state: State, bucket: Bucket) -> pb.OffsiteGap | None:
+    """Returns the gap of a bucket without an adequate off-site snapshot, or None."""
     last, metadata = bucket.current_snapshots(), bucket.metadata
     if last.latest and not bucket_rules.has_outgrown(state, bucket):
         return None
@@ -158,6 +160,7 @@ def _is_covered(state: State, volume: PersistentVolume, target: OffsiteTarget) -
 def _pending_apps(
     state: State, apps: Iterable[App], is_current: Callable[[App, SavedApp], bool]
 ) -> Iterator[pb.OffsiteGap]:
+    """Yields a gap for each app whose off-site copy is missing, failed or out of date."""
     saved = {app.key: app for app in protection_of(state).saved_apps}
     for app in apps:
         namespace, name = app.metadata.namespace, app.metadata.name
@@ -169,6 +172,7 @@ def _pending_apps(
 
 
 def _pending_volume(state: State, volume: PersistentVolume, target: OffsiteTarget) -> pb.OffsiteGap | None:
+    """Returns the gap of a volume without a whole, readable snapshot at the target, or None."""
     namespace, name, repositories = volume.metadata.namespace, volume.metadata.name, state.table(VolumeRepository)
     there = [
         snapshot
@@ -197,6 +201,7 @@ def _pending_volume(state: State, volume: PersistentVolume, target: OffsiteTarge
 
 
 def _uncovered_volume(state: State, volume: PersistentVolume) -> pb.OffsiteGap:
+    """Returns the gap that says why the off-site target does not cover a volume."""
     policy = policy_of(state, volume)
     if policy.destination is not None and policy.schedule:
         cause = f"its snapshots go to {location_of(policy.destination)}"

@@ -50,6 +50,7 @@ class ImageSaving(CopyLoop):
         return (image for image in coverage.used_images(state) if image.digest)
 
     async def save(self, state: State, target: OffsiteTarget, copy: SavedCopy, last: SavedCopy | None) -> bool:
+        """Copies an image from a node to the target unless it is there, and returns whether it did."""
         to, now_ms, hub = target.destination, self.backend.store.now_ms(), self.backend.hub
         values = destinations.credentials(state, Envelope.of(self.backend.keyring), "", to, now_ms=now_ms)
         source = "/".join(image_access.repository(copy.name))
@@ -135,6 +136,7 @@ class _Download:
         return {"mediaType": media_type, "digest": digest, "size": len(data)}
 
     async def _upload(self, digest: str) -> list[Piece]:
+        """Streams one blob from the node into the repository, and returns its pieces."""
         pieces, offset = list[Piece](), 0
         async with contextlib.aclosing(self._read(digest)) as blocks:
             async for block in blocks:

@@ -117,6 +117,7 @@ class Reader:
 
     @contextlib.contextmanager
     def _reading(self, namespace: str, name: str, to: SnapshotDestination, suspects: list[str]) -> Iterator[Reading]:
+        """Opens and lists a repository's directory, and yields a `Reading` whose findings are remembered."""
         self._known[name] = earlier = self._earlier.get(name, {})
         values = destinations.credentials(self._state, self.envelope, namespace, to, now_ms=self._now_ms)
         if to.endpoint in self._outages:
@@ -160,6 +161,7 @@ class ReadBackLoop(LeaderLoop):
         self._backend, self._reader = backend, Reader(Envelope.of(backend.keyring))
 
     async def lead(self, term: int) -> None:
+        """Runs one read-back pass over the off-site snapshots."""
         reader, self._reader = self._reader, Reader(self._reader.envelope)  # a cancelled pass keeps its thread
         await read_back(self._backend, reader, term=term)
         self._reader = reader
@@ -168,6 +170,7 @@ class ReadBackLoop(LeaderLoop):
         return _FIRST_S  # so that a new leader does not wait for a whole period
 
     def on_bug(self, error: Exception) -> None:
+        """Logs that the read-back has failed."""
         log.error(
             "offsite.not_read_back", cause=str(error) if isinstance(error, CloudlessError) else type(error).__name__
         )

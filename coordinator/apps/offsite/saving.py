@@ -92,6 +92,7 @@ class Saver:
         self.copies = plan.Copies()
 
     def run(self, digest_key: bytes) -> RecordSavedApps:
+        """Saves changed apps, retires deleted ones, and returns the command that records the results."""
         last = {app.key: app for app in protection_of(self._state).saved_apps}
         by_namespace = defaultdict[str, list[App]](list)
         for (namespace, _), app in sorted(self._state.table(App).items()):
@@ -116,6 +117,7 @@ class Saver:
         return RecordSavedApps(self._target.since_ms, tuple(saved), tuple(forgotten))
 
     def _has_new_data(self, app: App, saved: SavedApp) -> bool:
+        """Returns whether the app's snapshots have changed since its last successful copy."""
         data = backups.data_digest(backups.snapshots_of(self._state, app))
         return not (saved.failure or saved.digest == _DOWN or saved.digest.endswith(data))
 
@@ -252,6 +254,7 @@ class AppSaving(LeaderLoop):
         self._seen_at_ms = self._read_back_at_ms = 0
 
     async def lead(self, term: int) -> None:
+        """Records restore points and saves apps, if their inputs have changed or a retry or check is due."""
         state, now_ms = self._store.snapshot.state, self._store.now_ms()
         target, saved = protection_of(state).offsite, protection_of(state).saved_apps
         if target is None and not len(state.table(VolumeSnapshot)) + len(state.table(RestorePoint)):

@@ -59,6 +59,7 @@ def stored_credentials(state: State) -> Iterator[SealedKey]:
 
 
 def set_target(t: Transition, command: SetOffsiteTarget) -> ApplyResult:
+    """Sets or removes the off-site target with its credentials, and resets the records of its copies."""
     before, target = protection_of(t.state), command.target
     if target is None and before.offsite is None and before.suspended is None:
         return t.accepted("unchanged")
@@ -102,6 +103,7 @@ def record_saved_apps(t: Transition, command: RecordSavedApps) -> ApplyResult:
 
 
 def record_saved_copies(t: Transition, command: RecordSavedCopies) -> ApplyResult:
+    """Replaces the recorded copies of one kind, unless the target has changed meanwhile."""
     before = protection_of(t.state)
     if before.offsite is None or before.offsite.since_ms != command.since_ms:
         return t.accepted("unchanged")

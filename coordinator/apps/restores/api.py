@@ -110,6 +110,7 @@ def _app_of(state: State, request: pb.ListRestorePointsRequest | pb.RestoreAppRe
 
 
 def _rendered(state: State, app: App, point: RestorePoint) -> pb.RestorePoint:
+    """Converts a restore point into its API message, with its derived status."""
     message = to_proto(point, pb.RestorePoint)
     fill(choice.status_of(state, app, point), message.status)
     return message

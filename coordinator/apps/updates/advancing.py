@@ -195,6 +195,7 @@ def _snapshotting(draft: Draft) -> str:
 
 
 def _roll_out(draft: Draft) -> None:
+    """Switches the workloads to the new images, starts them, and enters the verifying phase."""
     draft.switch(new=True, cause=f"update {draft.update.number}")
     draft.start()
     draft.enter(Phase.VERIFYING, revision=draft.app.current.number + 1)

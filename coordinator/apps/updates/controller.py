@@ -59,6 +59,7 @@ class UpdateLoop(ReconcileLoop[State, Key]):
         super().begin_term()
 
     def _plan(self, state: State, key: Key, now_ms: int, _seed: int) -> Plan:
+        """Plans an app's next update entry, and starts in the background any request to nodes that it needs."""
         app, deadlines = state.table(App).get(key), Deadlines(now_ms, self._store.clock_stability)
         if app is None or (app.update is None and app.spec.updates is None):
             self._forget(key)

@@ -91,6 +91,7 @@ class Draft:
         return self.stored.updates[-1]
 
     def add(self, update: AppUpdate) -> None:
+        """Appends a new update with the next number, and drops aborted and old ones from the history."""
         number, now_ms = self.update.number + 1 if self.stored.updates else 1, self.deadlines.now_ms
         update = replace(update, number=number, id=self.index, started_at_ms=now_ms, phase_since_ms=now_ms)
         # Aborted updates go first, so that they do not displace the one that an undo needs.
@@ -116,6 +117,7 @@ class Draft:
         self.change(**{"phase": phase, "phase_since_ms": self.deadlines.now_ms, "message": "", **fields})
 
     def end(self, phase: AppUpdatePhase, result: str) -> None:
+        """Puts the update into a final phase with its result, and adds the matching event."""
         self.enter(phase, message=result)
         word = "rolled_back" if phase is AppUpdatePhase.ROLLED_BACK else str(phase).lower()
         self.emit(f"update_{word}", result, _SEVERITIES.get(phase, Severity.WARNING))
@@ -141,6 +143,7 @@ class Draft:
     # Workloads
 
     def stop(self, reason: str = STOP_REASON) -> None:
+        """Adds a command that stops the app's workloads which are not yet stopped for this reason."""
         if names := tuple(name for name, record in self.records.items() if reason not in record.stopped_by):
             self.commands.append(StopWorkloads(self.namespace, names, reason))
 
@@ -160,6 +163,7 @@ class Draft:
                 self.commands.append(DeleteWorkload(self.namespace, name))
 
     def _has_exited(self, workload: str) -> bool:
+        """Returns whether the workload has a replica that finished without being told to stop."""
         return any(
             replica.finished and not replica.stopping for replica in self.state.replicas_of(self.namespace, workload)
         )

@@ -38,6 +38,7 @@ class NodeImages:
         self._backend = backend
 
     async def resolve(self, namespace: str, records: Sequence[WorkloadRecord], *, actor: str, role: str) -> Found:
+        """Checks the workloads against admission, and then resolves their tags to fresh digests."""
         backend = self._backend
         for record in records:  # no node may contact a registry for a workload that the policies refuse
             put = PutWorkload(record.metadata, record.spec)
@@ -49,6 +50,7 @@ class NodeImages:
     async def pull(
         self, namespace: str, records: Sequence[WorkloadRecord], digests: Mapping[str, str]
     ) -> Mapping[str, str]:
+        """Has the nodes pull the images with these digests, and returns the problems."""
         return await pull_images(
             self._backend, namespace, {record.metadata.name: record.spec for record in records}, digests
         )
@@ -57,5 +59,6 @@ class NodeImages:
         await self.pull(namespace, records, digests)
 
     async def refuse_erasure(self, records: Sequence[WorkloadRecord]) -> None:
+        """Raises an error if restarting any of the workloads would erase data."""
         for record in records:
             await refuse_erasure(self._backend, RestartWorkload(record.metadata.namespace, record.metadata.name))

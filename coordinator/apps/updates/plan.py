@@ -98,6 +98,7 @@ def _is_counting(draft: Draft) -> bool:
 
 
 def _restart_schedule(draft: Draft) -> None:
+    """Stores the policy's current schedule, counted from now, and clears the obstacle."""
     schedule = _schedule_of(draft)
     until_ms = draft.deadlines.now_ms if schedule else 0
     draft.stored = replace(draft.stored, schedule=schedule, scheduled_until_ms=until_ms, obstacle="")

@@ -57,6 +57,7 @@ class PreparationLoop(ReconcileLoop[State, WorkloadKey]):
         super().begin_term()
 
     def _dirty(self, batch: Batch[State]) -> list[WorkloadKey]:
+        """Returns the workloads to plan again after a batch: changed ones in preparation, and waiting ones."""
         found = []
         for change in batch.changes:
             if change.kind == "workload":
@@ -68,6 +69,7 @@ class PreparationLoop(ReconcileLoop[State, WorkloadKey]):
         return found
 
     def _plan(self, state: State, key: WorkloadKey, now_ms: int, _seed: int) -> Plan:
+        """Plans a workload's next preparation step, and starts or cancels its pull on the nodes."""
         record = state.workloads.get(key)
         self._waiting.discard(key)
         if record is None or record.preparation is None or record.deleting:
@@ -88,6 +90,7 @@ class PreparationLoop(ReconcileLoop[State, WorkloadKey]):
         return Plan(tuple(step.plan(pull.answer, progress=pull.progress)), deadlines.earliest_ms)
 
     def _forget(self, key: WorkloadKey) -> None:
+        """Cancels a workload's pull, and removes its record."""
         if key in self._pulls:
             self._pulls.pop(key).task.cancel()
 

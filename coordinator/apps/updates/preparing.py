@@ -162,6 +162,7 @@ class Preparing:
         return [(name, other) for name, other in others if other is not None and other.id == self._stored.id]
 
     def _fail(self, obstacle: StartObstacle) -> list[Command]:
+        """Returns the commands that record an obstacle as the preparation's failure."""
         return self._change(reason=obstacle.reason[:63], message=obstacle.message[:TEXT_MAX])
 
     def _change(self, **fields: object) -> list[Command]:

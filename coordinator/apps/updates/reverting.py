@@ -113,6 +113,7 @@ def _restore_volumes(draft: Draft) -> str:
 
 
 def _may_retry(draft: Draft, failed_at_ms: int) -> bool:
+    """Returns whether the backoff delay since a failure has passed."""
     delay_ms = exponential_delay(min(draft.update.retries, 20), first=_RETRY_MS, limit=_RETRY_MS_MAX)
     return draft.deadlines.passed(draft.deadlines.since(failed_at_ms) + delay_ms)
 

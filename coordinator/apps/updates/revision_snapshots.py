@@ -49,6 +49,7 @@ class Step:
 
     @property
     def warning(self) -> str:
+        """Returns the warning about the volumes and paths that got no snapshot, or an empty string."""
         parts = [f"volume {name} got no snapshot before the new {self.new}: {why}" for name, why in self.missed.items()]
         if self.uncovered:
             parts.append(f"no snapshot before the new {self.new} covers {listed(self.uncovered)}")
@@ -82,6 +83,7 @@ class RevisionSnapshots:
             self.uncovered += sorted({f"host path {path.path}" for path in paths if path.type.startswith("Directory")})
 
     def plan(self, index: int, deadlines: Deadlines) -> Step:
+        """Returns the step that takes missing snapshots, notes failed ones, and deletes expired ones."""
         step = Step("files" if self._preparation.volumes else "image", uncovered=self.uncovered)
         for volume in self.volumes:
             name, (put, snapshot) = volume.metadata.name, self._attempt(volume, deadlines)

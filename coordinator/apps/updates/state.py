@@ -58,6 +58,7 @@ class JudgeAppRevision(Command):
 
 
 def advance_update(t: Transition, command: AdvanceAppUpdate) -> ApplyResult:
+    """Stores an update's new state with its images, revision and events, unless the app has changed."""
     app, running = history.find_app(t.state, command.namespace, command.name), command.state.running
     names = [volume.name for volume in running.volumes] if running else []
     volumes = (t.state.table(PersistentVolume).get((command.namespace, name)) for name in names)
@@ -84,6 +85,7 @@ def advance_update(t: Transition, command: AdvanceAppUpdate) -> ApplyResult:
 
 
 def advance_preparation(t: Transition, command: AdvancePreparation) -> ApplyResult:
+    """Stores a workload's next preparation step, emits its warnings, and restarts dependents at its end."""
     record, after = t.workload(command.namespace, command.name), command.after
     if record.generation != command.generation or command.before not in (None, record.preparation):
         raise Conflict(f"workload {command.name} has changed meanwhile", reason=DECIDED_BEFORE, remedy="try again")

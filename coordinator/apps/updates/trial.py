@@ -177,6 +177,7 @@ def _was_rolled_back(record: WorkloadRecord) -> bool:
 
 
 def _failure_as_applied(state: State, app: App, record: WorkloadRecord) -> str:
+    """Returns why the workload failed with the spec that the revision applied, or an empty string."""
     applied = _replaced(app, record)
     return (failure_of(state, record) or _early_crash(state, record)) if applied is None else applied.failure
 

@@ -58,6 +58,7 @@ class TrialLoop(ReconcileLoop[State, Key]):
         super().begin_term()
 
     def _plan(self, state: State, key: Key, now_ms: int, _seed: int) -> Plan:
+        """Plans the verdict on an app's watched revision, or starts the return from a failed commit."""
         app, trial = state.table(App).get(key), self._trials.pop(key, None)
         if app is None or not app.current.watched or (app.update is not None and app.update.running is not None):
             return Plan()

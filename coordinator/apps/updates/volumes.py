@@ -37,6 +37,7 @@ def written_volumes(state: State, app: App) -> list[PersistentVolume]:
 
 
 def written_by(state: State, namespace: str, records: Iterable[WorkloadRecord]) -> list[PersistentVolume]:
+    """Returns the namespace's bound volumes that any of these workloads can write to."""
     writers = [(record.metadata.name, writable(record.spec)) for record in records if has_volumes(record.spec)]
     volumes = state.table(PersistentVolume)
     return [
@@ -69,6 +70,7 @@ def described(volume: PersistentVolume) -> str:
 
 
 def outside_users(state: State, app: App, volume: str) -> list[WorkloadRecord]:
+    """Returns the workloads that use a volume and do not belong to the app."""
     own = {record.metadata.name for record in workloads_of(state, app.metadata)}
     return [record for record in mounts.users(state, app.metadata.namespace, volume) if record.metadata.name not in own]
 

@@ -134,6 +134,7 @@ def stretch_patience_ms(stretch_ms: int, *, misses_min: int) -> int:
 
 
 def _slack_ms(interval_ms: int) -> int:
+    """Returns the tolerance for a heartbeat interval: a fixed share of it, with a minimum."""
     return max(round(_SLACK * interval_ms), _SLACK_MS_MIN)
 
 

@@ -164,6 +164,7 @@ def judge(
 def _judge_ready(
     contact: Contact, terms: Timeouts, *, began_at_ms: int, now_ms: int, silence_ms: int
 ) -> LivenessDecision:
+    """Decides that a ready node is unreachable, or returns when to check it again."""
     if contact.left:
         return LivenessDecision(NodeState.UNREACHABLE, contact.left)
     if contact.heard_at_ms is None:
@@ -225,6 +226,7 @@ def changed_reports(state: State, node_id: str, reports: Iterable[ReportedReplic
 
 
 def _is_change(replica: Replica, report: ReportedReplica) -> bool:
+    """Returns whether the report is a legal change of status, or says a stopping replica is gone."""
     if report.gone:
         return replica.stopping
     was, phase = replica.status.phase, report.status.phase

@@ -41,6 +41,7 @@ def record_write(t: Transition, record: AuditRecord, result: ApplyResult) -> Non
 
 
 def record_audit(t: Transition, command: RecordAudit) -> ApplyResult:
+    """Numbers the command's records, and appends them to the audit log."""
     if len(command.records) > BATCH_MAX:
         raise InvalidArgument(f"an entry holds at most {BATCH_MAX} audit records", reason="BadCommand")
     last = t.state.audit_sequence
@@ -51,6 +52,7 @@ def record_audit(t: Transition, command: RecordAudit) -> ApplyResult:
 
 
 def checkpoint_audit(t: Transition, command: CheckpointAudit) -> ApplyResult:
+    """Stores a newer checkpoint, and deletes the rows before its first sequence number."""
     new, old = command.checkpoint, t.state.audit_checkpoint
     if not 1 <= new.first_sequence <= new.sequence <= t.state.audit_sequence:
         raise InvalidArgument("the checkpoint is outside the audit log", reason="BadCommand")
@@ -68,6 +70,7 @@ def checkpoint_audit(t: Transition, command: CheckpointAudit) -> ApplyResult:
 
 
 def reset_audit(t: Transition, command: ResetAudit) -> ApplyResult:
+    """Deletes all audit records and checkpoints, keeping the sequence counter."""
     last = t.state.audit_sequence
     t.rows.extend(DeleteRange(table) for table in DISK_TABLES)
     t.state = replace(t.state, audit_checkpoint=AuditCheckpoint(first_sequence=last + 1, sequence=last))

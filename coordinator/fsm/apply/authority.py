@@ -30,6 +30,7 @@ ROOTS_MAX: Final = 100
 
 
 def start(t: Transition, command: StartAuthorityRotation) -> ApplyResult:
+    """Adds the new root, and moves the rotation to the preparing phase."""
     authority = _expect(t, command.step, STABLE)
     roots, current, new = authority.roots or (command.current,), command.current.sha256, command.next.sha256
     if not current or not new or authority.signing not in ("", current) or any(new == root.sha256 for root in roots):
@@ -41,6 +42,7 @@ def start(t: Transition, command: StartAuthorityRotation) -> ApplyResult:
 
 
 def acknowledge(t: Transition, command: AcknowledgeAuthority) -> ApplyResult:
+    """Records a coordinator's acknowledgment, and switches to the new root once a majority prepared."""
     authority = authority_of(t.state)
     if authority.step != command.step or authority.phase == STABLE:
         return t.accepted("unchanged")
@@ -61,6 +63,7 @@ def finish(t: Transition, command: FinishAuthorityRotation) -> ApplyResult:
 
 
 def abort(t: Transition, command: AbortAuthorityRotation) -> ApplyResult:
+    """Drops the new root if it is still being prepared, and otherwise reverts to the old one."""
     authority = _expect(t, command.step, PREPARING, ISSUING)
     if authority.phase == PREPARING:
         _enter(t, STABLE, roots=authority.roots[:-1], other="")

@@ -90,6 +90,7 @@ def admitting_coordinator_token(state: State, command: EnrollCoordinator, *, now
 
 
 def announce_coordinator(t: Transition, command: AnnounceCoordinator) -> ApplyResult:
+    """Creates or updates a coordinator's record with its version, schema and addresses."""
     name = command.coordinator_id
     _check_about(name, command.version, command.log_schema)
     _check_addresses(command.api_addresses, command.enroll_addresses, (command.member_address,))

@@ -100,6 +100,7 @@ def _with_import(image: ImportedImage, command: RecordImport) -> ImportedImage:
 
 
 def _distinct(digests: Iterable[str]) -> tuple[str, ...]:
+    """Returns the non-empty digests without duplicates, in order."""
     return tuple(dict.fromkeys(filter(None, digests)))
 
 

@@ -32,6 +32,7 @@ def report_network(t: Transition, command: ReportNetwork) -> ApplyResult:
 
 
 def _check(command: ReportNetwork) -> None:
+    """Raises InvalidArgument for malformed or too many endpoints, subnets or host networks."""
     try:
         for endpoint in command.endpoints:
             subnets.parse_endpoint(endpoint)

@@ -85,6 +85,7 @@ def admitting_token(state: State, command: EnrollNode, *, now_ms: int) -> JoinTo
 
 
 def _usable_token(state: State, command: EnrollNode, *, now_ms: int) -> JoinToken:
+    """Returns the join token, and raises TokenRefused unless it admits this node."""
     token = usable_token(state, command.token_id, now_ms=now_ms, fresh="cloudlessctl token create")
     if token.coordinator_id:
         raise TokenRefused(
@@ -171,6 +172,7 @@ def _taints(before: tuple[Taint, ...], command: UpdateNode) -> tuple[Taint, ...]
 
 
 def report_node(t: Transition, command: ReportNode) -> ApplyResult:
+    """Stores a node's reported state and device, and evicts replicas that exceed its capacity."""
     before = t.node(command.node_id)
     was = before.state or NodeState.ENROLLING
     state = command.state or was

@@ -171,6 +171,7 @@ def _fenced(
 
 
 def _is_pending_one_of(replica: Replica, record: WorkloadRecord) -> bool:
+    """Returns whether the replica belongs to the workload and has no node yet."""
     return (
         replica.workload == record.metadata.name
         and replica.namespace == record.metadata.namespace
@@ -199,6 +200,7 @@ def _obstacle(
 
 
 def _node_obstacle(node: Node | None) -> tuple[str, str] | None:
+    """Returns the filter and the reason that keep a node from taking replicas, or None."""
     if node is None:
         return "ready", "the node was removed"
     if node.state is not NodeState.READY:
@@ -247,6 +249,7 @@ def _emit_move(t: Transition, replica: Replica, decision: PlacementDecision) -> 
 
 
 def _leave_pending(t: Transition, replica: Replica, decision: PlacementDecision) -> None:
+    """Stores why the replica stays pending, and emits a scheduling event."""
     waits = next((_WAITS[rejection.filter] for rejection in decision.rejections if rejection.filter in _WAITS), "")
     t.put_replica(
         replace(

@@ -15,6 +15,7 @@ from cloudless.core.replacing import replace
 
 
 def record_platforms(t: Transition, command: RecordPlatforms) -> ApplyResult:
+    """Records the platforms that the current generation lacks, and stops the listed replicas on them."""
     record = t.state.workloads.get((command.namespace, command.name))
     if record is None or not record.history or record.generation != command.generation:
         return t.accepted("unchanged")

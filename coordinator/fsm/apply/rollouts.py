@@ -142,6 +142,7 @@ def control_rollout(t: Transition, command: ControlRollout) -> ApplyResult:
 
 
 def _paused(record: WorkloadRecord, progress: RolloutProgress) -> RolloutProgress:
+    """Returns the progress marked as paused, and raises if it is paused already."""
     if progress.paused:
         raise FailedPrecondition(
             f"the rollout of {_name(record)} is paused already",
@@ -154,6 +155,7 @@ def _paused(record: WorkloadRecord, progress: RolloutProgress) -> RolloutProgres
 
 
 def _resumed(t: Transition, record: WorkloadRecord, progress: RolloutProgress) -> RolloutProgress:
+    """Returns the progress unpaused with its deadline restarted, and raises if it is not paused."""
     if not progress.paused:
         raise FailedPrecondition(
             f"the rollout of {_name(record)} is not paused", reason="RolloutNotPaused", remedy="nothing is to be done"
@@ -166,6 +168,7 @@ def _resumed(t: Transition, record: WorkloadRecord, progress: RolloutProgress) -
 
 
 def _promoted(record: WorkloadRecord, progress: RolloutProgress, *, now_ms: int) -> RolloutProgress:
+    """Returns the progress after a blue-green promotion or the next canary step, or raises."""
     if progress.paused:
         raise FailedPrecondition(
             f"the rollout of {_name(record)} is paused",
@@ -190,6 +193,7 @@ def _promoted(record: WorkloadRecord, progress: RolloutProgress, *, now_ms: int)
 
 
 def _undo(t: Transition, record: WorkloadRecord, progress: RolloutProgress, to_generation: int) -> None:
+    """Rolls the workload back to `to_generation`, or to an earlier revision if that is 0."""
     if to_generation == record.generation:
         raise FailedPrecondition(
             f"{_name(record)} is at revision {to_generation}",

@@ -208,6 +208,7 @@ def _outdated(record: WorkloadRecord, why: str) -> Conflict:
 
 
 def _emit(t: Transition, record: WorkloadRecord, before: JobRun | None, run: JobRun) -> None:
+    """Emits the event for a run that was skipped, has ended or started, or begins to wait."""
     severity, word, text = Severity.INFO, "", ""
     if run.phase is RunPhase.SKIPPED:
         severity, word = Severity.WARNING, "skipped"

@@ -126,6 +126,7 @@ def approving_token(state: State, node_name: str, *, now_ms: int) -> JoinToken |
 
 
 def _forget_old(t: Transition) -> None:
+    """Removes the join tokens that expired longer ago than the retention period."""
     before_ms = (t.now_ms - RETENTION_MS) // _DAY_MS * _DAY_MS
     if t.state.first_token_end_ms < before_ms:
         t.remove_tokens(sorted(token.id for token in t.state.tokens.values() if token.expires_at_ms < before_ms))

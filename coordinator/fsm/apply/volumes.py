@@ -136,6 +136,7 @@ def _fail(t: Transition, volume: PersistentVolume, seen: VolumeObservation) -> N
 
 
 def _lose(t: Transition, volume: PersistentVolume, why: str) -> None:
+    """Marks the volume lost, emits an event, and stops the replicas that hold it."""
     t.put(TABLE, replace(volume, status=replace(volume.status, phase=VolumePhase.LOST, message=why, failed_at_ms=0)))
     table.emit(t, volume, "lost", why, Severity.ERROR)
     _stop_holders(t, volume, "VolumeLost")
@@ -185,6 +186,7 @@ def _unknown(t: Transition, node: Node, seen: VolumeObservation) -> None:
 
 
 def _grow(t: Transition, node: Node, growth: VolumeGrowth) -> None:
+    """Grows an automatically sized volume as its node requests, if capacity and quota allow."""
     volume = t.state.table(PersistentVolume).get((growth.namespace, growth.name))
     if volume is None or volume.status.node_id != node.id or volume.spec.size_bytes or volume.deleting:
         return
@@ -211,9 +213,11 @@ def check_node_removal(t: Transition, node: Node, *, abandon: bool) -> None:
 
 
 def abandon_volumes(t: Transition, node: Node) -> None:
-    """Handles the volumes of a removed node, after its replicas are removed. A lost volume keeps its record, so that
-    its users do not start with an empty volume. It is usable again if the device enrols with its data under the same
-    name."""
+    """Reassigns, unbinds or marks lost each volume of a removed node, after its replicas are removed.
+
+    A lost volume keeps its record, so that its users do not start with an empty volume. It is usable again if the
+    device enrols with its data under the same name.
+    """
     for volume in volumes_on(t.state, node.id):
         if locations.roams(volume.spec) and (others := holders(t.state, volume)):
             t.put(TABLE, replace(volume, status=replace(volume.status, node_id=others[0].node_id)))

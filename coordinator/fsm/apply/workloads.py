@@ -205,6 +205,7 @@ def start_workloads(t: Transition, command: StartWorkloads) -> ApplyResult:
 
 
 def amend_generation(t: Transition, command: AmendGeneration) -> ApplyResult:
+    """Rewrites the spec of an existing generation, and stops or removes the affected replicas."""
     record = t.workload(command.namespace, command.name)
     _expect(t, record, record.metadata, command.expected_revision)
     _check(record.metadata, command.spec)

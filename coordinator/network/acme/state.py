@@ -52,6 +52,7 @@ def agreement_of(state: State) -> AcmeAgreement:
 
 
 def set_acme_agreement(t: Transition, command: SetAcmeAgreement) -> ApplyResult:
+    """Stores or withdraws the ACME agreement, and retries the hosts' certificates after a change."""
     before = agreement_of(t.state)
     after = replace(before, directory_url=command.directory_url, contact=command.contact, ca_pem=command.ca_pem)
     if after == before or not (before.directory_url or after.directory_url):

@@ -78,6 +78,7 @@ def stored_secret(state: State, record: HostCertificate) -> SecretRecord | None:
 
 
 def put_host_certificate(t: Transition, command: PutHostCertificate) -> ApplyResult:
+    """Stores or removes a host's certificate record, updates its secrets, and emits events."""
     record, host = command.certificate, command.certificate.host
     if host and not is_dns_name(host.removeprefix("*.")):  # the empty host is the catch-all
         raise InvalidArgument(f"{host[:80]!r} is no host name", reason="BadName")

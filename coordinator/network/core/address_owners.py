@@ -55,5 +55,6 @@ def _address_of(state: State, replica_id: str) -> tuple[str, str]:
 
 
 def _location(state: State, node_id: str) -> tuple[object, ...]:
+    """Returns the node's subnets, region and zone, or an empty tuple if it has no network."""
     node = state.nodes.get(node_id)
     return () if node is None or node.network is None else (node.network.subnets, node.region, node.zone)

@@ -206,6 +206,7 @@ def _backend_of(state: State, service: Service, replica: Replica) -> int | None:
 
 
 def _hostname(service: Service, replica: Replica, spec: WorkloadSpec | None) -> str:
+    """Returns the replica's DNS host name in the service, or an empty string if it has none."""
     if spec is not None and spec.hostname and spec.subdomain == service.metadata.name:
         return spec.hostname.lower()
     return "" if replica.ordinal is None else replica_name(replica)

@@ -55,6 +55,7 @@ def candidates(
     own = state.nodes.get(asker) or Node()
 
     def rank(node_id: str) -> tuple[bool, int, int]:
+        """Returns a sort key: likely holders first, then by zone and region, then by a stable hash."""
         node = state.nodes[node_id]
         near = 0 if own.zone and node.zone == own.zone else 1 if own.region and node.region == own.region else 2
         return node_id not in likely, near, zlib.crc32(f"{asker}/{node_id}".encode())

@@ -131,6 +131,7 @@ def members_touched(before: State, after: State, changes: Iterable[Change]) -> f
 
 
 def _is_of_app(before: State, after: State, change: Change) -> bool:
+    """Returns whether the changed workload has a Compose network, before or after the change."""
     key = (change.namespace, change.key if change.kind == "workload" else change.workload)
     return any(
         has_compose_network(state.workloads[key].metadata) for state in (before, after) if key in state.workloads
@@ -212,9 +213,11 @@ def _has_own_network(spec: WorkloadSpec) -> bool:
 
 
 def _rules(policy: NetworkPolicy) -> Iterator[NetworkPolicyRule]:
+    """Yields the policy's ingress and egress allow rules."""
     for rules in (policy.spec.ingress, policy.spec.egress):
         yield from rules.allow if rules is not None else ()
 
 
 def _keys(selector: LabelSelector) -> tuple[str, ...]:
+    """Returns the label keys that the selector uses."""
     return (*selector.match_labels, *(requirement.key for requirement in selector.match_expressions))

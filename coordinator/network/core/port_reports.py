@@ -112,6 +112,7 @@ def publication(state: State, service: Service) -> Iterator[service_pb2.ServiceN
 
 
 def affects_publication(before: State, after: State, change: Change) -> bool:
+    """Returns whether the change is a port report, or alters whether a node forwards node ports."""
     if change.kind != "node":
         return change.kind == TABLE.kind
     was, now = (state.nodes.get(change.key) for state in (before, after))

@@ -38,6 +38,7 @@ class GatewayFeed:
         self._gathering: asyncio.TimerHandle | None = None
 
     def attach(self, peer: RolePeer) -> Link:
+        """Creates, registers and returns the link for a node's session."""
         link = self.links[peer.node_id] = Link(self, peer)
         return link
 
@@ -55,6 +56,7 @@ class GatewayFeed:
             self._gathering = asyncio.get_running_loop().call_later(_GATHER_S, self._outdate_serving)
 
     def _outdate_serving(self) -> None:
+        """Marks the table of every serving gateway as outdated."""
         self._gathering = None
         for link in self.serving:
             link.outdate()
@@ -76,6 +78,7 @@ class Link:
         return node if node is not None and gateways.is_gateway(node) and not self._peer.is_other(node) else None
 
     def outdate(self) -> None:
+        """Marks the link's table as stale, and wakes its session."""
         self._stale = True
         self._peer.wake()
 
@@ -106,6 +109,7 @@ class Link:
             del self._feed.links[self._peer.node_id]
 
     async def _record(self) -> None:
+        """Proposes the gateway's latest report to the log, with pauses, until none is pending."""
         while (report := self._report) is not None and (node := self.gateway()) is not None:
             if await self._propose(node, report) and self._report is report:
                 self._report = None

@@ -118,6 +118,7 @@ def _namespaces(caller: Principal, asked: Sequence[str]) -> tuple[str, ...]:
 
 
 def manages(caller: Principal, device: AccessDevice) -> bool:
+    """Returns whether the caller is a fabric admin, the device's owner, or its creating API token."""
     if caller.may(Role.ADMIN, ALL_NAMESPACES):
         return True
     by_api_token = not caller.in_person and caller.actor.startswith(USER)

@@ -117,6 +117,7 @@ def is_present(state: State, actor: str) -> bool:
 
 
 def add_device(t: Transition, command: AddAccessDevice) -> ApplyResult:
+    """Stores a device with a free or its existing address, after removing those without access."""
     for key, stored in sorted(t.state.table(AccessDevice).items()):
         if reaches(t.state, stored) is None:
             t.remove(TABLE, key)
@@ -197,6 +198,7 @@ def not_found() -> NotFound:
 
 
 def report_gateway(t: Transition, command: ReportAccessGateway) -> ApplyResult:
+    """Stores a gateway's report and its devices' handshake times, and drops removed nodes' reports."""
     node_id = command.gateway.node_id
     if node_id not in t.state.nodes:
         raise NotFound(f"node {node_id} does not exist", reason="NodeNotFound")

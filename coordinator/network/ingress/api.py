@@ -79,6 +79,7 @@ class Ingresses(KindHandlers[Ingress, IngressSpec]):
         self._writing: list[tuple[Key, IngressSpec]] = []  # writes in flight, which already count against the shares
 
     async def write(self, request: PutRequest, metadata: Metadata, spec: IngressSpec) -> tuple[ApplyResult, State]:
+        """Checks site access, policies and shares, writes the ingress, and reports audit findings."""
         key = metadata.namespace, metadata.name
         site_api.admit_change(self._backend, key, spec)
         audits = await self._admit(metadata, spec, dry_run=request.dry_run)
@@ -123,6 +124,7 @@ class Ingresses(KindHandlers[Ingress, IngressSpec]):
         changes, state = await transact(self._backend, write, dry_run=request.dry_run)
 
         def answer() -> Message:
+            """Builds the response with each applied ingress and how it changed."""
             render, stored, response = self.renderer(state), state.table(Ingress), ingress_pb2.ApplyIngressesResponse()
             for put, changed in zip(request.ingresses, changes or repeat("updated"), strict=False):
                 record = stored.get((namespace, put.metadata.name))
@@ -132,6 +134,7 @@ class Ingresses(KindHandlers[Ingress, IngressSpec]):
         return await self.compute(namespace, answer)
 
     def deletion(self, request: Named) -> Command:
+        """Checks that the caller may remove the ingress's site settings, and returns the delete command."""
         site_api.admit_change(self._backend, self.key(request), IngressSpec())
         return super().deletion(request)
 
@@ -149,9 +152,11 @@ class Ingresses(KindHandlers[Ingress, IngressSpec]):
         return render
 
     async def compute(self, share: str, function: Callable[[], T]) -> T:
+        """Runs the function in the work pool, in the context of the current call."""
         call = current()
 
         def as_caller() -> T:  # `renderer` asks what the caller may see, also in the pool's thread
+            """Runs the function with the original call as the current one."""
             enter(call)
             return function()
 

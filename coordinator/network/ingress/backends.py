@@ -133,6 +133,7 @@ class Backends:
 
 
 def _taken_down(app: App, service: str) -> IngressProblem:
+    """Returns the warning that a route's service was taken down with its app."""
     remedy = f"deploy app {app.metadata.name} again"
     if app.current.source_type == "compose":
         remedy += "; `cloudlessctl compose up -d SERVICE` also starts a service of a profile"

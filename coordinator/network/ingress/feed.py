@@ -77,6 +77,7 @@ class Feed:
         self._deadline: asyncio.TimerHandle | None = None
 
     def attach(self, peer: RolePeer) -> Link:
+        """Creates, registers and returns the link for a node's session."""
         link = self.links[peer.node_id] = Link(self, peer)
         return link
 
@@ -98,6 +99,7 @@ class Feed:
                 self._gathering = asyncio.get_running_loop().call_later(self._pause_s, self._outdate)
 
     def _outdate(self) -> None:
+        """Marks the route table as stale, and wakes the sessions of the ingress nodes."""
         self._gathering, self._stale = None, True
         self._wake()
 
@@ -166,6 +168,7 @@ class Feed:
 
 
 def _records(state: State) -> tuple[object, object]:
+    """Returns the tables of ingresses and proxy configs."""
     return state.table(Ingress), state.table(ProxyConfig)
 
 
@@ -192,10 +195,12 @@ class Link:
         self._recording: asyncio.Task[None] | None = None
 
     def _is_labelled(self) -> bool:
+        """Returns whether the session's node is an ingress node, and still the same enrolled node."""
         node = self._feed.store.snapshot.state.nodes.get(self.peer.node_id)
         return node is not None and is_ingress_node(node) and not self.peer.is_other(node)
 
     def node_changed(self) -> None:
+        """Wakes the session if its node has become, or ceased to be, an ingress node."""
         if self._is_labelled() != (self in self._feed.labelled):
             self.peer.wake()
 

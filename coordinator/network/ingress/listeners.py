@@ -50,6 +50,7 @@ class Listeners:
         return listeners if asked.endpoint == failure.endpoint else None
 
     async def _refresh(self, state: State, failure: IngressBackendFailure) -> None:
+        """Asks the replica's node for its listening ports, and caches them with the failure."""
         found, replica = self._last(failure), state.replicas.get(failure.replica_id)
         if self._open_channel and replica is not None and failure.backend.startswith(f"{replica.namespace}/"):
             request = session_pb2.OpenChannel(listeners=ListenersOpen(replica_id=replica.id))

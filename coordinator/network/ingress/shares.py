@@ -81,6 +81,7 @@ def _option_bytes(spec: IngressSpec) -> int:
 
 
 def _certificates_by_namespace(specs: Mapping[Key, IngressSpec]) -> Counter[str]:
+    """Counts the hosts that need a certificate, by namespace."""
     owners = {
         host: namespace
         for (namespace, _), spec in specs.items()

@@ -77,6 +77,7 @@ def not_admitted(name: str) -> PermissionDenied:
 
 
 def _flow(origin: str) -> str:
+    """Returns the ticket purpose for the site login codes of an origin."""
     return f"site code {origin}"
 
 

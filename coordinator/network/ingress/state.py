@@ -86,6 +86,7 @@ def put_ingress(t: Transition, command: PutIngress) -> ApplyResult:
 
 
 def delete_ingress(t: Transition, command: DeleteIngress) -> ApplyResult:
+    """Deletes the ingress, after remembering its route."""
     if (ingress := t.state.table(Ingress).get((command.namespace, command.name))) is not None:
         remember_route(t, ingress)
     return _KIND.delete(t, command)

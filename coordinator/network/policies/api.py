@@ -42,6 +42,7 @@ class NetworkPolicies(KindHandlers[NetworkPolicy, NetworkPolicySpec]):
 
 
 def _render(state: State, policy: NetworkPolicy) -> networkpolicy_pb2.NetworkPolicy:
+    """Converts the policy to its message, with the replicas that it selects and cannot enforce."""
     message = to_proto(policy, networkpolicy_pb2.NetworkPolicy)
     for replica, reason in selected_by(state, policy):
         message.selected += 1

@@ -43,6 +43,7 @@ def delete_network_policy(t: Transition, command: DeleteNetworkPolicy) -> ApplyR
 
 
 def _with_event(t: Transition, namespace: str, name: str, result: ApplyResult) -> ApplyResult:
+    """Emits an event for a changed network policy, and returns the result."""
     if (change := result.changed) != "unchanged":
         t.emit(f"network.policy_{change}", f"networkpolicy/{namespace}/{name}", change, namespace=namespace)
     return result

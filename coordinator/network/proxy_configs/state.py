@@ -40,6 +40,7 @@ def _remains_name(name: str) -> str:
 
 
 def put_proxy_config(t: Transition, command: PutProxyConfig) -> ApplyResult:
+    """Stores the proxy config, and deletes what an earlier deletion of the same one left behind."""
     result = _KIND.put(t, command)
     key = command.metadata.namespace, _remains_name(command.metadata.name)
     remains = t.state.table(ProxyConfig).get(key)
@@ -50,6 +51,7 @@ def put_proxy_config(t: Transition, command: PutProxyConfig) -> ApplyResult:
 
 
 def delete_proxy_config(t: Transition, command: DeleteProxyConfig) -> ApplyResult:
+    """Deletes the proxy config, and stores any remains of it under a derived name."""
     _KIND.delete(t, command)
     if command.remains is not None:
         name = _remains_name(command.name)

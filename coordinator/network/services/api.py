@@ -83,6 +83,7 @@ class Discovery(KindHandlers[Service, ServiceSpec]):
         return await self._backend.write_or_dry_run(put, dry_run=request.dry_run)
 
     def deletion(self, request: Named) -> DeleteService:
+        """Returns the command that deletes the service, after checking that it exists unless retried."""
         if not self._backend.remembers():  # on a retry, the first attempt has already deleted it
             self.find(self._backend.state, request)
         return DeleteService(namespace_or_default(request.namespace), request.name, expected_revision(request))

@@ -53,6 +53,7 @@ TABLE: Final = Table(kind="service", record=Service, field="services", since=6, 
 
 
 def put_service(t: Transition, command: PutService) -> ApplyResult:
+    """Creates or updates a service, and allocates its virtual IP and node ports."""
     metadata, spec = command.metadata, command.spec
     if not is_dns_label(metadata.name) or not is_dns_label(metadata.namespace):
         raise InvalidArgument(f"{metadata.namespace!r}/{metadata.name!r} is no service name", reason="BadName")

@@ -56,6 +56,7 @@ class Leaderless:
             )
 
     async def _tell(self, channel: NotificationChannel, notices: Sequence[routing.Notice]) -> None:
+        """Sends the notices to the channel and marks them as sent, stopping at the first failure."""
         for notice in notices:
             try:
                 await self._send(channel, message_of(channel, [notice], console_url=None, now_ms=self._clock.now_ms()))

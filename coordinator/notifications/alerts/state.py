@@ -52,6 +52,7 @@ def update_alerts(t: Transition, command: UpdateAlerts) -> ApplyResult:
 
 
 def record_delivery(t: Transition, command: RecordDelivery) -> ApplyResult:
+    """Marks the alerts as sent to the channel, and stores the channel's delivery status."""
     for alert_id, mark in sorted(command.sent.items()):
         if (alert := t.state.table(Alert).get(("", alert_id))) is not None:
             t.put(ALERTS, replace(alert, sent={**alert.sent, command.channel: mark}))

@@ -86,6 +86,7 @@ class Channels:
         return commands.PutNotificationChannel(replace(before, spec=wanted.spec), None, before.revision)
 
     def _stored_target(self, state: State, name: str) -> targets.Target | None:
+        """Returns the channel's decrypted target, or None if it cannot be decrypted."""
         try:
             return targets.target_of(state, self._envelope, name)
         except Corrupt:  # a new URL repairs it

@@ -46,6 +46,7 @@ class _Failures(logging.Handler):
         self.warned, self.cause = False, ""
 
     def emit(self, record: logging.LogRecord) -> None:
+        """Notes any warning, and takes the first failure's cause from an OSError or an HTTP status."""
         self.warned |= record.levelno >= logging.WARNING
         if self.cause:
             return

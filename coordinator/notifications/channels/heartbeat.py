@@ -32,6 +32,7 @@ class Heartbeats(LeaderLoop):
         self._running.clear()
 
     async def lead(self, term: int) -> None:
+        """Starts a repeating task for each heartbeat channel, and cancels those of changed ones."""
         channels = channels_of(self._store.snapshot.state)
         wanted = {
             (channel.name, channel.updated_at_ms): channel for channel in channels if channel.spec.heartbeat_interval_ms
@@ -59,6 +60,7 @@ class Heartbeats(LeaderLoop):
             await asyncio.sleep(began_s + delay_s - now_s())
 
     async def _report(self, name: str, failure: str, term: int) -> None:
+        """Proposes the channel's heartbeat failure text if it has changed."""
         channel = find_channel(self._store.snapshot.state, name)
         if channel is None or channel.heartbeat_failure == failure:
             return

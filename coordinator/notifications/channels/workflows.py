@@ -46,16 +46,19 @@ class WorkflowMessages(LeaderLoop):
         self._busy = set()
 
     def _on_run(self, _namespace: str, _run_id: int, added: Collection[Entry]) -> None:
+        """Wakes the loop if the run has queued a channel task."""
         if any(bucket[0] == CHANNEL for bucket, _ in added):
             self.wake()
 
     async def lead(self, term: int) -> None:
+        """Starts sending the next message of each namespace that has channel tasks and is idle."""
         for _, namespace in self._engine.index.buckets(CHANNEL):
             if namespace not in self._busy:
                 self._busy.add(namespace)
                 self.spawn(self._send_next(namespace))
 
     async def _send_next(self, namespace: str) -> None:
+        """Leases one channel task of the namespace, delivers it, and reports the result to its run."""
         try:
             async with self._turns:
                 for leased in await self._engine.polls.poll(Poll((CHANNEL, namespace), ACTOR, LEASE_MS, 1, ACTOR), 0):

@@ -48,6 +48,7 @@ def marks_of(notices: Sequence[Notice]) -> dict[str, str]:
 
 
 def is_routed(channel: NotificationChannel, alert: Alert) -> bool:
+    """Returns whether the alert matches the channel's scope and severity, and is not about it."""
     spec = channel.spec
     selected = alert.namespace in spec.namespaces if alert.namespace else spec.fabric
     return (

@@ -59,6 +59,7 @@ class Tracker:
         return alerts
 
     def _start_timers(self, stored: Mapping[str, Alert], seen: Observation, monotonic_ms: int) -> None:
+        """Updates since when each candidate has been seen, and since when each stored alert is gone."""
         self._monotonic_ms = monotonic_ms
         self._present_ms = {key: self._present_ms.get(key, monotonic_ms) for key in seen.candidates}
         self._seen_ms = {
@@ -121,6 +122,7 @@ class Tracker:
         return [seen.candidates[key] for key, share in progress.items() if together and share >= 0.5]
 
     def _open(self, alerts: dict[str, Alert], alert: Alert, now_ms: int) -> None:
+        """Adds the alert to `alerts` unless the limit is reached, and notes a relapse."""
         before = alerts.get(alert.id)
         # Effects must leave room for other problems.
         if before is None and len(alerts) >= (ALERTS_MAX // 2 if alert.outage else ALERTS_MAX):

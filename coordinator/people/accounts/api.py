@@ -108,6 +108,7 @@ class People(second_factors.SecondFactors):
         return pb.AuthorizeSiteLoginResponse(redirect_url=url)
 
     def _directory(self) -> Directory:
+        """Builds the directory of users from the current state."""
         return _directory(self._backend)
 
 
@@ -137,6 +138,7 @@ class Revocations(BaseHandlers):
 
 
 def _directory(backend: Backend) -> Directory:
+    """Builds the directory of users from the current state and the caller's own certificate."""
     caller = current().caller
     own = MemberCertificate(caller.actor, caller.public_key_sha256, expires_at_ms=caller.certificate_expires_at_ms)
     presented = () if caller.token_id else (own,)

@@ -63,6 +63,7 @@ def inventory(state: State, now_ms: int) -> list[Credential]:
 
 
 def _all(state: State, now_ms: int) -> Iterator[Credential]:
+    """Yields each usable certificate, password, token, device, S3 key and join token as a credential."""
     for cert in state.table(MemberCertificate).values():
         if cert.member.startswith(OWN) and is_member(state, cert):
             id_, created_ms = (

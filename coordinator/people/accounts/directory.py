@@ -110,6 +110,7 @@ class Directory:
 
 
 def _status(person: pb.Person) -> str:
+    """Returns a user's status: revoked, invited, expired or active."""
     if person.revoked:
         return "revoked"
     if person.invited_by and not (person.has_password or person.certificates):

@@ -37,6 +37,7 @@ class UseRecorder:
         self._backend = backend
 
     async def run(self) -> None:
+        """Periodically records the use of certificates, and logs any failure."""
         while True:
             await asyncio.sleep(INTERVAL_S)
             try:

@@ -108,6 +108,7 @@ class OwnLogins:
         return _Proof(command.factor.id, (command,), tuple(recovery_codes))
 
     async def _write(self, *commands: Command) -> None:
+        """Commits the commands as one entry, under a unique request id so that no attempt is deduplicated."""
         # Anonymous callers share their request ids. Each attempt is an entry of its own, so only one can succeed.
         command = Batch.of(commands) if commands[1:] else commands[0]
         await self._backend.write(command, suffix=f"/{secrets.token_hex(8)}")

@@ -42,6 +42,7 @@ def actor_named(directory: Directory, name: str) -> str:
 
 
 def command(state: State, actor: str) -> Command:
+    """Returns the command that revokes a user, closes the account, or does both."""
     if not actor.startswith(OWN):
         return CloseAccount(actor)
     revocation = RevokeUser(actor.removeprefix(OWN))

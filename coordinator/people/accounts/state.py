@@ -119,6 +119,7 @@ def _replace_removed_user(t: Transition, removed: User, new: User, *, at_ms: int
 
 
 def _has_logged_in(state: State, actor: str) -> bool:
+    """Returns whether a user has a password or a certificate."""
     certificates = state.table(MemberCertificate).values()
     return bool(accounts.password_hash(state, actor)) or any(
         certificate.member == actor for certificate in certificates
@@ -126,6 +127,7 @@ def _has_logged_in(state: State, actor: str) -> bool:
 
 
 def put_password(t: Transition, command: PutPassword) -> ApplyResult:
+    """Stores a user's password hash, and deletes the user's invitations and other sessions."""
     actor = command.actor
     if command.invitation_id:
         invitation = tokens.find(t.state, command.invitation_id)
@@ -146,6 +148,7 @@ def put_password(t: Transition, command: PutPassword) -> ApplyResult:
 
 
 def close_account(t: Transition, command: CloseAccount) -> ApplyResult:
+    """Ends a user's devices and join tokens, and deletes the account or marks it as removed."""
     actor, before = command.actor, t.state
     if not actor.startswith(OWN):  # a revoked user's tokens and invitations are dead, and say why while they exist
         _end_tokens(t, tokens_of(t.state, actor))
@@ -164,6 +167,7 @@ def close_account(t: Transition, command: CloseAccount) -> ApplyResult:
 
 
 def reopen_account(t: Transition, command: ReopenAccount) -> ApplyResult:
+    """Deletes the record of a user's removal, so that the user may log in again."""
     if not accounts.is_removed(t.state, command.actor):
         raise NotFound(f"{command.actor} was not removed", reason="UserUnknown", remedy="see `cloudlessctl user list`")
     t.remove(TABLE, accounts.key_of(command.actor))

@@ -106,6 +106,7 @@ class SecondFactors(BaseHandlers):
         return await codes.prove(backend, caller.actor, code)
 
     async def _store(self, command: factors.PutSecondFactor) -> None:
+        """Commits the second factor under a unique request id, so that a retry is not deduplicated."""
         # A retry has other recovery codes, so it must not get the result of the first attempt.
         await self._backend.write(command, suffix=f"/{secrets.token_hex(8)}")
 

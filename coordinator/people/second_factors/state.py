@@ -131,6 +131,7 @@ def changed_meanwhile() -> Conflict:
 
 
 def put_second_factor(t: Transition, command: PutSecondFactor) -> ApplyResult:
+    """Stores a new second factor and ends the user's other sessions, or replaces the recovery codes."""
     actor, before = command.factor.actor, find(t.state, command.factor.actor)
     user = t.state.users.get(actor.removeprefix(OWN))
     if user is None or user.revoked:
@@ -149,6 +150,7 @@ def put_second_factor(t: Transition, command: PutSecondFactor) -> ApplyResult:
 
 
 def try_second_factor(t: Transition, command: TrySecondFactor) -> ApplyResult:
+    """Consumes a recovery code or a TOTP step, or counts a wrong code against the rate limit."""
     factor = find(t.state, command.actor)
     if factor is None or factor.id != command.id:
         raise changed_meanwhile()
@@ -168,6 +170,7 @@ def try_second_factor(t: Transition, command: TrySecondFactor) -> ApplyResult:
 
 
 def delete_second_factor(t: Transition, command: DeleteSecondFactor) -> ApplyResult:
+    """Deletes a user's second factor, and ends the user's other sessions."""
     if find(t.state, command.actor) is None:
         raise has_none(command.actor)
     if command.session_id and is_required(t.state):
@@ -179,6 +182,7 @@ def delete_second_factor(t: Transition, command: DeleteSecondFactor) -> ApplyRes
 
 
 def set_requirement(t: Transition, command: SetSecondFactorRequirement) -> ApplyResult:
+    """Sets whether a second factor is required, and if so ends the sessions of users without one."""
     if command.required == is_required(t.state):
         return t.accepted("unchanged")
     if command.required:

@@ -54,6 +54,7 @@ def advance_follower(step: Step) -> None:
 
 
 def _answer_changes(step: Step) -> None:
+    """Answers the pending membership changes whose entries are committed."""
     for change in step.changes:
         if change.index <= step.commit_index:
             step.effects.append(ChangeAnswered(change.id))

@@ -17,6 +17,7 @@ _LATE_HEARTBEATS: Final = 2  # a Tick that is more than this many intervals late
 
 
 def tick(step: Step) -> None:
+    """Sends due heartbeats or reacts to an election timeout, and expires reads and transfers."""
     if step.role is Role.LEADER:
         if step.now_ms >= step.heartbeat_due_ms:
             _lead_on(step)
@@ -59,6 +60,7 @@ def request_vote(step: Step, sender: str, message: RequestVote) -> None:
 
 
 def vote_response(step: Step, sender: str, message: VoteResponse) -> None:
+    """Counts a vote or pre-vote, and campaigns or becomes leader on a majority."""
     if message.pre and message.granted:
         if step.role is Role.PRE_CANDIDATE and message.term == step.term + 1 and _count(step, sender):
             campaign(step)

@@ -15,6 +15,7 @@ from cloudless.coordinator.raft.core.timing import read_timeout_ms
 
 
 def read(step: Step, event: Read) -> None:
+    """Starts a read: confirms it as leader, forwards it to the leader, or refuses it without one."""
     if step.role is Role.LEADER:
         _ask(step, "", event.id)
     elif step.leader:
@@ -27,6 +28,7 @@ def read(step: Step, event: Read) -> None:
 
 
 def read_request(step: Step, sender: str, message: ReadRequest) -> None:
+    """Starts confirming a peer's read as leader, or else refuses it with index 0."""
     if step.role is Role.LEADER:
         _ask(step, sender, message.id)
     else:
@@ -110,10 +112,12 @@ def _reads(asked: tuple[PendingRead, ...], waiting: tuple[PendingRead, ...]) -> 
 
 
 def _is_answered(step: Step, round_: int) -> bool:
+    """Returns whether a majority has answered this heartbeat round."""
     return step.majority_of(lambda progress: progress.round >= round_)
 
 
 def _answer(step: Step, pending: PendingRead, index: int) -> None:
+    """Sends the read index to the peer that asked, or answers the local read."""
     if pending.origin:
         step.send(pending.origin, ReadResponse(step.term, pending.id, index))
     else:

@@ -22,6 +22,7 @@ def propose(step: Step, event: Propose) -> None:
 
 
 def append_response(step: Step, sender: str, message: AppendResponse) -> None:
+    """Updates the peer's progress from its AppendResponse, and confirms pending reads."""
     if message.term > step.term:
         follow(step, message.term)
         return
@@ -51,7 +52,7 @@ def unreachable(step: Step, event: Unreachable) -> None:
 
 
 def _agreed(step: Step, sender: str, progress: Progress, message: AppendResponse) -> None:
-    """Handles a successful response. Progress never decreases, even if responses are reordered."""
+    """Advances the peer's progress (never backward) and the commit index, and sends it more entries."""
     match_index = progress.match_index
     in_flight = progress.in_flight
     next_index = progress.next_index

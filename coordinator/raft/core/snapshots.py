@@ -42,6 +42,7 @@ def resend(step: Step) -> None:
 
 
 def snapshot_response(step: Step, sender: str, message: SnapshotResponse) -> None:
+    """Continues or restarts a peer's snapshot transfer, or resumes replication once it is installed."""
     if message.term > step.term:
         follow(step, message.term)
         return
@@ -113,6 +114,7 @@ def snapshot_chunk(step: Step, sender: str, message: SnapshotChunk) -> None:
 
 
 def snapshot_stored(step: Step, event: SnapshotStored) -> None:
+    """Records how much of an incoming snapshot is stored, and tells the leader that offset."""
     receiving = step.receiving
     if receiving is None or (receiving.leader, receiving.term, receiving.index) != (
         event.leader,
@@ -183,6 +185,7 @@ def _configure(step: Step, index: int, data: bytes, keep_log: bool) -> None:
 
 
 def _forget_configurations(step: Step, base: int) -> None:
+    """Drops the configurations that a later one at or below `base` has superseded."""
     configurations = step.configurations
     while len(configurations) > 1 and configurations[1].index <= base:
         configurations = configurations[1:]

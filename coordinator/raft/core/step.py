@@ -40,6 +40,7 @@ def step(state: State, event: Event, *, now_ms: float, jitter: float) -> tuple[S
 
 
 def _receive(draft: Step, event: Received) -> None:
+    """Dispatches a message to its handler, ignoring those from itself and from removed members."""
     sender = event.sender
     message = event.message
     if sender == draft.id:

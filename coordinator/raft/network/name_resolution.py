@@ -30,6 +30,7 @@ class Resolver:
 
 
 async def _ask(host: str, port: int) -> list[str]:
+    """Resolves the host, and returns its distinct IP addresses."""
     try:
         found = await asyncio.get_running_loop().getaddrinfo(host, port, type=socket.SOCK_STREAM)
     except UnicodeError as error:  # such as `c2..lan`, or a label of over 63 characters

@@ -115,6 +115,7 @@ class TlsTransport:
             peer.start()
 
     def connect(self, members: Mapping[str, str]) -> None:
+        """Makes the outbound connections match `members`, dialing new and dropping obsolete ones."""
         for member in [name for name, peer in self._peers.items() if members.get(name) != peer.address]:
             was_connected = self._peers[member].connection is not None
             self._peers.pop(member).stop()
@@ -128,6 +129,7 @@ class TlsTransport:
         self.count_connections()
 
     def refuse(self, members: frozenset[str]) -> None:
+        """Sets the removed members, and closes the connections to and from them."""
         self.handshaker.removed = members
         for member in sorted(members):
             detail = f"{member} was removed from the cluster"
@@ -288,6 +290,7 @@ class _Inbound:
             raise
 
     def report(self, reason: str, detail: str) -> None:
+        """Reports a refusal of this inbound connection, with the peer's claimed ID and certificate."""
         certificate = str(self._info.spiffe_id) if self._info is not None else ""
         self._transport.report(Refusal(reason, detail, self._address, self._claimed, certificate))
 
@@ -308,6 +311,7 @@ class _Inbound:
         )
 
     async def _greet(self) -> None:
+        """Authenticates the caller by certificate and hello, welcomes it, and starts reading messages."""
         transport = self._transport
         self._info = info = transport.handshaker.identify(self.connection)
         transport.handshaker.check_coordinator(info)
@@ -322,6 +326,7 @@ class _Inbound:
         self.connection.listen(partial(transport.received, self.member), frame_bytes_max=wire.MESSAGE_BYTES_MAX)
 
     def _watch_expiry(self) -> None:
+        """Schedules closing the connection when the peer's certificate expires."""
         assert self._info is not None
         self._expiry = close_at_expiry(self.connection, self._info, self._transport.clock, self._watch_expiry)
 
@@ -448,6 +453,7 @@ class _Outbound:
                     raise
 
     async def _greet(self, connection: FrameConnection, *, takes_answers: bool) -> None:
+        """Checks the dialed member's certificate, sends the hello, and checks its welcome."""
         handshaker = self._transport.handshaker
         self._info = handshaker.identify(connection)
         handshaker.check_dialled(self._member, self._info)
@@ -465,6 +471,7 @@ class _Outbound:
             log.info("raft.member_unreachable", member=self._member, peer=self.address, reason=reason, cause=detail)
 
     def _watch_expiry(self) -> None:
+        """Schedules closing the connection when the peer's certificate expires."""
         if self.connection is not None and self._info is not None:
             self._expiry = close_at_expiry(self.connection, self._info, self._transport.clock, self._watch_expiry)
 

@@ -127,6 +127,7 @@ def _encode_any_append(message: m.AppendEntries) -> bytes:
 
 
 def _add_runs(inner: pb.RaftAppendEntries, entries: tuple[LogEntry, ...]) -> None:
+    """Adds the entries' terms to the message, run-length encoded."""
     run = inner.runs.add(term=entries[0].term)
     for entry in entries:
         if entry.term < run.term:

@@ -59,6 +59,7 @@ class Chain:
         self._log_bytes = self._base_bytes = 0  # before compression
 
     def add(self, entry: LogEntry) -> None:
+        """Queues the entry for the next segment, or ends the chain on a gap or too large a backlog."""
         if entry.index != self.index + len(self._pending) + 1 or self._pending_bytes > _PENDING_BYTES_MAX:
             self.ended = True
         if not self.ended:
@@ -99,6 +100,7 @@ class Chain:
             self._number, self.index, self._context, self._segment_at_ms = part.number, part.index, context, began_ms
 
     async def write_base(self) -> None:
+        """Writes a new base backup to the outbox, and deletes the files that it makes obsolete."""
         async with self._writing:
             number, log_bytes, self._context = self._number, self._log_bytes, None
         at_ms = await self._confirmed_ms()
@@ -125,6 +127,7 @@ class Chain:
         return Part(key_id=self._key.id, chain=self.id, number=number, index=index, at_ms=at_ms, is_base=is_base)
 
     async def _write(self, part: Part, pieces: Iterable[bytes], size_bytes: int) -> None:
+        """Encrypts the pieces into the part's file in the outbox, and records that file."""
         used_bytes = sum(file.size_bytes for file in self.files.values())
         self.files[part] = await asyncio.to_thread(self._seal, part.name, pieces, size_bytes, used_bytes)
 

@@ -74,6 +74,7 @@ class Holders:
             holder.seen_at_ms = self._clock.monotonic_ms()
 
     def choose(self, nodes: Mapping[str, Node]) -> None:
+        """Selects the best holder nodes, starts mirrors on new ones and cancels those of former ones."""
         now_ms = self._clock.monotonic_ms()
         self._failed_at_ms = {name: at_ms for name, at_ms in self._failed_at_ms.items() if now_ms - at_ms < _FAILED_MS}
         self._failed_at_ms |= {name: now_ms for name, holder in self.chosen.items() if holder.mirror.failure}

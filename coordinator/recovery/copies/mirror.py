@@ -42,6 +42,7 @@ class Job:
         return f"{self._what}: {self.cause}" if lasting else ""
 
     async def run(self) -> None:
+        """Runs the step forever, waiting when it has no work and backing off when it fails."""
         warned = False
         while True:
             self.woken.clear()
@@ -104,6 +105,7 @@ class Mirror:
             self.current_at_ms = self._clock.now_ms()
 
     async def _send_segments(self) -> bool:
+        """Refreshes the place's listing if due, sends missing segments, and returns whether it sent any."""
         if self._held is None or self._log.cause or self._clock.monotonic_ms() >= self._list_at_ms:
             listed = await self._place.sizes()
             self._list_at_ms = self._clock.monotonic_ms() + _LIST_INTERVAL_MS
@@ -123,6 +125,7 @@ class Mirror:
         return bool(files)
 
     async def _prune(self) -> bool:
+        """Deletes a batch of surplus files from the place, and returns whether there were any."""
         found = plan.surplus(self._held or {}, self._writer(), now_ms=self._clock.now_ms(), shared=self._shared)
         if names := found[:_FILES_AT_ONCE]:
             await self._place.delete(names)

@@ -64,6 +64,7 @@ class RecoveryShipper(LeaderLoop):
         return RecoveryStatus(record.key.id, key_file, shipment.copies(), shipment.failures())
 
     async def lead(self, term: int) -> float | None:
+        """Ships recovery copies while this coordinator leads, if the fabric has a recovery key."""
         await self.follow()
         if (record := recovery_key_of(self._backend.state)) is None:
             return None
@@ -159,6 +160,7 @@ class _Shipment:
             await asyncio.sleep(_POLL_S)
 
     async def _write_segment(self) -> bool:
+        """Writes a log segment if one is due or an urgent event occurred, and always returns False."""
         chain, state = self._chain, self._backend.state
         if not self._needed:
             chain.skip()
@@ -171,12 +173,14 @@ class _Shipment:
         return False
 
     async def _write_base(self) -> bool:
+        """Writes a base backup if one is needed and due, and always returns False."""
         if self._needed and self._chain.base_due():
             await self._chain.write_base()
             self._wake_mirrors()
         return False
 
     async def _visit_nodes(self) -> None:
+        """Periodically visits the nodes with the current recovery card, forever."""
         while True:
             nodes, contacts = self._backend.state.nodes, self._contacts()
             card = self._card({name: contacts[name] for name in self._holders.chosen if name in contacts})
@@ -193,6 +197,7 @@ class _Shipment:
         )
 
     def _writer(self) -> plan.Writer:
+        """Returns the description of this shipment's keys, chain and log position, for pruning."""
         return plan.Writer(
             key_id=self._record.key.id,
             former_key_ids=self._record.former_ids,
@@ -205,6 +210,7 @@ class _Shipment:
         return self._start(f"node {node_id}", NodePlace(self._backend.hub, node_id), shared=False)
 
     def _start(self, name: str, place: Place, *, shared: bool) -> tuple[Mirror, asyncio.Task[None]]:
+        """Creates a mirror for the place, and returns it with the task that runs it."""
         mirror = Mirror(name, place, self._chain, self._writer, self._backend.clock, shared=shared)
         self._needed = True
         self._tasks.add(task := self._group.create_task(mirror.run()))

@@ -29,6 +29,7 @@ class RecoveryKeys(BaseHandlers):
 
 
 def _usable(key: SealingKey) -> bool:
+    """Returns whether the key can encrypt, and its other keys have the right length."""
     try:
         next(sealing.seal((), key, ""))
     except ValueError:

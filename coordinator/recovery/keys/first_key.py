@@ -46,6 +46,7 @@ def delete_unless(data_dir: Path, key_id: str) -> None:
 
 
 def _stored_id(data_dir: Path) -> str:
+    """Returns the ID of the recovery key in the data directory's file, or "" if it is unusable."""
     try:
         return RecoveryKey.parse((data_dir / FILE).read_text(errors="replace")).id
     except (OSError, InvalidArgument):

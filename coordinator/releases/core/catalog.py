@@ -42,6 +42,7 @@ class Release:
 
     @property
     def architectures(self) -> tuple[str, ...]:
+        """Returns the architectures for which the release has a bundle."""
         names = {file.name for file in self.files}
         return tuple(arch for arch in ARCHITECTURES if bundle_name(self.version, arch) in names)
 

@@ -44,10 +44,12 @@ class Draft:
         )
 
     def set_turn(self, machine: str, turn: UpgradeTurn | None) -> None:
+        """Replaces the machine's turn, or removes it if `turn` is None."""
         others = (other for other in self.upgrade.turns if other.machine != machine)
         self.change(turns=(*others, *filter(None, [turn])))
 
     def set_setback(self, machine: str, setback: UpgradeSetback | None) -> None:
+        """Replaces the machine's setback, or removes it if `setback` is None."""
         others = (other for other in self.upgrade.setbacks if other.machine != machine)
         self.change(setbacks=(*others, *filter(None, [setback])))
 

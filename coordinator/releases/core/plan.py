@@ -108,6 +108,7 @@ def _next_nodes(draft: Draft, waiting: list[Machine], nodes: list[Machine]) -> N
 
 
 def _is_available(draft: Draft, machine: Machine) -> bool:
+    """Returns whether the machine is online, idle, not on battery or a metered link, and due."""
     ready = machine.online and not (machine.status.installing or machine.on_battery or machine.metered)
     return ready and turns.is_due(draft.upgrade.setback(machine.name), now_ms=draft.facts.now_ms)
 

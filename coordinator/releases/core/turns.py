@@ -110,7 +110,7 @@ def _conclude(draft: Draft, turn: UpgradeTurn, machine: Machine, result: Upgrade
 
 
 def _overdue(draft: Draft, turn: UpgradeTurn, machine: Machine) -> None:
-    """Handles a turn without a result in time: waits, ends it, schedules a retry, or stops the upgrade."""
+    """Ends an overdue turn, schedules a retry or stops the upgrade, unless it is worth waiting."""
     now_ms = draft.facts.now_ms
     if machine.online and abs(now_ms - machine.since_ms) < REPORT_MS:
         return

@@ -66,6 +66,7 @@ class Replication:
             seen, self._due_s = table, now_s() + delay_s
 
     async def _reconcile(self) -> None:
+        """Deletes unlisted release files, copies missing ones, and raises the first copy error."""
         await self._store.read_barrier()  # an outdated list would delete the newer releases
         releases = catalog.listed(self._store.snapshot.state)
         await asyncio.to_thread(self._files.prune, releases, spare_since_s=self._store.now_ms() / 1000 - _RESUMABLE_S)

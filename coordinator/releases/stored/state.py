@@ -36,6 +36,7 @@ def refuse_other(known: Release | None, release: Release) -> None:
 
 
 def put_release(t: Transition, command: PutRelease) -> ApplyResult:
+    """Lists the release if it is new, may make it current, and drops the named unused releases."""
     before, release = t.state, command.release
     known = before.table(Release).get(TABLE.key(release))
     refuse_other(known, release)

@@ -57,6 +57,7 @@ class UpgradeLoop(LeaderLoop):
         return _QUIET_S
 
     async def lead(self, term: int) -> float | None:
+        """Takes one step of the upgrade as leader: backs up, plans, and proposes the next state."""
         upgrade, now_s = upgrade_of(self._store.snapshot.state), asyncio.get_running_loop().time()
         if upgrade is None or self._is_quiet(upgrade, now_s):
             return None

@@ -107,6 +107,7 @@ class OwnMachine:
         return turn if turn and upgrade and upgrade.active and turn.release == upgrade.release else None
 
     async def _report(self, status: ReleaseStatus) -> None:
+        """Proposes this coordinator's release status and stored releases, if they have changed."""
         state, stored = self._store.snapshot.state, self._copies.stored
         known = report_of(state, self._id) or CoordinatorRelease()
         stored = known.stored if stored is None else stored
@@ -115,6 +116,7 @@ class OwnMachine:
             await self._store.propose(ReportCoordinatorRelease(report), actor=f"coordinator/{self._id}")
 
     async def _install(self, turn: UpgradeTurn) -> None:
+        """Stages the turn's release and asks the updater to install it, if the machine may restart."""
         if not await self._may_restart(turn):
             return
         release = catalog.find(self._store.snapshot.state, turn.release)

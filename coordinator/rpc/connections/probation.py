@@ -51,6 +51,7 @@ class Probation:
         self._waiting[guard.peer] = guard
 
     def forget(self, guard: _Guard) -> None:
+        """Removes the guard from the connections on probation."""
         if self._waiting.get(guard.peer) is guard:
             del self._waiting[guard.peer]
 
@@ -67,6 +68,7 @@ class _Guard(asyncio.BufferedProtocol):
         self.peer = self.source = ""
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        """Starts the inner protocol, and puts a TLS connection without a certificate on probation."""
         self._transport = cast(asyncio.Transport, transport)
         tls = transport.get_extra_info("ssl_object")
         if tls is not None and self._without_h2 is not None and tls.selected_alpn_protocol() != "h2":
@@ -85,6 +87,7 @@ class _Guard(asyncio.BufferedProtocol):
         return self._probation.read_buffer
 
     def buffer_updated(self, nbytes: int) -> None:
+        """Passes received bytes on, and holds those beyond the probation limit with reading paused."""
         data = self._probation.read_buffer[:nbytes].tobytes()
         if self._left_bytes is None:
             self._inner.data_received(data)
@@ -100,6 +103,7 @@ class _Guard(asyncio.BufferedProtocol):
             self._inner.data_received(data)
 
     def admit(self) -> None:
+        """Ends probation: cancels the timers, lifts the byte limit and delivers the held data."""
         self._cancel_timers()
         held, self._held, self._left_bytes = self._held, b"", None
         if admitted := getattr(self._inner, "admitted", None):

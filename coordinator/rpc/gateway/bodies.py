@@ -79,6 +79,7 @@ async def _send_continue(request: web.BaseRequest) -> None:
 def _filled(
     kind: type[Message], parameters: Sequence[tuple[str, str]], body: bytes, yaml: bool, warnings: list[str]
 ) -> Message:
+    """Returns a new message filled from the parameters and the JSON or YAML body, and checks its size."""
     message = kind()
     if yaml:
         parameters, body = fill_manifests(message, body, parameters, warnings), b""

@@ -87,6 +87,7 @@ class CoordinatorHost:
         return True
 
     async def log_in(self, request: web.BaseRequest, secret: str) -> str:
+        """Verifies an API token, and returns the session credential derived from it."""
         api = _PipelineApi(self._pipeline, request, secret)
         await api.call("WhoAmI", control_pb2.WhoAmIRequest())
         if (logouts := self._authentication.caller(api.context).logouts) is None:  # a logout could not end its session
@@ -98,6 +99,7 @@ class CoordinatorHost:
         return self._for_session(secret.partition(".")[0], logouts)
 
     async def log_out(self, api: Api, credential: str) -> None:
+        """Ends the user's console sessions, if the fabric counts logouts."""
         if self._counts_logouts():
             await api.call("EndConsoleSessions", auth_pb2.EndConsoleSessionsRequest())
 
@@ -105,6 +107,7 @@ class CoordinatorHost:
         return _PipelineApi(self._pipeline, request, None)
 
     async def api(self, request: web.BaseRequest, credential: str) -> Api:
+        """Authenticates the session's credential, and returns an API that calls the pipeline with it."""
         # The cookie of an OIDC login, or of an earlier release, has the plain token.
         api = _PipelineApi(self._pipeline, request, self._for_session(credential, 0))
         try:

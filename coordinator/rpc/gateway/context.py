@@ -21,10 +21,11 @@ from cloudless.transcoding.statuses import HTTP_STATUS, TOO_LARGE
 
 
 async def _no_head() -> None:
-    pass
+    """Does nothing: a call without a streamed response has no headers to send."""
 
 
 async def _no_stream(_: object) -> None:
+    """Raises `AssertionError`, because this context cannot write a stream."""
     raise AssertionError("use `inner_calls.stream` for a streaming RPC")
 
 
@@ -89,6 +90,7 @@ class HttpContext:
 
     @property
     def status(self) -> int:
+        """Returns the HTTP status code for the call's gRPC status."""
         if self._trailers.get(REASON_TRAILER) == TOO_LARGE:
             return HTTPStatus.REQUEST_ENTITY_TOO_LARGE
         return HTTP_STATUS.get(self._code, 200 if self._code is grpc.StatusCode.OK else 500)

@@ -84,6 +84,7 @@ class ForeignApi:
 
 
 def api_at(path: str) -> ForeignApi | None:
+    """Returns the foreign API that the path's first segment names, or `None`."""
     name = path[1:].partition("/")[0]
     return load(name) if name in PACKAGES else None
 
@@ -134,6 +135,7 @@ class Exchange:
         return inner_calls.stream(self._pipeline, API + rpc, request, self._context_of(rpc, None))
 
     def _context_of(self, rpc: str, token: str | None) -> HttpContext:
+        """Returns the context for an inner RPC, with the given token and its own derived request id."""
         metadata = dict(self._context.invocation_metadata())
         if token is not None:
             metadata[AUTHORIZATION_METADATA] = f"Bearer {token}"

@@ -164,6 +164,7 @@ class _Response:
         self._request = request
 
     async def begin(self) -> None:
+        """Sends the response headers once, and cancels the call if the request is a HEAD."""
         if not self.response.prepared:
             self.response.headers["Content-Type"] = self.plain or _LINES
             await self.response.prepare(self._request)
@@ -178,6 +179,7 @@ class _Response:
             raise asyncio.CancelledError from None
 
     async def end(self, result: Message | None, context: HttpContext) -> web.StreamResponse:
+        """Returns the JSON result or the error response, or finishes a stream that has begun."""
         refusal = context.refusal()
         if not self.response.prepared:
             if refusal:
@@ -206,6 +208,7 @@ class _AiohttpLogHandler(logging.Handler):
     tracebacks by sending malformed requests."""
 
     def emit(self, record: logging.LogRecord) -> None:
+        """Logs an aiohttp record: malformed requests at debug level, all others as errors."""
         cause = record.exc_info[1] if record.exc_info else None
         if isinstance(cause, HttpProcessingError):
             log.debug("http.malformed", cause=cause.message)
@@ -259,6 +262,7 @@ def _refuse_compressed(request: web.BaseRequest) -> None:
 
 
 def _certificate(request: web.BaseRequest) -> bytes:
+    """Returns the client's TLS certificate as PEM, or empty bytes if it has none."""
     found = request.get_extra_info("ssl_object").getpeercert(binary_form=True)
     return ssl.DER_cert_to_PEM_cert(found).encode() if found else b""
 

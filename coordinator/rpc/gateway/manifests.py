@@ -42,6 +42,7 @@ def fill_manifests(
 
 
 def _parsed(body: bytes, parameters: Sequence[tuple[str, str]]) -> Parsed:
+    """Parses the body as manifests, and raises `BadManifest` with the problems if there are any."""
     namespace = next((text for name, text in parameters if name == "namespace"), defaults.NAMESPACE)
     parsed = parse([Source("body", body)], namespace=namespace)
     problems = [str(problem) for problem in parsed.problems[:_PROBLEMS_SHOWN]]

@@ -187,7 +187,7 @@ class ServerCall(msgspec.Struct, eq=False):
         return deserialize(data) if deserialize else data
 
     def received(self, data: bytes, compressed: bool, last: bool) -> None:
-        """Handles a message. `last`: the peer has also closed its side of the stream."""
+        """Starts the handler with a message or queues it; `last` means that the peer closed its side."""
         if compressed and self._link.anonymous and self._messages is not _NONE:
             data = _Compressed(data)
         elif compressed:
@@ -208,6 +208,7 @@ class ServerCall(msgspec.Struct, eq=False):
         self._wake_reader()
 
     def half_closed(self) -> None:
+        """Marks the end of the request stream, and refuses the call if no request has arrived."""
         self._ended = True
         self._wake_reader()
         if self.task is None:
@@ -236,6 +237,7 @@ class ServerCall(msgspec.Struct, eq=False):
             self._end()
 
     async def _serve(self, request: object) -> None:
+        """Runs the method's handler, and sends its response or its error status."""
         self._running = True
         method = self._method
         try:
@@ -287,6 +289,7 @@ class ServerCall(msgspec.Struct, eq=False):
         self._link.calls.pop(self._stream, None)
 
     def _expire(self) -> None:
+        """Ends the call at its deadline: cancels a running handler, or else refuses the call."""
         self._timer = None
         if self._running:
             self._expired = True
@@ -299,6 +302,7 @@ class ServerCall(msgspec.Struct, eq=False):
             self._reader.set_result(None)
 
     def _serialized(self, message: Any) -> bytes:
+        """Returns the serialized response, or aborts the call if it exceeds the size limit."""
         serialize = self._method.serialize
         data: bytes = serialize(message) if serialize else message
         if len(data) > self._link.answer_bytes_max:

@@ -80,6 +80,7 @@ class Connection(asyncio.Protocol):
         self.identity: Mapping[str, list[bytes]] = {}
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        """Records the peer's certificate and starts the HTTP/2 session, or aborts if ALPN is not h2."""
         self._transport = cast(asyncio.Transport, transport)
         tls = transport.get_extra_info("ssl_object")
         if tls is not None:
@@ -142,6 +143,7 @@ class Connection(asyncio.Protocol):
         self._wake()
 
     def connection_lost(self, exc: BaseException | None) -> None:
+        """Ends the session, cancels all calls, and wakes the writers that wait to drain."""
         ended, self._session = self._session, None
         if ended is None:
             return
@@ -155,6 +157,7 @@ class Connection(asyncio.Protocol):
                 waiting.set_result(None)
 
     def _process_records(self) -> None:
+        """Dispatches the queued session records to calls, starting a limited number per loop iteration."""
         if self._session is None:
             return
         calls, records, begun = self.calls, self._records, 0
@@ -250,6 +253,7 @@ class Connection(asyncio.Protocol):
             self.loop.call_soon(self._flush)
 
     def _flush(self) -> None:
+        """Writes the session's pending output to the socket, and wakes writers whose streams drained."""
         self._scheduled = False
         while self._session is not None and not self._paused:
             try:
@@ -318,6 +322,7 @@ class Connection(asyncio.Protocol):
                 message.age_s += CHECK_S
 
     def _forget_closed(self, current: Session) -> None:
+        """Drops the partial-message state of the streams that the session has closed."""
         partial = self._partial.streams
         for stream in [stream for stream in partial if current.waiting(stream) < 0]:
             del partial[stream]

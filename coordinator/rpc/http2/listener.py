@@ -62,6 +62,7 @@ class Listener:
         self._loop.add_reader(self._bound, self._accept)
 
     def _accept(self) -> None:
+        """Accepts a batch of connections, and waits for the first bytes of each with a timeout."""
         for _ in range(_ACCEPTED_PER_TURN):
             try:
                 client, _ = self._bound.accept()
@@ -83,6 +84,7 @@ class Listener:
         client.close()
 
     def _on_readable(self, client: socket.socket) -> None:
+        """Queues the client for its handshake, or closes it if the queue is full."""
         self._idle.pop(client).cancel()
         self._loop.remove_reader(client)
         if len(self._queued) >= _WAITING_MAX:
@@ -93,6 +95,7 @@ class Listener:
             self._loop.call_soon(self._start_handshake)
 
     def _start_handshake(self) -> None:
+        """Starts the handshake of the next queued client, and schedules the one after it."""
         if not self._queued:  # closed meanwhile
             return
         task = self._loop.create_task(self._handshake(self._queued.popleft()))

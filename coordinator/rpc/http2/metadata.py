@@ -82,4 +82,5 @@ def trailers(code: int, details: str, metadata: Iterable[tuple[str, str | bytes]
 
 
 def _decoded(text: str) -> bytes:
+    """Decodes base64 whose padding may be missing."""
     return binascii.a2b_base64(text + "=" * (-len(text) % 4))

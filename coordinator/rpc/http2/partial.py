@@ -44,6 +44,7 @@ class PartialMessages:
         self._skipped_bytes = _PREFACE_BYTES  # bytes to skip after the payload: padding, or a non-DATA frame
 
     def feed(self, data: bytes) -> None:
+        """Scans received HTTP/2 frames, and updates which streams have an incomplete gRPC message."""
         if self._rest:
             data, self._rest = self._rest + data, b""
         at, end = 0, len(data)
@@ -79,6 +80,7 @@ class PartialMessages:
         self._rest, self._payload_bytes, self._skipped_bytes = data[at:], 0, 0
 
     def _advance(self, data: bytes, at: int, end: int) -> None:
+        """Consumes DATA payload of the current stream, tracking how many bytes its message lacks."""
         message = self.streams.pop(self._stream, None)
         while at < end:
             if message is None:

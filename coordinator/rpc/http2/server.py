@@ -87,6 +87,7 @@ class Http2Server:
         return Connection(self._handlers, self._limits, self._begun)
 
     def _begun(self, connection: Connection) -> None:
+        """Tracks the connection until it closes."""
         self._connections.add(connection)
         connection.closed.add_done_callback(lambda _: self._connections.discard(connection))
 
@@ -125,6 +126,7 @@ class Sockets:
             return self._bind([(socket.AF_INET, ("0.0.0.0", port))], port)  # noqa: S104
 
     def _bind(self, addresses: Sequence[_Address], port: int) -> int:
+        """Listens on the same port at every address, and returns that port."""
         for family, address in addresses:
             bound = socket.socket(family, socket.SOCK_STREAM)
             self._sockets.append(bound)
@@ -141,6 +143,7 @@ class Sockets:
         return port
 
     def take(self) -> list[socket.socket]:
+        """Returns the bound sockets and gives up their ownership."""
         taken, self._sockets = self._sockets, []
         return taken
 

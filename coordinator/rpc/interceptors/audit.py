@@ -98,6 +98,7 @@ class Auditing:
         declared = self._methods.get(method.name, _UNKNOWN)
 
         def unary(call: Call, request: Message) -> Awaitable[object]:
+            """Records the request on the call and proceeds, but refuses secret reads if auditing stalls."""
             call.request = request
             if declared.audit is Audit.SECRET and call.caller.kind != NODE and self._recorder.stalled:
                 raise Unavailable(
@@ -108,6 +109,7 @@ class Auditing:
             return proceed(call, request)
 
         async def stream(call: Call, request: Any) -> Any:
+            """Commits an audit record that the stream has started, and then runs the call."""
             if not method.request_streaming:
                 call.request = request
             elif call.request is None:
@@ -147,6 +149,7 @@ class Auditing:
         return self._record(call, method, subject, actor)
 
     def _succeeded(self, call: Call, method: _Method, *, repeated: bool) -> None:
+        """Adds the audit records of a successful call, unless it was a dry run."""
         if getattr(call.request, "dry_run", False):
             return
         subject = _subject(call, method, None)
@@ -172,6 +175,7 @@ class Auditing:
         return replace(record, time_ms=self._store.now_ms(), outcome=outcome, reason=reason)
 
     def _record(self, call: Call, method: _Method, subject: Subject, entry_actor: str = "") -> AuditRecord:
+        """Builds the call's audit record, without storing it."""
         caller = call.principal
         if caller is None:
             actor, token_id, namespace = entry_actor or _certified(call), "", subject.namespace
@@ -239,6 +243,7 @@ def _subject(call: Call, method: _Method, received: object, command: object = No
 
 
 def _outcome(error: BaseException) -> str:
+    """Classifies an error as the audit outcome failed, denied or refused."""
     if not isinstance(error, CloudlessError) or isinstance(error, Unavailable | DeadlineExceeded | Internal):
         return FAILED
     denied = isinstance(error, Unauthenticated | PermissionDenied) or error.reason == TOO_MANY_FAILURES
@@ -263,8 +268,10 @@ def _certificate_actor(pem: bytes) -> str:
 
 @lru_cache(maxsize=4096)
 def _address(peer: str) -> str:
+    """Returns the IP address in a gRPC peer string, without the port."""
     return unquote(peer.partition(":")[2].rpartition(":")[0]).strip("[]")
 
 
 def _printable(text: str) -> str:
+    """Returns the text truncated to the limit, with unprintable text escaped."""
     return text[:_TEXT_MAX] if text.isprintable() else ascii(text)[1:-1][:_TEXT_MAX]

@@ -113,6 +113,7 @@ def _named(kind: str, name: str) -> str:
 
 
 def _details(message: Message, fields: Iterable[str]) -> Iterable[str]:
+    """Yields `field=value` for the set fields, with a placeholder for values that are not names."""
     for field in fields:
         value = getattr(message, field)
         if value or field == "replicas":

@@ -198,6 +198,7 @@ class Authentication:
         self._sweep_at = max(_SWEEP_SIZE_MIN, 2 * len(self._known))
 
     def _check_root(self, root_sha256: str) -> None:
+        """Raises an error if a CA rotation has retired the root, or this coordinator does not know it."""
         if self._authority is None or not (rotation := self._authority.rotation).step or rotation.accepts(root_sha256):
             return
         if not root_sha256:  # this coordinator may be behind, so the caller should try another
@@ -211,6 +212,7 @@ class Authentication:
         )
 
     def _principal(self, certificate: CertificateInfo, root_sha256: str) -> Principal:
+        """Checks the certificate's root, expiry, trust domain and member, and returns its principal."""
         self._check_root(root_sha256)
         who = certificate.spiffe_id
         if certificate.expires_at_ms <= self._clock.now_ms():
@@ -260,12 +262,14 @@ def expired(kind: str) -> Unauthenticated:
 
 
 def _check_key(state: State, principal: Principal) -> None:
+    """Raises an error if the key of the user's certificate has been revoked."""
     key = principal.public_key_sha256
     if is_key_revoked(state, state.users[principal.name], key, issued_at_ms=principal.issued_at_ms):
         raise lineage.revoked(certificate_id(key), principal.name)
 
 
 def _removed(name: str) -> Unauthenticated:
+    """Returns the `NodeRemoved` error for a node that is not a member of the fabric."""
     return Unauthenticated(
         f"node {name} is not a member of this fabric",
         reason="NodeRemoved",

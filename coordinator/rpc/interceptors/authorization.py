@@ -135,6 +135,7 @@ class Authorization:
         self._check_streams(tuple(self._streams))
 
     def _check_streams(self, streams: Iterable[_Stream]) -> None:
+        """Authorizes each open stream again, and ends those that fail."""
         now_ms = self._clock.now_ms()
         for stream in streams:
             try:
@@ -149,6 +150,7 @@ class Authorization:
             self._end(stream, error)
 
     def _end(self, stream: _Stream, error: CloudlessError) -> None:
+        """Stops tracking the stream, and cancels its task with the error as its refusal."""
         self._streams.discard(stream)
         # Copy the error, here and where it is raised. A raised error's traceback references the stream, which would
         # keep its call alive until the garbage collector runs.
@@ -198,6 +200,7 @@ class Authorization:
             self._check(stream.call, stream.rule, caller, stream.subject)
 
     def _check(self, call: Call, rule: Rule, caller: Principal, subject: object) -> None:
+        """Raises `PermissionDenied` unless the caller has the rule's role in the request's namespaces."""
         assert rule.role is not None
         namespaces = None if rule.scope is Scope.CLUSTER else rule.namespaces(subject)
         if namespaces is None:

@@ -82,6 +82,7 @@ class Consistency:
         return proceed if declared.own_barrier else read
 
     async def _read(self, call: Call, request: Any, proceed: Proceed) -> object:
+        """Runs the read after a read barrier, unless the client asked for stale consistency."""
         wanted = call.metadata.get(CONSISTENCY_METADATA, LINEARIZABLE)
         if wanted == STALE:
             return await self._stale(call, request, proceed)
@@ -118,6 +119,7 @@ class Consistency:
             return True
 
     async def _retry_after_barrier(self, call: Call, request: object, proceed: Proceed) -> object:
+        """Runs the call, and repeats it after a read barrier if it failed in a way that lag explains."""
         try:
             return await proceed(call, request)
         except (NotFound, Unauthenticated, PermissionDenied) as error:

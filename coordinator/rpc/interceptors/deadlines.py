@@ -23,6 +23,7 @@ class Deadlines:
 
     def __call__(self, method: Signature, proceed: Proceed) -> Proceed:
         def limit(call: Call, request: Any) -> Awaitable[Any]:
+            """Runs the call under the default deadline if it has none, or the maximum if its own is longer."""
             remaining = call.context.time_remaining()
             if remaining is None:
                 return self._default.enforce(call, request, proceed)
@@ -80,6 +81,7 @@ class _Limit:
         self._timer = loop.call_at(at, self._expire, loop, context=Context())
 
     def _expire(self, loop: asyncio.AbstractEventLoop) -> None:
+        """Cancels the calls whose deadline has passed, and sets the timer for the next one."""
         self._timer = None
         now = loop.time()
         for task, until in tuple(self._until.items()):

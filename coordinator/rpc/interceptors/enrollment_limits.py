@@ -45,6 +45,7 @@ class ConcurrencyLimit:
         return limit
 
     def _refusal(self, source: str) -> Unavailable:
+        """Counts and logs a refusal, and returns the error for too many concurrent calls."""
         REFUSED.labels(TOO_MANY_CALLS).inc()
         own = self._open[source]
         if own and source not in self._logged:

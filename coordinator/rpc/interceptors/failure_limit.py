@@ -37,6 +37,7 @@ class FailureLimit:
 
     def __call__(self, method: Signature, proceed: Proceed) -> Proceed:
         async def counted(call: Call, request: Any) -> Any:
+            """Runs the call, and charges its source address if authentication fails."""
             try:
                 return await proceed(call, request)
             except Unauthenticated:
@@ -44,6 +45,7 @@ class FailureLimit:
                 raise
 
         def limit(call: Call, request: Any) -> Awaitable[Any]:
+            """Runs the call, counting authentication failures unless it uses only a client certificate."""
             if "authorization" in call.metadata or not call.context.auth_context().get("x509_pem_cert"):
                 return counted(call, request)
             return proceed(call, request)
@@ -51,6 +53,7 @@ class FailureLimit:
         return limit
 
     def failed(self, peer: str) -> None:
+        """Charges one failed authentication to the token bucket of the peer's address."""
         source, now_ms = source_of(peer), self._clock.monotonic_ms()
         self._buckets.charge(source, min(1, self._buckets.left(source, now_ms)), now_ms)
 

@@ -58,6 +58,7 @@ class MemberHints:
         return self._bundle[1] if current else f"{self._bundle[1]} renew"
 
     def _refresh(self) -> None:
+        """Recomputes the digest and trailer of the coordinators' addresses if they have changed."""
         addresses = self._addresses()
         if addresses is self._cached_addresses:
             return

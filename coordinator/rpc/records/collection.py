@@ -87,6 +87,7 @@ def _with_ordinal(state: State, namespace: str, text: str) -> list[Replica] | No
     found = (replica for replica in state.replicas_of(namespace, workload) if replica_name(replica) == text)
 
     def order(replica: Replica) -> tuple[int, ...]:
+        """Returns a sort key that prefers placed, non-stopping replicas, then the latest run's attempts."""
         attempt = (-replica.run, replica.status.phase is not ReplicaPhase.SUCCEEDED, -replica.created_at_ms)
         return (not replica.node_id, replica.stopping, *(attempt if replica.run else ()))
 

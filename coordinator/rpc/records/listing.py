@@ -154,6 +154,7 @@ def page(
 
 
 def _matching(collection: Collection[T], state: State, query: Query[T], last: Key | None) -> Iterator[tuple[Any, T]]:
+    """Yields the key and item of each record that matches the query and sorts after `last`."""
     for item in _candidates(collection, state, query):
         key: Any = collection.key(item)
         if (last is None or key > last) and query.matches(collection, state, item):

@@ -94,6 +94,7 @@ async def watch(
 def _changes(
     collection: Collection[T], query: Query[T], batch: Batch[State], before: State | None, state: State
 ) -> Iterable[Present[T] | Gone]:
+    """Yields `Present` or `Gone` for each record of the query that the batch affected."""
     revision = batch.index - 1
     keys: dict[Key, str] = {}  # key -> namespace, in order
     for change in batch.changes:

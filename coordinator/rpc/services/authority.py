@@ -137,10 +137,12 @@ class Authorities(BaseHandlers):
         )
 
     async def _current(self) -> Authority:
+        """Waits for a read barrier, and returns the CA state."""
         await self._backend.store.read_barrier()
         return self._local()
 
     def _local(self) -> Authority:
+        """Returns the CA state without a read barrier, or this coordinator's root if it never rotated."""
         authority, own = authority_of(self._backend.state), self._backend.authority.public
         return authority if authority.step else Authority((own,), signing=own.sha256)
 
@@ -164,6 +166,7 @@ class Authorities(BaseHandlers):
 
 
 def _joined(names: list[str]) -> str:
+    """Joins the first few names with commas, and counts the rest."""
     return ", ".join(names[:_NAMED_MAX]) + (f" and {len(names) - _NAMED_MAX} more" if len(names) > _NAMED_MAX else "")
 
 

@@ -39,6 +39,7 @@ class Access:
 
 
 def _why_not(caller: Principal, rule: Rule, namespace: str) -> str:
+    """Returns why the rule denies the caller, or an empty string if it allows the call."""
     if rule is LOGIN:
         return ""
     if caller.kind not in rule.kinds:

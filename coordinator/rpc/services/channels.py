@@ -14,6 +14,7 @@ from cloudless.errors import InvalidArgument, Unavailable, from_code
 
 
 async def start_message(stream: Any, method: str) -> Any:
+    """Receives the stream's first message and returns its `start` field, or raises an error."""
     first = await stream.receive()
     if first is None or first.WhichOneof("message") != "start":
         raise InvalidArgument(f"the first message of {method} must be `start`", reason="FirstMessageMissing")

@@ -28,10 +28,12 @@ def are_hidden(metadata: Metadata) -> bool:
 
 
 def _is_of_app(labels: Mapping[str, str]) -> bool:
+    """Returns whether the labels mark a Compose resource of an app or a one-off job."""
     return COMPOSE_PROJECT in labels and (APP in labels or COMPOSE_ONE_OFF in labels)
 
 
 def hide_workload(workload: types_pb2.Workload) -> None:
+    """Masks the workload's foreign annotations and its spec's values in place."""
     annotations = workload.metadata.annotations
     for key in list(annotations):
         if not key.startswith(_OWN_ANNOTATIONS):
@@ -59,6 +61,7 @@ def hide_labels(services: Iterable[ingress_proxy_pb2.LabelledService]) -> None:
 
 
 def hide_files(config_map: Any) -> None:
+    """Replaces every value of the config map with a placeholder, in place."""
     spec = config_map.spec
     spec.data.update(dict.fromkeys([*spec.data, *spec.binary_data], HIDDEN))
     spec.ClearField("binary_data")

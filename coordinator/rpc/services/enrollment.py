@@ -67,6 +67,7 @@ class Enrollment:
             return await self._join(request)
 
     def _check_new_device(self, request: pb.EnrollRequest) -> None:
+        """Raises an error unless the join token would admit a new key under the requested node name."""
         command = EnrollNode(self._claims(request.token).id, request.node_name, public_key_sha256="a new key")
         admitting_token(self._backend.state, command, now_ms=self._backend.clock.now_ms())
 
@@ -206,6 +207,7 @@ class Enrollment:
         admitting_coordinator_token(state, command, now_ms=self._backend.clock.now_ms())
 
     def _claims(self, token: str) -> TokenClaims:
+        """Verifies the join token, notes its id for the audit log, and returns its claims."""
         backend = self._backend
         audience = audience_of(backend.trust_domain)
         claims = backend.signer.verify(token, audience=audience, now_ms=backend.clock.now_ms())
@@ -254,6 +256,7 @@ def _observed(span: str, results: Counter, success: str, kind: str, **who: str) 
 
 @contextmanager
 def _observed_refusal(results: Counter, **who: str) -> Iterator[None]:
+    """Counts and logs a `CloudlessError` from the block as a failed authentication, and reraises it."""
     try:
         yield
     except CloudlessError as error:

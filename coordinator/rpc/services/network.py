@@ -84,6 +84,7 @@ class NetworkProbes(BaseHandlers):
     async def _diagnosis(
         self, node: Node, away: list[str], turns: asyncio.Semaphore, *, expected: bool
     ) -> pb.DiagnoseNetworkResponse:
+        """Runs the network diagnosis on a node, and adds findings for no response and clock skew."""
         answer = pb.DiagnoseNetworkResponse(node_id=node.id)
         opening = session_pb2.OpenChannel(diagnose=session_pb2.DiagnoseOpen(away=away))
         try:
@@ -107,6 +108,7 @@ class NetworkProbes(BaseHandlers):
                 yield frame
 
     def _pair(self, one: str, other: str) -> tuple[str, str]:
+        """Resolves two node names to ids, and rejects them if they are the same node."""
         source, target = (find_node(self._backend.state, text).id for text in (one, other))
         if source == target:
             raise InvalidArgument(f"{source} is both the source and the target", reason="SameNode")

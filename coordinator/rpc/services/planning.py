@@ -169,6 +169,7 @@ def _in_plan(request: pb.PlanWorkloadsRequest) -> set[str]:
 
 
 def _plan(inputs: _Inputs, volumes: list[Command], puts: list[PutWorkload]) -> DryRunResult:
+    """Applies the volumes and workloads to a copy of the state, and returns the forecast."""
     what_if = inputs.what_if()
     for volume in volumes:
         what_if.apply(volume)
@@ -204,6 +205,7 @@ def _away(inputs: _Inputs, nodes: Sequence[str], zones: Sequence[str], at_ms: in
 
 
 def _usually_away(node: Node, at_ms: int) -> bool:
+    """Returns whether the node's presence history makes it unlikely to be online at that time."""
     share = likely_online(node.presence, at_ms, _HOUR_MS)
     return share is not None and share < AWAY_BELOW
 

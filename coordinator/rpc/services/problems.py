@@ -55,6 +55,7 @@ class FactReader:
         return [own, *await self._backend.peer_statuses()]
 
     async def _read(self, source: Source, namespace: str | None, context: Any) -> Any:
+        """Calls the source's handler, and returns its response or the items of its pages."""
         servicer, _ = self._servicers[source.method]
         request_class = GetMessageClass(servicer.service.methods_by_name[source.method].input_type)
         items: list[Any] = []
@@ -71,6 +72,7 @@ class FactReader:
                 return items
 
     def _handler(self, name: str) -> Any:
+        """Returns the named RPC's handler method, creating its servicer on first use."""
         if name not in self._handlers:
             servicer, method = self._servicers[name]
             self._handlers[name] = getattr(servicer.create(self._backend), method.handler or name)

@@ -73,6 +73,7 @@ class Tunnels(BaseHandlers):
 
 
 async def _upload(stream: _Stream, writer: asyncio.StreamWriter) -> None:
+    """Copies the stream's data to the writer until it ends, and then closes the writer."""
     with contextlib.closing(writer), contextlib.suppress(Unavailable, OSError):
         while (message := await stream.receive()) is not None and message.data:
             writer.write(message.data)

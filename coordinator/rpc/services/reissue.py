@@ -59,6 +59,7 @@ def enrolled_node(backend: Backend, name: str, public_key_sha256: str) -> Node:
 async def _reissue_for_node(
     backend: Backend, csr_der: bytes, request: CsrInfo, held: CertificateInfo | None
 ) -> IssuedCertificate | None:
+    """Issues and records a node's new certificate, or returns `None` outside the readmission window."""
     node = enrolled_node(backend, request.spiffe_id.name, request.public_key_sha256)
     member, settings, now_ms = f"node/{node.id}", backend.config.identity, backend.clock.now_ms()
     ttl_ms, expired_ms = settings.node_certificate_ttl_ms, now_ms - node.certificate_expires_at_ms
@@ -160,6 +161,7 @@ async def _report_return(backend: Backend, request: CsrInfo, expired_at_ms: int)
 
 
 async def _report_copy(backend: Backend, node: Node, what: str) -> None:
+    """Records a warning event that another device has used the node's key."""
     member = f"node/{node.id}"
     text = (
         f"a device with the key of {node.id} {what}: its data directory was copied, or restored from an image; "

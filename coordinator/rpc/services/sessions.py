@@ -130,6 +130,7 @@ class Sessions:
         await relay_port(stream, channel, "ReachVolumeCopy", pb.ReachVolumeCopyResponse)
 
     async def _report_altered(self, node_id: str, wanted: pb.FetchBlobStart) -> None:
+        """Logs and records an event that a peer node served an altered image blob."""
         event = self._neighbours.altered(node_id, wanted)
         if event is None:
             return
@@ -168,6 +169,7 @@ class Sessions:
 
 
 async def _unless_stalled(work: Awaitable[T]) -> T:
+    """Awaits the work, and raises `TransferStalled` if it takes too long."""
     try:
         async with asyncio.timeout(_STALL_S):
             return await work

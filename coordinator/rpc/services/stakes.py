@@ -52,6 +52,7 @@ async def stakes_of(backend: Backend, command: Any) -> list[Stake]:
     what_if = DryRun(state, index=snapshot.index, now_ms=now_ms, weights=weights, usage=backend.hub.usages())
 
     def predict() -> list[Stake]:
+        """Returns the data that the command would put at stake, or nothing if it would be refused."""
         try:
             what_if.apply(command)
         except CloudlessError:

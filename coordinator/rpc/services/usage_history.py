@@ -59,6 +59,7 @@ class Usage(BaseHandlers):
     async def _read(
         self, request: pb.GetUsageHistoryRequest | pb.GetNodeUsageHistoryRequest, **filters: Any
     ) -> pb.UsageHistory:
+        """Validates the request, and returns the usage history for its time range and the filters."""
         history = self._backend.usage_history
         if not history.bytes_max:
             raise FailedPrecondition(

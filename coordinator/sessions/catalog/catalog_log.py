@@ -88,6 +88,7 @@ class CatalogueLog:
         return self._answers[version]
 
     def _messages(self, version: int) -> Iterator[session_pb2.Catalogue]:
+        """Yields the update from that version in parts: the changes, or the whole catalog if it is too old."""
         full = version <= self._forgotten
         keys = list(takewhile(lambda key: full or self._changed[key] > version, reversed(self._changed)))
         present = [self.entries[key] for key in keys if key in self.entries]

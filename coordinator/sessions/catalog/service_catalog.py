@@ -129,6 +129,7 @@ class Catalogue:
         return True
 
     def _refresh(self, state: State, index: int, dirty: set[Key]) -> None:
+        """Recomputes the dirty catalog entries and changed policies, and records them in both logs."""
         selection = self._selection = self._selection or Selection(state)
         selection.follow(state)
         if (present := state.table(NetworkPolicy)) is not self._policies:
@@ -143,6 +144,7 @@ class Catalogue:
         SERVICES.set(len(state.table(Service)))
 
     def _update_common(self, former: Mapping[Key, Entry | None], index: int) -> None:
+        """Updates the catalog that all nodes share, with the changed entries and their hosting nodes."""
         dirty = set(former)
         for key, entry in former.items():
             before, after = _hosts(entry), _hosts(self.whole.entries.get(key))
@@ -155,6 +157,7 @@ class Catalogue:
         self.common.update({key: self._common_entry(key) for key in dirty}, index)
 
     def _common_entry(self, key: Key) -> Entry | None:
+        """Returns the key's entry, or `None` for a node that has no members and hosts no endpoint."""
         entry = self.whole.entries.get(key)
         if isinstance(entry, service_pb2.CatalogueNode) and not entry.members and entry.node_id not in self._hosted:
             return None

@@ -55,6 +55,7 @@ class Buckets(KindHandlers[Bucket, BucketSpec]):
         return await sealing.write_sealed(self._backend, put), self._backend.state
 
     def deletion(self, request: bucket_pb2.DeleteBucketRequest) -> DeleteBucket:  # type: ignore[override]
+        """Returns the command that deletes the bucket; only an admin may name an internal one."""
         namespace, name = namespace_or_default(request.namespace), request.name
         # After the master key was lost, no node can empty an internal bucket, and its key would block a migration.
         if not (is_internal(name) and request.destroy_objects and current().caller.may(Role.ADMIN, "*")):
@@ -62,6 +63,7 @@ class Buckets(KindHandlers[Bucket, BucketSpec]):
         return DeleteBucket(namespace, name, destroy_objects=request.destroy_objects)
 
     def key(self, request: Named) -> Key:
+        """Returns the request's namespace and bucket name, and raises if either is invalid."""
         namespace = namespace_or_default(request.namespace)
         refuse_violations((*validate_name(namespace, "namespace"), *validate_bucket_name(request.name, "name")))
         return namespace, request.name
@@ -73,6 +75,7 @@ class Buckets(KindHandlers[Bucket, BucketSpec]):
         return not is_internal(name)
 
     def renderer(self, state: State) -> Callable[[Bucket], Message]:
+        """Returns a function that converts a bucket to its message, with usage and snapshot status."""
         nodes = sum(not holder.gone and not holder.draining for holder in holders(state).values())
 
         def render(bucket: Bucket) -> Message:

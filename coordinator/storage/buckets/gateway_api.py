@@ -117,14 +117,17 @@ class S3Gateway:
         return pb.GetCorsRulesResponse(rules=[to_proto(rule, bucket_pb2.CorsRule) for rule in rules])
 
     def _grant(self, access_key_id: str) -> Grant:
+        """Returns what the access key grants through the calling node."""
         backend = self._backend
         return grants.grant_of(backend.state, current().caller.name, access_key_id, now_ms=backend.clock.now_ms())
 
     def _authorize(self, access: pb.BucketAccess, *, write: bool) -> Bucket:
+        """Returns the bucket if the calling node may read or write it with this access, or raises."""
         state, now_ms = self._backend.state, self._backend.clock.now_ms()
         return grants.authorize(state, current().caller.name, access, write=write, now_ms=now_ms)
 
     async def _grant_for_change(self, access: pb.BucketAccess) -> Grant:
+        """Returns the key's grant after a read barrier, refusing internal keys, and notes it for audit."""
         await self._backend.store.read_barrier()
         grant = self._grant(access.access_key_id)
         if access.access_key_id.startswith(grants.INTERNAL_KEY_PREFIX):
@@ -135,6 +138,7 @@ class S3Gateway:
         return grant
 
     async def _write(self, command: ConfigureBucket | DeleteBucket) -> None:
+        """Commits the command, and converts NotFound to S3's NoSuchBucket."""
         try:
             await self._backend.write(command)
         except NotFound:

@@ -129,6 +129,7 @@ def snapshot_obstacle(state: State, bucket: Bucket) -> str:
 
 
 def _step_bucket(state: State, replica: Replica) -> str:
+    """Returns the bucket of the replica's workflow step, or "" if it may use none."""
     spec = state.spec_of(replica)
     if spec is None or spec.step is None or replica.status.phase is ReplicaPhase.LOST or is_internal(spec.step.bucket):
         return ""
@@ -165,6 +166,7 @@ def grant_of(state: State, node_id: str, access_key_id: str, *, now_ms: int) -> 
 
 
 def _grant(state: State, node: Node, access_key_id: str, now_ms: int) -> Grant | None:
+    """Returns what a replica, step, internal, snapshot or user key grants on this node, or None."""
     if access_key_id.startswith(REPLICA_KEY_PREFIX):
         replica = state.replicas.get(access_key_id.removeprefix(REPLICA_KEY_PREFIX))
         if replica is None or not replica.node_id:

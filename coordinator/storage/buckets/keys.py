@@ -57,6 +57,7 @@ def find_like(state: State, wanted: BucketKey) -> BucketKey | None:
 
 
 def _identity(key: BucketKey) -> tuple[object, ...]:
+    """Returns the fields that make two access keys equivalent: owner, token, scope and name."""
     return key.owner, key.token_id, key.namespace, key.bucket, key.read_only, key.name
 
 

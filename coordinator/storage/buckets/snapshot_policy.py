@@ -23,6 +23,7 @@ def with_policy(state: State, bucket: Bucket) -> Bucket:
 
 
 def _with_target(bucket: Bucket, target: OffsiteTarget | None) -> Bucket:
+    """Returns the bucket with the off-site target's snapshot policy, if it qualifies and has none."""
     metadata = bucket.metadata
     if bucket.spec.snapshots is not None or target is None or not target.covers_all:
         return bucket

@@ -105,6 +105,7 @@ def put_bucket(t: Transition, command: PutBucket) -> ApplyResult:
 
 
 def configure_bucket(t: Transition, command: ConfigureBucket) -> ApplyResult:
+    """Sets one field of a bucket's spec or permissions, as an S3 client requested."""
     if command.permissions is not None and command.field in PERMISSIONS:
         return _permit(t, command)
     if command.field not in CONFIGURABLE and (command.permissions is None or command.field != "website"):
@@ -165,6 +166,7 @@ def remove_internal(t: Transition, namespace: str, name: str) -> None:
 
 
 def _remove(t: Transition, bucket: Bucket) -> None:
+    """Removes the bucket with its data key and the access keys that are limited to it."""
     name = bucket.metadata.name
     for key_id in sorted(key.id for key in t.state.table(BucketKey).values() if key.bucket == name):
         keys.remove(t, key_id)

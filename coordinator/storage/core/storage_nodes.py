@@ -45,6 +45,7 @@ def s3_endpoints(state: State) -> tuple[str, ...]:
 
 
 def _holder(node: Node, record: StorageNode | None) -> Holder | None:
+    """Returns the node as a chunk holder, a placeholder if it is about to start as one, or None."""
     if record is None or not record.disk_id:
         # It counts for write quorums already. Otherwise the first objects of a fabric would get a single copy.
         expected = record is None and node.state is NodeState.READY and node.device.has_feature(HOLDER_FEATURE)

@@ -164,6 +164,7 @@ class StorageSessions(LeaderLoop):
             await asyncio.sleep(max(_PUBLISH_INTERVAL_S, _PUBLISH_S_PER_SESSION * len(self._sessions)))
 
     async def lead(self, term: int) -> None:
+        """Proposes the commands that record ended sessions and correct the storage nodes' records."""
         state = self._store.snapshot.state
         if state.table(StorageNode):
             await self._record([*self._ended(state), *rules.corrections(state, self._store.now_ms())])
@@ -175,6 +176,7 @@ class StorageSessions(LeaderLoop):
         log.warning("storage.nodes_not_recorded", reason=error.reason, cause=error.message)
 
     async def _record(self, commands: Iterable[Command]) -> None:
+        """Proposes each command, ignoring conflicts."""
         for command in commands:
             with contextlib.suppress(Conflict):  # the next round sees what changed
                 await self._store.propose(command, actor="system/storage-nodes")

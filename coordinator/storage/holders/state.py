@@ -65,6 +65,7 @@ def report_storage_node(t: Transition, command: ReportStorageNode) -> ApplyResul
 
 
 def mark_storage_node(t: Transition, command: MarkStorageNode) -> ApplyResult:
+    """Sets a storage node's unreachable and gone flags, and clears its session if it disconnected."""
     before = _unchanged(t, command)
     if command.unreachable and not before.unreachable:
         text = "other nodes cannot connect to its chunk server, so it gets no chunks"
@@ -90,6 +91,7 @@ def _unchanged(t: Transition, command: MarkStorageNode | RemoveStorageNode) -> S
 
 
 def _put(t: Transition, before: StorageNode, record: StorageNode) -> ApplyResult:
+    """Stores the record, setting or clearing the time since which the node is offline."""
     if record.online:
         record = replace(record, offline_since_ms=0, gone=False)
     else:

@@ -115,6 +115,7 @@ class Archive:
             await _all(self._commit(self.bucket(), key, partial(decide, key)) for key in some)
 
     async def _put(self, directory: str, packed: Packed, *, inline: bool) -> str:
+        """Encrypts and stores a packed segment in the directory, and returns its object key."""
         bucket, size = self.bucket(), len(packed.data)
         chunk, etag = self._cipher().encrypt(packed.data), hashlib.md5(packed.data, usedforsecurity=False).hexdigest()
         if inline:
@@ -136,12 +137,14 @@ class Archive:
         return ChunkCipher(self._data_key(self._store.snapshot.state))
 
     def _inline_max_bytes(self) -> int:
+        """Returns the largest size that may be stored inline, or 0 if the inline budget is used up."""
         state = self._store.snapshot.state
         has_room = object_store.usage_of(state, self.bucket()).inline_bytes < INLINE_BYTES_MAX
         return object_store.inline_max_bytes(state) if has_room else 0
 
 
 def _bucket(state: State, uid: int = 0) -> Bucket:
+    """Returns the log archive's bucket, and raises if it is missing or has another `uid`."""
     bucket = log_archive.archive_bucket(state)
     if bucket is None or uid not in (0, bucket.uid):
         raise FailedPrecondition("the bucket of the log archive was deleted", reason="NoLogArchive")

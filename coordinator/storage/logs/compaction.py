@@ -45,6 +45,7 @@ class Compaction(LeaderLoop):
         self._left: set[str] = set()  # the recent segments that the last compaction could not move
 
     async def lead(self, term: int) -> None:
+        """Trims the archive, and compacts the recent segments if they are large enough or it is time."""
         if log_archive.archive_bucket(self._store.snapshot.state) is None:
             return
         await self.trim()
@@ -73,6 +74,7 @@ class Compaction(LeaderLoop):
             log.info("logs.trimmed", objects=len(keys))
 
     async def compact(self, recent: Sequence[Segment]) -> None:
+        """Moves the lines of recent segments into per-workload segments, and deletes the originals."""
         waiting = deque(recent)
         while waiting:
             by_directory: dict[str, list[Line]] = defaultdict(list)

@@ -155,6 +155,7 @@ class Intake:
         await stored
 
     async def run(self) -> None:
+        """Writes the collected blocks to the archive in batches, and answers their callers, forever."""
         loop = asyncio.get_running_loop()
         while True:
             await self._wanted.wait()

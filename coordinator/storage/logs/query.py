@@ -77,6 +77,7 @@ class Query:
         return [Source(self._segment(segment), segment.first_ms, segment.last_ms) for segment in wanted]
 
     def _reader(self, log: Log) -> NodeLog:
+        """Returns the cached `NodeLog` for the log, creating it if needed."""
         if log not in self._readers:
             self._readers[log] = NodeLog(self._open_channel, self._selection.namespace, log, self._selection.since_ms)
         return self._readers[log]
@@ -107,6 +108,7 @@ class Query:
             yield lines, segment.first_ms
 
     async def _new_lines(self) -> AsyncGenerator[list[Line], None]:
+        """Yields sorted batches of new lines from all selected logs, until no more can come."""
         arrived: asyncio.Queue[list[Line]] = asyncio.Queue(16)
         followers: dict[Log, asyncio.Task[None]] = {}
         looked_at: State | None = None
@@ -135,6 +137,7 @@ class Query:
     def _follow_all(
         self, state: State, followers: dict[Log, asyncio.Task[None]], arrived: asyncio.Queue[list[Line]]
     ) -> None:
+        """Starts a follower for each new selected log, up to the limit, and drops obsolete ones."""
         self._workloads, logs = self._selection.workloads(state), self._selection.logs(state)
         for log in {log for log, task in followers.items() if task.done()}.difference(logs):
             followers.pop(log).result()
@@ -147,6 +150,7 @@ class Query:
             followers[log] = asyncio.create_task(self._follow(self._reader(log), arrived))
 
     async def _follow(self, reader: NodeLog, arrived: asyncio.Queue[list[Line]]) -> None:
+        """Queues the log's matching lines, reconnecting for as long as its replica runs."""
         while True:
             running = is_running(self._store.snapshot.state, reader.log.replica_id)
             try:

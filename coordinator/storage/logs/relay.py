@@ -35,6 +35,7 @@ class ChunkRelay:
         self._suspects: set[str] = set()
 
     async def put(self, chunk: bytes, *, size: int, replication_factor: int) -> Blob:
+        """Stores the chunk through a holder, and returns a blob with its one extent."""
         answer = await self._call(ChunkCall(put=chunk, replication_factor=replication_factor), ())
         extent = Extent(size=size, chunk=name_of(chunk), stored_size=len(chunk), holders=answer.holders)
         return Blob(size=size, ticket=answer.ticket, extents=[extent])

@@ -106,6 +106,7 @@ def pack(lines: Iterable[Line], bytes_max: int = CHUNK_BYTES) -> list[Packed]:
 
 
 def _packed(lines: Sequence[Line], bytes_max: int) -> Iterator[Packed]:
+    """Yields the lines compressed, halving them until each part fits `bytes_max` or is one line."""
     if not lines:
         return
     plain = _ENCODER.encode_lines(lines)

@@ -43,6 +43,7 @@ class Selection:
     contains: str = ""  # case-folded
 
     def records(self, state: State) -> list[WorkloadRecord]:
+        """Returns the workloads in the namespace that match the selected workload and app."""
         if self.workload:
             found = [state.workloads.get((self.namespace, self.workload))]
         else:
@@ -106,6 +107,7 @@ class Selection:
             )
 
     def _containers(self, spec: WorkloadSpec | None) -> list[str]:
+        """Returns the names of the spec's containers that the selection includes."""
         return [
             container.name
             for container in (all_containers(spec) if spec else ())

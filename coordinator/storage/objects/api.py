@@ -24,6 +24,8 @@ class ObjectServicer:
 
 
 def _handler(method: Callable[[Caller, object], Awaitable[object]]) -> Callable[[object, object], Awaitable[object]]:
+    """Wraps the method as an RPC handler that passes the current call's `Caller` to it."""
+
     async def handle(request: object, context: object) -> object:
         call = current()
         return await method(Caller(call.caller.name, call.request_id, call.sent_s), request)

@@ -63,6 +63,7 @@ def changed_since(ledger: ObjectLedger, read_index: int) -> set[bytes] | None:
 
 
 def change_objects(t: Transition, command: ChangeObjects) -> ApplyResult:
+    """Applies each object change that is not stale or refused, and returns a verdict for each."""
     ledger = ledger_of(t.state)
     changed = changed_since(ledger, command.read_index)
     verdicts, touched, trash_numbers = [], [], itertools.count()
@@ -131,6 +132,7 @@ def _row_changes(index: int, uid: int, change: ObjectChange, trash_numbers: Iter
 
 
 def _blob_rows(index: int, uid: int, blob: PackedBlob) -> Iterator[RowChange]:
+    """Yields the rows for the blob's extents, and for each holder's copy of their chunks."""
     start = 0
     for extent in blob.extents:
         chunk, stored_size = extent.chunk, extent.stored_size
@@ -141,6 +143,7 @@ def _blob_rows(index: int, uid: int, blob: PackedBlob) -> Iterator[RowChange]:
 
 
 def empty_trash(t: Transition, command: EmptyObjectTrash) -> ApplyResult:
+    """Deletes the extents and trash rows of released data, and old receipts."""
     ledger = ledger_of(t.state)
     changed = changed_since(ledger, command.read_index)
     if changed is None or _TRASH_DIGEST in changed:  # inline bytes would be subtracted twice
@@ -181,6 +184,7 @@ def set_expiry_time(t: Transition, command: SetExpiryTime) -> ApplyResult:
 
 
 def _add_usage(t: Transition, usage: BucketUsage, added: BucketUsage) -> None:
+    """Adds `added` to the bucket's usage counters, and stores the total."""
     total = BucketUsage(usage.bucket_uid, *map(operator.add, _columns(usage)[1:], _columns(added)[1:]))
     t.rewrite(USAGE, t.state.table(BucketUsage).set(usage_key(usage.bucket_uid), total))
 
@@ -194,4 +198,5 @@ def _with_keys(ledger: ObjectLedger, index: int, digests: bytes) -> ObjectLedger
 
 
 def _split(digests: bytes) -> list[bytes]:
+    """Splits concatenated digests into a list."""
     return [digests[at : at + DIGEST_BYTES] for at in range(0, len(digests), DIGEST_BYTES)]

@@ -182,6 +182,7 @@ def _decide_all(view: View, items: Sequence[_Item], context: BatchContext) -> in
 
 
 def _receipts(view: View, requests: list[bytes]) -> dict[bytes, bytes | CloudlessError]:
+    """Returns the stored response or error of each of these requests that was already applied."""
     marks = 1 << (len(requests) - 1).bit_length()  # few different statements, so that they stay prepared
     rows = view.query(
         f"SELECT request, error, response FROM object_receipts WHERE request IN ({','.join('?' * marks)})",  # noqa: S608
@@ -191,6 +192,7 @@ def _receipts(view: View, requests: list[bytes]) -> dict[bytes, bytes | Cloudles
 
 
 def _decide(view: View, item: _Item, context: BatchContext) -> ObjectChange | bytes | CloudlessError:
+    """Runs a write's decision, and returns the change to propose, or else its immediate outcome."""
     write, bucket = item.write, item.bucket
     if item.overdue:
         return FailedPrecondition(
@@ -226,6 +228,7 @@ def _digest(bucket_uid: int, key: bytes) -> bytes:
 
 
 def _bug(error: Exception) -> Internal:
+    """Logs the exception, and returns the Internal error for the caller."""
     log.error("objects.commit_bug", exc_info=error)
     return Internal("committing object metadata failed", remedy="see the coordinator's log, and report this as a bug")
 

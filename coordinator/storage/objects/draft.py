@@ -67,11 +67,13 @@ class History:
         self.edited[version.rank] = version
 
     def remove(self, version: StoredVersion) -> None:
+        """Removes the version, and makes the next one current if it was the latest."""
         del self.edited[version.rank]
         if not version.replaced_ms and (successor := self.latest()) is not None:
             self.update(replace(successor, replaced_ms=0))
 
     def _learn(self, version: StoredVersion | None) -> None:
+        """Adds a version read from the database to the stored and edited sets, unless it is known."""
         if version is not None and version.rank not in self.stored:
             self.stored[version.rank] = self.edited[version.rank] = version
 
@@ -90,6 +92,7 @@ class ObjectEdits:
         self._added = 0
 
     def history(self, key: bytes) -> History:
+        """Returns the key's editable version history, creating it on first use."""
         if key not in self._histories:
             self._histories[key] = History(self.view, self.bucket.uid, key)
         return self._histories[key]

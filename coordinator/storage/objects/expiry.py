@@ -54,6 +54,7 @@ class Expiry(LeaderLoop):
         self._trusted_at_s = store.seconds()
 
     async def lead(self, term: int) -> None:
+        """Runs one expiry scan, and lengthens the period in proportion to its duration."""
         began_s = self._store.seconds()
         try:
             await self.scan()
@@ -61,6 +62,7 @@ class Expiry(LeaderLoop):
             self.period_s = max(PERIOD_S, _IDLE_FACTOR * (self._store.seconds() - began_s))
 
     async def follow(self) -> float:
+        """Resets the trusted time and the lag metric, and returns the default period."""
         self._trusted_ms, self._trusted_at_s, LAG.value = 0, self._store.seconds(), 0
         return PERIOD_S
 
@@ -71,6 +73,7 @@ class Expiry(LeaderLoop):
         log.error("objects.expiry_bug", exc_info=error)
 
     async def scan(self) -> None:
+        """Applies the active expiry rules of all buckets, deleting what is due."""
         buckets = self._store.snapshot.state.table(Bucket)
         names = sorted(name for name, bucket in buckets.items() if rules.active_rules(bucket))
         time_ms = await self._trusted_time(wanted=bool(names))
@@ -99,6 +102,8 @@ class Expiry(LeaderLoop):
         return 0 if doubt else min(trusted_ms, now_ms)
 
     async def _scan_range(self, name: Key, bucket: Bucket, table: DiskTable, prefix: bytes, time_ms: int) -> None:
+        """Expires the due versions or uploads under the prefix, page by page."""
+
         def current(state: State) -> Bucket:
             """Returns the bucket in this state. Raises NotFound if it was deleted or created again."""
             found = state.table(Bucket).get(name)

@@ -78,6 +78,7 @@ def expire_version(key: bytes, version_id: str, time_ms: int, draft: ObjectEdits
 
 
 def expire_upload(key: bytes, upload_id: str, time_ms: int, draft: ObjectEdits) -> None:
+    """Aborts the multipart upload in the draft, if it exists and has expired."""
     upload = records.find_upload(draft.view, draft.bucket.uid, key, upload_id)
     if upload is not None and upload_expired(draft.bucket, upload, time_ms):
         uploads.abort_upload(draft, key, upload_id)
@@ -92,6 +93,7 @@ def _rules_for(bucket: Bucket, key: bytes) -> Iterator[ExpiryRule]:
 
 
 def _is_due(stamp_ms: int, after_ms: int, time_ms: int) -> bool:
+    """Returns whether the age limit is set, and a credible timestamp is at least that old."""
     return after_ms > 0 and CREDIBLE_MS <= stamp_ms <= time_ms - after_ms
 
 

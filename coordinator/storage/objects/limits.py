@@ -59,6 +59,7 @@ def check_tags(tags: Sequence[BucketTag]) -> None:
 
 
 def checksum_bytes(checksum: Checksum) -> bytes:
+    """Returns the serialized checksum, and raises InvalidArgument if it is too long."""
     encoded: bytes = checksum.SerializeToString()
     if len(encoded) > _CHECKSUM_BYTES_MAX:
         raise _invalid("the checksum is too long")

@@ -165,6 +165,7 @@ class ObjectStore:
         )
 
     async def _read(self, caller: Caller, request: Any, query: Callable[[View, Bucket], T]) -> T:
+        """Waits for a read barrier, authorizes the caller, and runs the query on the bucket's rows."""
         await self._store.read_barrier()
         state, now_ms = self._store.snapshot.state, self._store.now_ms()
         bucket = grants.authorize(state, caller.node_id, request.access, write=False, now_ms=now_ms)
@@ -183,6 +184,7 @@ class ObjectStore:
         decide: Callable[[ObjectEdits], M],
         slice_number: int = 0,
     ) -> M:
+        """Commits an authorized, deduplicated write to the keys, and returns its decoded response."""
         assert caller.request_id, "a write needs a request id"
         access = request.access
         # With the keys, so that two attempts with the same digest always conflict.

@@ -79,6 +79,7 @@ def put_object(
 
 
 def tag_object(draft: ObjectEdits, key: bytes, request: pb.TagObjectRequest) -> pb.TagObjectResponse:
+    """Replaces the tags of an object version, or sets its public-read flag if the request has one."""
     history, version_id = draft.history(key), request.version_id
     version = history.find(version_id) if version_id else history.latest()
     if version is None:
@@ -132,6 +133,7 @@ def delete_latest(draft: ObjectEdits, key: bytes) -> StoredVersion | None:
 
 
 def _matches(version: StoredVersion, deletion: pb.ObjectDeletion) -> bool:
+    """Returns whether the version meets the deletion's conditions on ETag, size and time."""
     return (
         deletion.if_match in ("", "*", version.etag)
         and (not deletion.HasField("if_size") or deletion.if_size == version.size)

@@ -68,6 +68,7 @@ class RepairController(LeaderLoop):
         self._last_cause = ""
 
     async def lead(self, term: int) -> float | None:
+        """Publishes the metrics and runs one repair step, unless there is nothing to maintain."""
         if not self._publish_metrics():
             self._repair = None
             return None
@@ -153,6 +154,7 @@ class _RepairTerm:
                 await self._propose(AssignRepair(node_id))
 
     async def _begin_sweep(self, now_ms: int) -> None:
+        """Proposes a sweep if there is garbage, the interval has passed and collection is not suspended."""
         snapshot = self._store.snapshot
         record = maintenance_of(snapshot.state)
         due = abs(now_ms - record.marked_at_ms) >= self._config.collection_interval_ms
@@ -241,6 +243,7 @@ class _RepairTerm:
         return True
 
     def _plan(self, chunk: Chunk, queued: _QueuedChunk, fleet: Fleet, now_ms: int) -> Plan:
+        """Notes which requested copies failed, and returns the chunk's next plan without those nodes."""
         stored = {(copy.node_id, copy.position) for copy in chunk.copies if copy.written > queued.asked_after}
         queued.failed += [node_id for node_id, position in queued.asked if (node_id, position) not in stored]
         queued.asked.clear()

@@ -127,6 +127,7 @@ def fleet_of(state: State, config: RepairConfig, now_ms: int) -> Fleet:
 
 
 def _redundancy(state: State, bucket: Bucket) -> Redundancy:
+    """Returns the bucket's replication factor, whether it is cold, and its volume's keeper nodes."""
     namespace, name, spec = bucket.metadata.namespace, bucket.metadata.name, bucket.spec
     repository = state.table(VolumeRepository).get((namespace, name.removeprefix(BUCKET_PREFIX)))
     keepers = repository.keepers if repository is not None and is_internal(name) else ()

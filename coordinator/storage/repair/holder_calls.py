@@ -79,6 +79,7 @@ class HolderCalls:
         return pb.FinishRepairResponse()
 
     async def get_chunk_digests(self, node_id: str, request: pb.GetChunkDigestsRequest) -> pb.GetChunkDigestsResponse:
+        """Returns, for each requested prefix, a digest of the chunk names that the node should hold."""
         first, stop = request.first_prefix, request.first_prefix + request.count
         if not 0 <= first < stop <= min(PREFIXES, first + DIGESTS_MAX):
             raise InvalidArgument(f"ask for 1 to {DIGESTS_MAX} prefixes below {PREFIXES}", reason="BadPrefixes")
@@ -95,6 +96,7 @@ class HolderCalls:
         return pb.GetChunkDigestsResponse(digests=await self._store.tables.read(read))
 
     async def compare_chunks(self, node_id: str, request: pb.CompareChunksRequest) -> pb.CompareChunksResponse:
+        """Returns which chunks in a range the node lacks, must report as found, and may delete."""
         _check_names(request.names)
         _check_names([request.first, request.last])
         await self._store.read_barrier()
@@ -119,6 +121,7 @@ class HolderCalls:
         return response
 
     async def report_chunks(self, node_id: str, request: pb.ReportChunksRequest) -> pb.ReportChunksResponse:
+        """Records the copies that the node reports as lost or found, and its scrub result."""
         _check_names(request.lost)
         _check_names(request.found)
         store = self._store

@@ -84,6 +84,7 @@ def held_rows(view: View, node_id: str, names: Sequence[bytes]) -> list[Copy]:
 
 
 def _chunks(view: View, condition: str, parameters: Iterable[object]) -> dict[bytes, Chunk]:
+    """Returns by name the chunks that match an SQL condition, with their buckets and copies."""
     found: dict[bytes, Chunk] = {}
     values = tuple(parameters)
     for name, bucket, size in view.query(f"{_REFERENCES} WHERE {condition} GROUP BY chunk, bucket", values):

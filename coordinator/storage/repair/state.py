@@ -87,6 +87,7 @@ class RecordStorageHealth(Command):
 
 
 def assign_repair(t: Transition, command: AssignRepair) -> ApplyResult:
+    """Stores the node's batch of repair tasks, or deletes its batch if there are none."""
     if command.tasks:
         t.put(BATCHES, RepairBatch(Metadata(command.node_id, ""), issued_at_ms=t.now_ms, tasks=command.tasks))
         return t.accepted("created")
@@ -97,6 +98,7 @@ def assign_repair(t: Transition, command: AssignRepair) -> ApplyResult:
 
 
 def finish_repair(t: Transition, command: FinishRepair) -> ApplyResult:
+    """Removes the node's repair batch, and records the copies that it stored."""
     batch = batch_of(t.state, command.node_id)
     if batch is None or batch.revision != command.batch:
         return t.accepted("unchanged")
@@ -132,6 +134,7 @@ def correct_copies(t: Transition, command: CorrectCopies) -> ApplyResult:
 
 
 def begin_sweep(t: Transition, command: BeginSweep) -> ApplyResult:
+    """Raises the collection horizon to the previous mark, and sets a new mark at this entry."""
     before = maintenance_of(t.state)
     _refuse_if_suspended(t)
     if before.mark != command.mark:
@@ -143,6 +146,7 @@ def begin_sweep(t: Transition, command: BeginSweep) -> ApplyResult:
 
 
 def request_maintenance(t: Transition, command: RequestMaintenance) -> ApplyResult:
+    """Resumes garbage collection after a restore, or requests a sweep or a scrub."""
     record = maintenance_of(t.state)
     if command.resume:
         unsealed = unseal_repositories(t) if command.delete_newer_snapshots else 0

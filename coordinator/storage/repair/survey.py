@@ -71,6 +71,7 @@ class Survey:
         return unreferenced
 
     def _join(self, group: _ChunkGroup, chunk: Chunk) -> None:
+        """Counts the chunk in its group, and queues it if the group's plan has work."""
         group.chunks += 1
         if group.plan.work:
             self._pending.append((group.priority, chunk.name))
@@ -107,6 +108,7 @@ class Survey:
         )
 
     def _group_of(self, chunk: Chunk) -> _ChunkGroup | None:
+        """Returns the shared group of chunks with this layout and their plan, or None without a policy."""
         disks, fleet = self._disks, self._fleet
         places = [
             (copy.position, copy.node_id, copy.written > disks.get(copy.node_id, copy.written)) for copy in chunk.copies

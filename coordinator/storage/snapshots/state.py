@@ -29,6 +29,7 @@ class RecordBucketSnapshots(Command):
 
 
 def record(t: Transition, command: RecordBucketSnapshots) -> ApplyResult:
+    """Stores a bucket's snapshot state, and emits an event for a failed or completed snapshot."""
     namespace, name = key = (command.namespace, command.name)
     bucket, before, after = t.state.table(Bucket).get(key), command.before or BucketSnapshots(), command.after
     if bucket is None or bucket.uid != command.uid:

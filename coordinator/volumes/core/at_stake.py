@@ -82,6 +82,7 @@ def ended(before: State, after: State) -> list[Replica]:
     the forecast does not reach, because a rollout or a drain waits for something."""
 
     def ends(replica: Replica) -> bool:
+        """Returns whether the change ends a replica, by a stop, a new generation or a drain."""
         later, key = after.replicas.get(replica.id), (replica.namespace, replica.workload)
         if later is None or later.stopping:
             return True
@@ -119,6 +120,7 @@ def erased_with(state: State, replicas: Iterable[Replica], reports: NodeReports)
 
 
 def _ephemeral_paths(spec: WorkloadSpec) -> list[str]:
+    """Returns the mount paths of a workload's ephemeral volumes that are on disk."""
     on_disk = {volume.name for volume in spec.volumes if volume.ephemeral and not volume.ephemeral.memory}
     mounts = [mount for container in all_containers(spec) for mount in container.volume_mounts]
     return sorted({mount.name: mount.mount_path for mount in reversed(mounts) if mount.name in on_disk}.values())

@@ -22,6 +22,7 @@ PARTS: Final = 4  # in which the weekly checks read a large repository
 
 @remembered
 def _by_checker(repositories: Map[Key, VolumeRepository]) -> Mapping[str, tuple[VolumeRepository, ...]]:
+    """Groups the repositories by the node that runs their restore check."""
     return grouped(
         (repo.check.node_id, repo) for _, repo in sorted(repositories.items()) if repo.check and repo.check.node_id
     )

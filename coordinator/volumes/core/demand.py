@@ -153,6 +153,7 @@ def unusable(state: State, volume: PersistentVolume) -> str:
 
 
 def _remedy(state: State, lost: PersistentVolume) -> str:
+    """Returns the advice for a lost volume: fail over, use a found copy, wait, or delete it."""
     if latest_standby(state, lost) is not None:
         return f"to continue from its standby, run `cloudlessctl volume failover {lost.metadata.name}`"
     if found_copies.are_listed(state):
@@ -165,6 +166,7 @@ def _remedy(state: State, lost: PersistentVolume) -> str:
 
 
 def is_copied_thin(state: State, volume: PersistentVolume, node: Node) -> bool:
+    """Returns whether a copy of the volume on this node would be a thin volume."""
     is_sizeless = not volume.spec.size_bytes and not disk_on(volume, node)
     return is_sizeless and may_be_thin(state, node, volume.metadata.namespace)
 

@@ -97,6 +97,7 @@ def prefer_if_newer(t: Transition, copy: PersistentVolume, *, epoch: int) -> boo
 
 
 def newest_kept(state: State, volume: PersistentVolume) -> PersistentVolume | None:
+    """Returns the kept copy of a volume with the highest epoch, or None."""
     namespace, name = TABLE.key(volume)
     kept = (
         copy
@@ -107,6 +108,7 @@ def newest_kept(state: State, volume: PersistentVolume) -> PersistentVolume | No
 
 
 def _is_stale(t: Transition, volume: PersistentVolume, epoch: int) -> bool:
+    """Returns whether, after a restore, a reported copy with this epoch is newer than the recorded one."""
     status = volume.status
     if status.copy_of or not restored_since(0, t.index):
         return False

@@ -39,6 +39,7 @@ def report_of(state: State, node_id: str, usage: NodeUsage) -> ReportVolumes | N
 
 
 def record(t: Transition, node: Node, headroom: NodeHeadroom, detail: str) -> None:
+    """Stores a node's headroom, and emits events for the pressures that have begun or ended."""
     before, resource = node.headroom.pressure if node.headroom else (), f"node/{node.id}"
     t.put_node(replace(node, headroom=headroom))
     if begun := [kind for kind in headroom.pressure if kind not in before]:

@@ -253,6 +253,7 @@ def mounted_on(state: State, node_id: str) -> tuple[PersistentVolume, ...]:
 
 
 def share_secrets(state: State, node_id: str) -> set[Key]:
+    """Returns the secret keys of the shares that a node mounts."""
     return {
         (volume.metadata.namespace, volume.spec.share.secret)
         for volume in mounted_on(state, node_id)
@@ -318,6 +319,7 @@ def _is_withheld(state: State, volume: PersistentVolume, node_id: str) -> bool:
 
 
 def nodes_holding(state: State, keys: Iterable[Key]) -> set[str]:
+    """Returns the nodes that store the given volumes or mount them as shares."""
     volumes = state.table(PersistentVolume)
     found = [volumes[key] for key in keys if key in volumes]
     mounting_shares = {replica.node_id for volume in found if volume.spec.share for replica in holders(state, volume)}

@@ -32,6 +32,7 @@ def roams(spec: VolumeSpec) -> bool:
 
 
 def described(spec: VolumeSpec) -> str:
+    """Returns a phrase for a volume's location: a disk, a share, a directory, or "ordinary"."""
     if spec.disk:
         return f"on the disk {spec.disk}"
     return f"the {'share' if spec.share else 'directory'} {place}" if (place := external_location(spec)) else "ordinary"
@@ -66,6 +67,7 @@ def is_granted(stored: VolumeSpec, wanted: VolumeSpec) -> bool:
 
 
 def _reach(spec: VolumeSpec) -> tuple[object, ...]:
+    """Returns the fields that determine a volume's location: directory, share, disk and node."""
     return spec.directory, spec.share, spec.disk, spec.node
 
 
@@ -100,6 +102,7 @@ def granted(state: State, metadata: Metadata, spec: VolumeSpec, *, is_admin: boo
 
 
 def _fitting_nodes(state: State, spec: VolumeSpec) -> list[str]:
+    """Returns the ids of the nodes that have the features which the volume needs."""
     return sorted(node.id for node in state.nodes.values() if not missing_feature(node, spec))
 
 

@@ -106,6 +106,7 @@ def report_of(
 
 
 def _paths(reported: tuple[str, ...], count: int) -> tuple[str, ...]:
+    """Returns the first `count` paths, each cut to the length limit."""
     return tuple(path[:_MESSAGE_MAX] for path in reported[:count])
 
 
@@ -161,6 +162,7 @@ def _changes_status(volume: PersistentVolume, seen: VolumeObservation) -> bool:
 
 
 def _use_changed(volume: PersistentVolume, seen: VolumeObservation) -> bool:
+    """Returns whether a present volume's reported usage has changed enough to be recorded."""
     used = volume.status.used_bytes
     if volume.status.thin and follows_use(volume) and volume.status.size_bytes != volume.status.node_size_bytes:
         return seen.presence is VolumePresence.PRESENT

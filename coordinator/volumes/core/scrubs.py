@@ -30,6 +30,7 @@ def is_scrubbable(copy: PersistentVolume) -> bool:
 
 
 def running_scrub(copy: PersistentVolume) -> VolumeScrub | None:
+    """Returns the copy's scrub if it has not finished, or None."""
     scrub = copy.status.scrub
     return scrub if scrub is not None and not scrub.finished_at_ms else None
 
@@ -50,6 +51,7 @@ def scrub_task(state: State, copy: PersistentVolume) -> VolumeTask | None:
 
 
 def is_repaired_from(volume: PersistentVolume, standby: PersistentVolume) -> bool:
+    """Returns whether a running repair of the volume uses this standby as its source."""
     scrub = running_scrub(volume)
     return scrub is not None and scrub.action is ScrubAction.REPAIR and scrub.source == standby.metadata.name
 

@@ -64,6 +64,7 @@ def is_sealed(repository: VolumeRepository, index: int) -> bool:
 
 
 def sealed_repositories(state: State, index: int) -> list[VolumeRepository]:
+    """Returns the repositories whose key is sealed as of a log index, sorted by name."""
     return [
         repository for _, repository in sorted(state.table(VolumeRepository).items()) if is_sealed(repository, index)
     ]
@@ -219,6 +220,7 @@ def capture_obstacle(state: State, namespace: str, name: str) -> str:
 
 @remembered
 def _wanted(volumes: Map[Key, PersistentVolume]) -> frozenset[Key]:
+    """Returns the keys of the snapshots that a pending clone, a fill or a transfer needs."""
     found = set()
     for (namespace, _), volume in volumes.items():
         spec, status = volume.spec, volume.status

@@ -41,6 +41,7 @@ def is_standby(copy: PersistentVolume) -> bool:
 
 @remembered
 def _by_volume(volumes: Map[Key, PersistentVolume]) -> Mapping[Key, tuple[PersistentVolume, ...]]:
+    """Groups the synced copies that are not being deleted by their volume, oldest first."""
     copies = sorted(
         (volume for volume in volumes.values() if volume.status.sync and not volume.deleting), key=_creation_order
     )
@@ -136,6 +137,7 @@ def has_tasks(volume: PersistentVolume, copy: PersistentVolume) -> bool:
 
 
 def shown_standby(state: State, volume: PersistentVolume) -> StandbyStatus | None:
+    """Returns the standby status that the API shows for a volume, or None if it has and wants none."""
     standbys, stored = standbys_of(state, volume), volume.status.standby or StandbyStatus()
     by_default = has_default_standby(state, volume)
     if not standbys:

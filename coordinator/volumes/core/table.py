@@ -44,6 +44,7 @@ class DeleteVolume(Command):
 
 
 def _invariants(volumes: Map[Key, PersistentVolume], epoch: int) -> None:
+    """Asserts that uids are unique, and that exactly the non-pending volumes have a node and a uid."""
     uids = [volume.status.uid for volume in volumes.values() if volume.status.uid]
     assert len(uids) == len(set(uids)), f"two volumes have one uid: {sorted(uids)}"
     for volume in volumes.values():
@@ -57,6 +58,7 @@ def is_plain(spec: VolumeSpec) -> bool:
 
 
 def _snapshot_schema(volume: PersistentVolume) -> int:
+    """Returns the schema version that a state snapshot needs to store this volume."""
     status = volume.status
     newer = status.transfer or status.fill or status.copy_of or status.kept_from or status.scheduled_until_ms
     return 10 if newer or not is_plain(volume.spec) else 8
@@ -135,6 +137,7 @@ def keep_aside(t: Transition, copy: PersistentVolume, why: str) -> None:
 
 
 def remove(t: Transition, volume: PersistentVolume) -> None:
+    """Removes a volume's record, and emits a `volume.deleted` event."""
     t.remove(TABLE, TABLE.key(volume))
     emit(t, volume, "deleted", "deleted")
 

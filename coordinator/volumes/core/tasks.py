@@ -135,6 +135,7 @@ def _rounds_on(state: State, held: PersistentVolume) -> Iterator[BoundTask]:
 
 
 def _capture(state: State, volume: PersistentVolume, snapshot: VolumeSnapshot) -> CaptureTask:
+    """Builds the task with which a node captures a snapshot of a volume."""
     policy, status = policy_of(state, volume), snapshot.status
     parent = state.table(VolumeSnapshot).get((snapshot.metadata.namespace, status.parent))
     hook = None if status.trigger is SnapshotTrigger.MOVE else policy.hook  # a move stops the replicas instead

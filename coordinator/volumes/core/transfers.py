@@ -53,6 +53,7 @@ def has_transfer(volume: PersistentVolume) -> bool:
 
 
 def failures_of(volume: PersistentVolume, kind: TransferKind) -> int:
+    """Returns the number of failures of the volume's transfer if it is of this kind, or 0."""
     transfer = volume.status.transfer
     return transfer.failures if transfer is not None and transfer.kind is kind else 0
 
@@ -148,6 +149,7 @@ def shown(state: State, volume: PersistentVolume) -> PersistentVolume:
 
 
 def _progress(state: State, namespace: str, transfer: VolumeTransfer) -> TaskProgress | None:
+    """Returns the progress of a transfer's snapshot capture, or else of the fill of its copy."""
     snapshot = state.table(VolumeSnapshot).get((namespace, transfer.snapshot))
     copy = state.table(PersistentVolume).get((namespace, transfer.copy))
     if snapshot is not None and snapshot.status.progress is not None:

@@ -65,11 +65,13 @@ def directories(state: State, replicas: Iterable[Replica], reports: at_stake.Nod
 
 
 def _records(state: State) -> Iterator[WorkloadRecord]:
+    """Yields the workloads that are neither being deleted nor labelled as exempt."""
     kept = (state.workloads[key] for key in sorted(state.workloads))
     return (record for record in kept if not record.deleting and record.metadata.labels.get(EXEMPT) != "true")
 
 
 def _has_snapshots(state: State, node_id: str, path: str) -> bool:
+    """Returns whether a path is inside a directory volume of the node that has a snapshot schedule."""
     return any(
         volume.spec.directory is not None
         and is_within(path, volume.spec.directory.path)

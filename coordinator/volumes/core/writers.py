@@ -95,6 +95,7 @@ def _counts(record: WorkloadRecord) -> bool:
 
 
 def _is_member(record: WorkloadRecord) -> bool:
+    """Returns whether a workload belongs to an app or a Compose project."""
     return APP in record.metadata.labels or COMPOSE_PROJECT in record.metadata.labels
 
 
@@ -152,6 +153,7 @@ def _used(state: State, records: Sequence[WorkloadRecord], besides: Collection[s
 
 
 def _has_run(record: WorkloadRecord) -> bool:
+    """Returns whether a workload has completed a rollout or a successful run."""
     return any(revision.completed_at_ms for revision in record.history) or any(run.succeeded for run in record.runs)
 
 

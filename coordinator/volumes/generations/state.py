@@ -32,6 +32,7 @@ class AcceptOlderState(Command):
 
 
 def record_generation(t: Transition, command: RecordGeneration) -> ApplyResult:
+    """Records a node's disk generation at connection, or that one of its devices was refused."""
     known = generation_of(t.state, t.node(command.node_id).id)
     if (refused := command.refused) is not None:
         # The device may have been accepted since it was refused.
@@ -59,6 +60,7 @@ def accept_older_state(t: Transition, command: AcceptOlderState) -> ApplyResult:
 
 
 def _accept_node(t: Transition, known: NodeGeneration) -> None:
+    """Accepts a held-back node's older disk, and invalidates or warns about the standbys on it."""
     if known.refused is None or not known.refused.older:
         raise FailedPrecondition(
             f"no device of node {known.node_id} is held back for an older disk",
@@ -78,6 +80,7 @@ def _accept_node(t: Transition, known: NodeGeneration) -> None:
 
 
 def _accept_volume(t: Transition, namespace: str, name: str) -> None:
+    """Lets a volume that is held back continue with its older files."""
     volume = t.state.table(PersistentVolume).get((namespace, name))
     if volume is None:
         raise NotFound(f"volume {namespace}/{name} does not exist", reason="VolumeNotFound")

@@ -42,6 +42,7 @@ class Volumes(KindHandlers[PersistentVolume, VolumeSpec]):
     dotted_names = True
 
     async def write(self, request: PutRequest, metadata: Metadata, spec: VolumeSpec) -> tuple[ApplyResult, State]:
+        """Proposes a PutVolume with its location resolved, keeping an unbound clone's source."""
         stored = self._backend.state.table(PersistentVolume).get((metadata.namespace, metadata.name))
         if stored is not None and not stored.status.node_id and not (spec.source or expected_revision(request)):
             # A clone is filled when it gets its node. Deploying its app must not turn it into an empty volume first.
@@ -86,6 +87,7 @@ class Volumes(KindHandlers[PersistentVolume, VolumeSpec]):
         return locations.granted(state, metadata, spec, is_admin=is_admin, of_app=of_app), revision
 
     def with_status(self, state: State, record: PersistentVolume) -> PersistentVolume:
+        """Returns the volume with its derived status: check, keepers, snapshot policy and standby."""
         volume = shown(state, record)
         status = replace(volume.status, check=check_of(state, record), keepers=keepers.others(state, record))
         policy = policy_of(state, record)

@@ -82,6 +82,7 @@ def put_volume(t: Transition, command: PutVolume) -> ApplyResult:
 
 
 def _pending_status(t: Transition, volume: PersistentVolume, resource: str) -> VolumeStatus:
+    """Returns a new volume's pending status, sized from its source snapshot, which must fit."""
     spec, status = volume.spec, table.pending_status(volume.spec)
     if spec.source is None:
         return status

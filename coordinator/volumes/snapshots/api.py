@@ -39,6 +39,7 @@ class VolumeSnapshots(KindHandlers[VolumeSnapshot, VolumeSnapshotSpec]):
         return listing.not_found("volume snapshot", name, namespace, reason="SnapshotNotFound")
 
     def with_status(self, state: State, record: VolumeSnapshot) -> VolumeSnapshot:
+        """Returns the snapshot with its derived status: its location, obstacles, holders and damage."""
         namespace, status = record.metadata.namespace, record.status
         if status.phase is SnapshotPhase.PENDING:
             status = replace(status, message=capture_obstacle(state, namespace, record.spec.volume))

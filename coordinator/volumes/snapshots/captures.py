@@ -87,6 +87,7 @@ def put_snapshot(t: Transition, command: c.PutVolumeSnapshot) -> ApplyResult:
 
 
 def delete_snapshot(t: Transition, command: c.DeleteVolumeSnapshot) -> ApplyResult:
+    """Deletes a snapshot and releases its data, or only marks it while it is still needed."""
     resource = f"volume snapshot {command.namespace}/{command.name}"
     snapshot = t.state.table(VolumeSnapshot).get((command.namespace, command.name))
     if snapshot is None:
@@ -105,6 +106,7 @@ def delete_snapshot(t: Transition, command: c.DeleteVolumeSnapshot) -> ApplyResu
 
 
 def schedule_snapshot(t: Transition, command: c.ScheduleVolumeSnapshot) -> ApplyResult:
+    """Records a schedule's due time, and creates a pending snapshot unless a limit prevents it."""
     namespace, name = key = (command.namespace, command.volume)
     volume = t.state.table(PersistentVolume).get(key)
     if volume is None or not 0 < command.due_at_ms < _YEAR_9000_MS:
@@ -160,6 +162,7 @@ def fail_snapshot(t: Transition, command: c.FailVolumeSnapshot) -> ApplyResult:
 def pending(
     t: Transition, metadata: Metadata, volume: str, trigger: SnapshotTrigger, *, stopped: bool = False
 ) -> VolumeSnapshot:
+    """Returns a new snapshot record in the pending phase, without storing it."""
     status = VolumeSnapshotStatus(SnapshotPhase.PENDING, trigger, stopped=stopped)
     updated_at_ms = 0 if trigger is SnapshotTrigger.MOVE else t.now_ms  # 0: no quota counts it
     return VolumeSnapshot(metadata, VolumeSnapshotSpec(volume), 0, t.now_ms, updated_at_ms, status)
@@ -189,6 +192,7 @@ def begin(t: Transition, snapshot: VolumeSnapshot, volume: PersistentVolume) -> 
 
 
 def fail(t: Transition, snapshot: VolumeSnapshot, message: str, *, reason: str = "") -> None:
+    """Marks a snapshot as failed, releases its data, and emits a warning event."""
     status = replace(
         snapshot.status, phase=SnapshotPhase.FAILED, message=message, finished_at_ms=t.now_ms, parent="", progress=None
     )

@@ -95,6 +95,7 @@ def dirty_subjects(changes: Iterable[Change], state: State) -> list[Subject]:
 
 
 def _has_app_schedule(state: State, namespace: str) -> bool:
+    """Returns whether any snapshot schedule of the namespace is for an app."""
     return any(schedule.spec.app for schedule in schedules_in(state, namespace))
 
 
@@ -114,6 +115,7 @@ def _of_volume(state: State, key: Key) -> Iterator[Subject]:
 
 @remembered
 def _with_standby_problem(volumes: Map[Key, PersistentVolume]) -> list[Key]:
+    """Returns the keys of the volumes that have a stored standby status."""
     return [key for key, volume in volumes.items() if volume.status.standby is not None]
 
 

@@ -57,6 +57,7 @@ def obstacle(state: State, volume: PersistentVolume) -> str:
 
 
 def _spreading_obstacle(state: State, volume: PersistentVolume, members: Sequence[Holder]) -> str:
+    """Returns why the volume's data may not be spread over the object store's nodes, or ""."""
     if len(members) < 2:
         return "fewer than two nodes lend disk space for objects"
     namespace = volume.metadata.namespace

@@ -67,6 +67,7 @@ def node_obstacle(state: State, volume: PersistentVolume, node: Node) -> str:
 
 
 def must_give_way(state: State, copy: PersistentVolume) -> bool:
+    """Returns whether a default standby must be deleted because its node is short of space."""
     node = state.nodes.get(copy.status.node_id)
     if node is None:
         return False
@@ -83,6 +84,7 @@ def _is_unused(state: State, volume: PersistentVolume) -> bool:
 
 
 def _lent_margin_bytes(node: Node) -> int:
+    """Returns the lent space that default standbys leave free on a node: at most a twentieth."""
     return min(_LENT_MARGIN_BYTES, lent_bytes(node) // 20)
 
 

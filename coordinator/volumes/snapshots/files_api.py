@@ -62,6 +62,7 @@ async def data_of(channel: Channel) -> AsyncIterator[bytes]:
 
 
 def _note_snapshot(request: pb.ListSnapshotFilesRequest | pb.ReadSnapshotPathRequest) -> None:
+    """Records the request's snapshot as the resource in the audit entry."""
     note_for_audit(namespace=namespace_or_default(request.namespace), resource=f"volumesnapshot/{request.name[:254]}")
 
 
@@ -97,6 +98,7 @@ class SnapshotFiles(BaseHandlers):
     async def _read(
         self, request: pb.ListSnapshotFilesRequest | pb.ReadSnapshotPathRequest, asked: pb.SnapshotFilesOpen
     ) -> AsyncGenerator[bytes, None]:
+        """Streams a node's answer about a snapshot's files, and renews the repository's lease meanwhile."""
         if len(request.path.encode()) > PATH_BYTES_MAX or "\0" in request.path:
             raise InvalidArgument(f"a path may have {PATH_BYTES_MAX} bytes, and no NUL", reason="BadPath")
         backend, namespace, name = self._backend, namespace_or_default(request.namespace), request.name[:254]

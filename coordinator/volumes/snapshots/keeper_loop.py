@@ -53,6 +53,7 @@ class KeeperWatch(LeaderLoop):
         self._seen: dict[str, object] = {}  # by repository: the inputs of its last count
 
     async def lead(self, term: int) -> None:
+        """Proposes each repository's keepers with their newest whole snapshots, if those have changed."""
         state, seen = self._store.snapshot.state, dict[str, object]()
         for (namespace, name), repository in state.table(VolumeRepository).items():
             if not repository.keepers:

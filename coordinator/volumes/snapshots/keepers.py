@@ -94,6 +94,7 @@ def own_obstacle(state: State, volume: PersistentVolume) -> str:
 
 
 def _has_second_node(state: State, volume: PersistentVolume) -> bool:
+    """Returns whether another stable node lends volume space and satisfies the placement rules."""
     namespace = volume.metadata.namespace
     users = mounts.governing(state, namespace, volume.metadata.name)
     others = (node for node in state.nodes.values() if node.id != volume.status.node_id)

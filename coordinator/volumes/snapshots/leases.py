@@ -25,6 +25,7 @@ class LeaseVolumeRepository(Command):
 
 
 def lease_repository(t: Transition, command: LeaseVolumeRepository) -> ApplyResult:
+    """Gives a repository's read lease to a node, or clears the lease once it has expired."""
     repository = t.state.table(VolumeRepository).get((command.namespace, command.name))
     if repository is None or (not command.node_id and 0 <= t.now_ms - repository.leased_at_ms < LEASE_MS):
         return t.accepted("unchanged")

@@ -52,6 +52,7 @@ def after(repository: VolumeRepository, command: RecordReadBack, *, now_ms: int)
 
 
 def record_read_back(t: Transition, command: RecordReadBack) -> ApplyResult:
+    """Stores a read-back's result, reports newly lost snapshots, and aborts captures based on them."""
     if (before := t.state.table(VolumeRepository).get((command.namespace, command.name))) is None:
         return t.accepted("unchanged")
     t.put(REPOSITORIES, after(before, command, now_ms=t.now_ms))

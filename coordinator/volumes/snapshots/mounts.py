@@ -70,10 +70,12 @@ def _steps(state: State, namespace: str) -> Iterator[WorkloadRecord]:
 
 @lru_cache(1024)
 def _jobs(spec: bytes) -> tuple[tuple[str, WorkloadSpec], ...]:
+    """Decodes a workflow's spec, and returns the name and job of each step that has volumes."""
     return tuple(_with_volumes(decode(spec, cls=WorkflowSpec, message_type=workflow_pb2.WorkflowSpec).steps, ""))
 
 
 def _with_volumes(steps: Sequence[WorkflowStep], prefix: str) -> Iterator[tuple[str, WorkloadSpec]]:
+    """Yields the dotted name and job of each step, nested ones included, that has volumes."""
     for step in steps:
         if step.job is not None and has_volumes(step.job):
             yield prefix + step.name, step_jobs.job_of(step.job)

@@ -219,6 +219,7 @@ def stalled(progress: TaskProgress | None, since_ms: int, node_id: str, deadline
 
 
 def plan_repository(state: State, key: Key, deadlines: Deadlines) -> Iterator[Command]:
+    """Yields the commands that expire a repository's lease, and that prune or remove the repository."""
     if (repository := state.table(VolumeRepository).get(key)) is not None:
         yield from plan_lease(repository, deadlines)
     if repository is None or not repository.horizon or is_sealed(repository, repository.horizon):

@@ -112,6 +112,7 @@ def record_task(t: Transition, command: c.RecordVolumeTask) -> ApplyResult:
 
 
 def _record_capture(t: Transition, assigned: BoundTask, status: VolumeTaskStatus) -> None:
+    """Applies a capture's report to its snapshot: progress, failure, or ready unless over quota."""
     snapshot = t.state.table(VolumeSnapshot)[assigned.key]
     if status.state is VolumeTaskState.FAILED:
         captures.fail(t, snapshot, _cause(status), reason=status.reason[:LABEL_MAX])
@@ -151,6 +152,7 @@ def _record_capture(t: Transition, assigned: BoundTask, status: VolumeTaskStatus
 
 
 def _record_restore(t: Transition, assigned: BoundTask, status: VolumeTaskStatus, *, snapshot_id: int) -> None:
+    """Applies a restore's report to the volume's fill, and makes a finished clone ready."""
     volume = t.state.table(PersistentVolume)[assigned.key]
     fill, phase, is_clone = volume.status.fill, volume.status.phase, not volume.status.copy_of
     assert fill is not None, "a restore task has a fill"
@@ -188,6 +190,7 @@ def _older(state: State, key: Key, status: VolumeTaskStatus) -> str:
 
 
 def _record_round(t: Transition, assigned: BoundTask, status: VolumeTaskStatus, *, node_id: str) -> None:
+    """Applies a sync round's report to the copy: progress, or completes, repeats, skips or fails it."""
     copy = t.state.table(PersistentVolume)[assigned.key]
     volume = t.state.table(PersistentVolume)[assigned.key[0], copy.status.copy_of]
     if status.state is VolumeTaskState.RUNNING:
@@ -214,10 +217,12 @@ def _record_round(t: Transition, assigned: BoundTask, status: VolumeTaskStatus, 
 
 
 def _is_only_ahead(state: State, copy: PersistentVolume) -> bool:
+    """Returns whether the copy's round is a consistent one, not the final one after the replicas stop."""
     return sync_of(copy).round is SyncRound.CONSISTENT and versions.level(state) >= REVISIONS_SCHEMA
 
 
 def _record_prune(t: Transition, repository: VolumeRepository, status: VolumeTaskStatus) -> None:
+    """Applies a prune's report: clears the pruner, counts a failure, or removes an empty repository."""
     namespace, name = key = REPOSITORIES.key(repository)
     empty = not stored_in(t.state, name)
     is_news = status.state is VolumeTaskState.DONE and status.message not in ("", repository.warning)
@@ -245,6 +250,7 @@ def _record_prune(t: Transition, repository: VolumeRepository, status: VolumeTas
 
 
 def prune_repository(t: Transition, command: c.PruneVolumeRepository) -> ApplyResult:
+    """Assigns a repository's prune to a node, or removes an empty repository in the fabric's store."""
     repository = t.state.table(VolumeRepository).get((command.namespace, command.name))
     if repository is not None and repository.horizon and command.node_id in t.state.nodes:
         t.put(REPOSITORIES, replace(repository, pruner=command.node_id, prune_id=t.index))
@@ -265,6 +271,7 @@ def retry_fill(t: Transition, command: c.RetryVolumeFill) -> ApplyResult:
 
 
 def _remove(t: Transition, repository: VolumeRepository) -> None:
+    """Removes a repository's record, and its internal bucket if it is in the fabric's store."""
     t.remove(REPOSITORIES, REPOSITORIES.key(repository))
     if repository.destination is None:
         remove_internal(t, repository.metadata.namespace, BUCKET_PREFIX + repository.metadata.name)

@@ -64,6 +64,7 @@ def skip(t: Transition, copy: PersistentVolume) -> None:
 
 
 def cancel(t: Transition, copy: PersistentVolume) -> None:
+    """Marks a copy's running round as finished, without a result."""
     if is_in_round(copy):
         _store(t, copy, sync_of(copy), replace(round_of(copy), finished_at_ms=t.now_ms, progress=None))
 
@@ -89,6 +90,7 @@ def complete(t: Transition, volume: PersistentVolume, copy: PersistentVolume, st
 
 
 def _store(t: Transition, copy: PersistentVolume, sync: VolumeSync, fill: VolumeFill) -> None:
+    """Stores a copy's sync and fill status."""
     t.put(TABLE, replace(copy, status=replace(copy.status, sync=sync, fill=fill)))
 
 
@@ -111,6 +113,7 @@ def advance_standby(t: Transition, command: AdvanceVolumeStandby) -> ApplyResult
 
 
 def _create(t: Transition, volume: PersistentVolume, node: Node | None) -> None:
+    """Reserves a standby for a volume on a node, if it still wants one and there is room."""
     if node is None or not wants_standby(t.state, volume) or not is_available(t.state, volume):
         return
     has_room = len(t.state.table(PersistentVolume)) < VOLUMES_MAX

@@ -127,6 +127,7 @@ def begin_scrub(t: Transition, command: BeginVolumeScrub) -> ApplyResult:
 
 
 def _refusal(state: State, copy: PersistentVolume, action: ScrubAction | None) -> str:
+    """Returns why a copy cannot be scrubbed or repaired now, or an empty string."""
     node = state.nodes.get(copy.status.node_id)
     if is_external(copy.spec):
         return "a directory or share has no checksums; only its snapshots can be scrubbed, while its node is ready"
@@ -185,6 +186,7 @@ def fail_scrub(t: Transition, command: FailVolumeScrub) -> ApplyResult:
 
 
 def record_scrub(t: Transition, copy: PersistentVolume, status: VolumeTaskStatus, cause: str) -> None:
+    """Applies a scrub's report, and starts a round for each standby that then needs repair."""
     scrub = running_scrub(copy)
     assert scrub is not None, "a scrub task has a scrub"
     if status.state is VolumeTaskState.RUNNING:
@@ -209,6 +211,7 @@ def record_scrub(t: Transition, copy: PersistentVolume, status: VolumeTaskStatus
 
 
 def finish(t: Transition, copy: PersistentVolume, failure: str) -> None:
+    """Marks a copy's scrub as finished, and emits a warning if a scheduled one has failed."""
     assert copy.status.scrub is not None, "it runs one"
     scrub = replace(copy.status.scrub, finished_at_ms=t.now_ms, failure=failure, progress=None)
     _store(t, copy, scrub)

@@ -171,6 +171,7 @@ def _about(state: State, assigned: BoundTask) -> str:
 
 
 def _verb(assigned: BoundTask) -> str:
+    """Returns the kind of a task, which is the first word of its id."""
     return assigned.task.id.partition("-")[0]
 
 

@@ -28,6 +28,7 @@ _is_position = re.compile(r"\d{1,18}(\.\d{1,18})*", re.ASCII).fullmatch
 
 
 def page_size(asked: int, default: int = 100) -> int:
+    """Returns the requested page size or the default for 0, and rejects one out of range."""
     if not 0 <= asked <= PAGE_SIZE_MAX:
         raise InvalidArgument(f"page_size must be 0 to {PAGE_SIZE_MAX}", reason="BadPageSize")
     return asked or default
@@ -80,6 +81,7 @@ class RunFilter:
         return " AND ".join(conditions), [*values, *phases]
 
     def namespaces(self, view: View) -> Iterator[str]:
+        """Yields the filter's namespace, or else each visible namespace that has runs."""
         if self.namespace:
             yield self.namespace
             return

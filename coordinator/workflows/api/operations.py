@@ -82,14 +82,17 @@ async def start(
             )
 
     def begin(transaction: Transaction) -> str:
+        """Runs the precondition check, starts the run, and returns its id as text."""
         check(transaction)
         return str(starts.start(transaction, request).id)
 
     def without_key(transaction: Transaction) -> OperationResult | str:
+        """Starts the run at most once per request id, and returns the operation's result."""
         answer = repeats.once(transaction, repeat, lambda: begin(transaction))
         return _changed(transaction, int(answer), answer)
 
     def with_key(transaction: Transaction, found: int) -> OperationResult | str:
+        """Returns the id of the run that already has the key, or else starts one and returns the result."""
         if found:
             return str(found)
         check(transaction)
@@ -115,12 +118,14 @@ async def change(engine: RunEngine, target: Target, act: Callable[[Transaction, 
     """Calls `act` with the live run, once for each request. Raises FailedPrecondition (RunFinished), NotFound."""
 
     def live(transaction: Transaction) -> str:
+        """Applies the action to the live run and returns its answer, or raises `NotFound`."""
         run = transaction.run(target.namespace, target.run_id)
         if run is None:
             raise NotFound("the run is not live", reason="RunNotLive")
         return act(transaction, run) or ""
 
     def decide(transaction: Transaction) -> OperationResult | str:
+        """Applies the action at most once per request id, and returns the operation's result."""
         answer = repeats.once(transaction, target.request, lambda: live(transaction))
         return _changed(transaction, target.run_id, answer)
 
@@ -156,6 +161,7 @@ async def migrate(engine: RunEngine, target: Target) -> OperationResult:
     """Moves a live run to its workflow's current version. One that is already on it stays as it is."""
 
     def act(transaction: Transaction, run: Run) -> None:
+        """Migrates the run to the workflow's current version, if it needs that."""
         if planned := migrations.to_current(transaction, transaction.version(run), actor=target.actor):
             transaction.migrate(run, *planned)
 
@@ -173,6 +179,7 @@ async def rerun(engine: RunEngine, target: Target, event: events.Rerun, *, lates
     namespace, run_id = target.namespace, target.run_id
 
     def act(transaction: Transaction, found: reading.Archived | None) -> str:
+        """Sends the rerun event to a live run or revives a finished one, on the latest version if asked."""
         plan = partial(migrations.to_current, transaction, actor=event.actor, rerun=event)
         if (run := transaction.run(namespace, run_id)) is not None:
             if latest and (planned := plan(transaction.version(run))):
@@ -209,6 +216,7 @@ async def resolve(
     """Resolves the incidents that match. The answer is their number, which is smaller if one entry cannot hold all."""
 
     def act(transaction: Transaction, run: Run) -> str:
+        """Resolves the run's matching incidents, and returns their count as text."""
         chosen = [
             candidate
             for candidate in run.tokens.values()
@@ -235,6 +243,7 @@ async def move(
     """Sends `event`, extended to cancel every token at `cancel_steps`. `variables` are set first."""
 
     def act(transaction: Transaction, run: Run) -> None:
+        """Sets any variables, and sends the move that cancels the chosen tokens and starts new ones."""
         cancelled = dict.fromkeys(event.cancel)
         for step in cancel_steps:
             there = [token.id for token in run.tokens.values() if token.node == step and token.role in _OF_A_STEP]

@@ -143,6 +143,7 @@ async def _act(
     between them."""
 
     def act(transaction: Transaction, run: Run) -> str:
+        """Sends the decided event for the selected task, and returns its token id and step."""
         token = choice.of(graph := transaction.graph(run), run, person)
         event = decide(graph, token)
         if checks_form and isinstance(event, events.Complete):
@@ -176,6 +177,7 @@ def _through_form(transaction: Transaction, run: Run, token: Token, output: str)
 async def claim(
     engine: RunEngine, target: Target, choice: TaskSelector, person: Person, *, assignee: str = "", force: bool = False
 ) -> OperationResult:
+    """Assigns the task to the caller or, with permission, to another user."""
     if len(assignee) > limits.NAME_CHARS_MAX or not assignee.isprintable() or assignee.startswith(GROUP):
         raise InvalidArgument("the assignee must be the name of one user, such as user/alice", reason="BadAssignee")
     own = not assignee or person.is_named(assignee)
@@ -183,6 +185,7 @@ async def claim(
         raise PermissionDenied("only an admin may assign a task to another user", reason="NotYourTask")
 
     def decide(_: Graph, token: Token) -> events.Event:
+        """Checks that the caller may claim or assign the task, and returns the `Assign` event."""
         name = assignee or person.actor
         if own and replace(person, backend=False).may_complete(token):
             name = token.holder if token.holder and not token.holder.startswith(GROUP) else name
@@ -208,6 +211,7 @@ def _may_approve(name: str, token: Token, person: Person, *, own: bool) -> bool:
 
 async def release(engine: RunEngine, target: Target, choice: TaskSelector, person: Person) -> OperationResult:
     def decide(graph: Graph, token: Token) -> events.Event:
+        """Checks that the caller may release the task, and returns the event that unassigns it."""
         if not person.admin and not person.may_complete(token):
             raise _refusal(person, token)
         if not person.may_release(graph, token):
@@ -237,6 +241,7 @@ async def complete(
     _check_comment(comment)
 
     def decide(_: Graph, token: Token) -> events.Event:
+        """Checks that the caller may complete the task, and returns its `Complete` event."""
         if not person.may_complete(token):
             raise _refusal(person, token)
         if token.task_type == APPROVAL:

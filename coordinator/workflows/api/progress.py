@@ -124,6 +124,7 @@ def failure_in(detail: dict[str, Any]) -> Failure | None:
 
 
 def _with_tokens(node: Node, step: Step, tokens: list[Token]) -> Step:
+    """Returns the step updated from its live tokens, with the state of the highest-ranked one."""
     token = max(tokens, key=lambda live: _RANK[live.status])
     return dataclasses.replace(
         step,

@@ -84,6 +84,7 @@ async def load_with_progress(
     folded.graph = graph_of(version)  # the run may have been migrated
 
     def read(view: View) -> list[tuple[Any, ...]]:
+        """Queries the next batch of the run's history rows that have not been folded yet."""
         return view.query(
             f"SELECT {_COLUMNS}, {_WITHOUT_OUTPUT} FROM workflow_history "  # noqa: S608  constants
             "WHERE run = ? AND sequence > ? AND sequence <= ? ORDER BY sequence LIMIT ?",

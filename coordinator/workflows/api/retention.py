@@ -113,6 +113,7 @@ async def delete_run(engine: RunEngine, namespace: str, run_id: int, write: Call
     """Deletes a finished run now. `write` is `Backend.write`."""
 
     def look_up(view: View) -> tuple[DeletedRun, ...]:
+        """Returns the deletion entry of a finished run, and raises an error if it is missing or live."""
         found = reading.stored(view, namespace, run_id)
         if found is None:
             raise reading.not_found(namespace, run_id)

@@ -57,6 +57,7 @@ def delete_runs(t: Transition, command: DeleteRuns) -> ApplyResult:
 
 
 def _is_unchanged(state: State, run: DeletedRun, read_index: int) -> bool:
+    """Returns whether the run is not live and its guard record is no newer than `read_index`."""
     guard = state.table(EngineRecord).get(("", run.guard))
     possible = 0 < run.id < 2**63 - 1 and run.guard.startswith("guard/")
     return possible and live_run(state, run.namespace, run.id) is None and (not guard or guard.revision <= read_index)

@@ -45,6 +45,7 @@ _ANSWER_S: Final = 0.5  # that a poll leaves of its deadline
 
 
 def _choice(request: Any) -> people.TaskSelector:
+    """Returns the task selector made of the request's token, step and key."""
     return people.TaskSelector(request.token, request.step, request.key)
 
 
@@ -106,6 +107,7 @@ class HumanTaskService:
         persons: dict[str, people.Person] = {}
 
         def wanted(run: Run, token: Token) -> bool:
+            """Returns whether the task passes the request's filters and the caller may see or complete it."""
             if request.undelivered and not views.undelivered_code(run, token):
                 return False
             namespace = run.header.origin.namespace
@@ -167,6 +169,7 @@ class HumanTaskService:
 
 
 def _attempt(request: pb.CompleteTaskRequest | pb.FailTaskRequest | pb.RenewTaskRequest) -> workers.Attempt:
+    """Returns the identity of the task attempt that the request names."""
     task = request.id
     number = in_range(task.attempt, "attempt", 2**31)
     return workers.Attempt(namespace_or_default(request.namespace), task.run_id, task.token, number, task.key)

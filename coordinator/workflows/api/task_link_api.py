@@ -42,6 +42,7 @@ class ApprovalLinks:
         self._limit = LoginLimit(backend.clock)
 
     def _find(self, code: str) -> tuple[Graph, Run, Token]:
+        """Returns the graph, run and token of a verified link code, or raises a refusal."""
         address = _CODE.fullmatch(code)
         found = self._engine.live(address[1], int(address[2])) if address else None
         if address is None or found is None:
@@ -80,6 +81,7 @@ class ApprovalLinks:
             answer = people.decision({"approved": request.approved}, request.comment, actor=ACTOR)
 
             def decide(transaction: Transaction) -> None:
+                """Verifies the link's code again, and completes the approval task with the answer."""
                 # The log orders transactions, so of several concurrent answers only one finds the task open.
                 if (run := transaction.run(namespace, found.id)) is None:
                     raise _refused()

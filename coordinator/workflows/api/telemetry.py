@@ -109,6 +109,7 @@ def count(pending: PendingRun) -> None:
 
 
 def _span(origin: Origin, record: HistoryRecord, executor: str, result: str, seconds: float) -> None:
+    """Records a tracing span for a finished attempt, with an error status unless it succeeded."""
     attributes: dict[str, str | int] = {
         "namespace": origin.namespace,
         "workflow": origin.workflow,
@@ -134,6 +135,7 @@ class Telemetry:
         engine.index.on_version.append(_labels)
 
     async def run(self) -> None:
+        """Updates the metrics after each change, at most once per interval."""
         while True:
             self._changed.clear()
             await self._engine.index.settle()

@@ -268,6 +268,7 @@ def undelivered_code(run: Run, token: Token) -> str:
 
 
 def process(version: WorkflowVersion) -> task_pb2.HumanTaskProcess:
+    """Returns the message with the id, name and generation of the version's process."""
     spec = workflow_pb2.WorkflowSpec.FromString(version.spec)
     return task_pb2.HumanTaskProcess(
         id=spec.bpmn.process_id or version.name, name=spec.description, generation=version.generation

@@ -70,6 +70,7 @@ def _started(graph: Graph, node: Node, record: HistoryRecord, detail: dict[str, 
 
 
 def _add(visit: StepVisit, record: HistoryRecord, detail: dict[str, Any]) -> None:
+    """Updates the visit's state, holder, attempts and error from one history record."""
     visit.changed_ms = record.time_ms
     if record.type in _ENDS:
         visit.state = record.type.partition(".")[2]

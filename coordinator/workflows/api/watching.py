@@ -34,16 +34,19 @@ class Watches:
         engine.committer.on_commit.append(self._on_commit)
 
     def _on_run(self, namespace: str, run_id: int, _added: Collection[Entry]) -> None:
+        """Wakes the watches of the run."""
         for watch in self._watches.get((namespace, run_id), ()):
             watch.changed.set()
 
     def _on_commit(self, pending: PendingRun) -> None:
+        """Gives a finished run's final state to its watches."""
         if pending.run.header.phase.finished:
             for watch in self._watches.get((pending.version.namespace, pending.run.id), ()):
                 watch.ended = pending
 
     @contextmanager
     def _watch(self, key: tuple[str, int]) -> Iterator[_Watch]:
+        """Registers a watch for the run during the `with` block."""
         self._watches.setdefault(key, []).append(watch := _Watch())
         try:
             yield watch

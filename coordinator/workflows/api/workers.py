@@ -55,6 +55,7 @@ async def renew(engine: RunEngine, task: Attempt, *, lease_ms: int, retries: int
     """Renews a task's lease or sets its retries, and returns the end of the lease. Without `lease_ms`, that stays."""
 
     def decide(transaction: Transaction) -> int:
+        """Sets the task's retries and renews its lease as requested, and returns the lease's end."""
         token = _token(transaction, task)
         if task.attempt not in (0, token.attempt):
             raise FailedPrecondition(f"this attempt of step {token.node} has ended", reason="AttemptEnded")
@@ -75,6 +76,7 @@ async def complete(
     for `then`."""
 
     def decide(transaction: Transaction) -> tuple[Failure | None, list[Leased]]:
+        """Completes the task, and returns any rejection of its output and the next leased tasks."""
         _token(transaction, task)
         transaction.send(task.namespace, task.run_id, events.Complete(task.token, task.attempt, output, actor=actor))
         rejection = _failure(transaction.runs[task.run_id].history[0])
@@ -94,6 +96,7 @@ async def fail(engine: RunEngine, task: Attempt, event: events.Fail, *, variable
     """Records the failure of an attempt, after setting `variables` on the task. A repeated report succeeds."""
 
     def decide(transaction: Transaction) -> None:
+        """Sets any local variables on the task's token, and sends its failure event."""
         _token(transaction, task)
         if variables:
             local = events.SetVariables(variables, task.token, local=True, actor=event.actor)

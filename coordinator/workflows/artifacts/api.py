@@ -28,6 +28,7 @@ _ROUTE: Final = "/v1/workflows/{workflow}/artifacts"
 
 
 def _scope(state: State, namespace: str, workflow: str) -> str:
+    """Returns the artifact scope of the workflow's current version, or raises `NotFound`."""
     if (version := current_version(state, namespace, workflow)) is None:
         raise NotFound(f"workflow {namespace}/{workflow[:70]} does not exist", reason="WorkflowNotFound")
     return scope_of(version)

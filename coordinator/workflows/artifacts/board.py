@@ -63,6 +63,7 @@ class Board:
         return [*clients, *itertools.islice(others, SHOWN_MAX)]
 
     def note_wanted(self, scope: str, name: str, part: int) -> None:
+        """Records for a limited time that a part is wanted and wakes the clients, if the batch has any."""
         batch = self._batch(scope)
         if batch.clients and len(batch.wanted) < _WANTED_MAX:
             batch.wanted[name, part] = self._clock.monotonic_ms() + WANTED_MS

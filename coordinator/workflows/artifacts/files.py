@@ -32,6 +32,7 @@ def scope_of(version: WorkflowVersion) -> str:
 
 
 def _header(data: bytes | memoryview) -> bytes:
+    """Returns the file header for the data: the format marker and its CRC-32."""
     return FORMAT + zlib.crc32(data).to_bytes(4)
 
 

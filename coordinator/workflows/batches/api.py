@@ -44,6 +44,7 @@ COPIES = Metric("cloudless_workflow_batch_copies_total", "Slow items of batches 
 
 
 def _worker(state: State, node_id: str, replica_id: str) -> dispatch.Worker | None:
+    """Returns the batch worker for a replica on this node, or `None` if it is not one."""
     replica = state.replicas.get(replica_id)
     spec = state.spec_of(replica) if replica is not None and replica.node_id == node_id else None
     if replica is None or spec is None or spec.batch is None:
@@ -75,6 +76,7 @@ class Exchanges:
         engine.index.on_run.append(self._on_run)
 
     def _on_run(self, _namespace: str, _run_id: int, added: Collection[Entry]) -> None:
+        """Wakes the exchanges that wait on a batch bucket to which items were added."""
         for bucket in {bucket for bucket, _ in added if bucket[0] == BATCH}:
             if (changed := self._changed.pop(bucket, None)) is not None:
                 changed.set()

@@ -45,12 +45,14 @@ class BatchController(LeaderLoop):
         self._survey = True
 
     def _on_run(self, _namespace: str, _run_id: int, added: Collection[Entry]) -> None:
+        """Marks the pools with new items as busy, and wakes the loop for an unknown pool."""
         for bucket in {bucket for bucket, _ in added if bucket[0] == BATCH} if self.leading else ():
             if (pool := Pool.of_bucket(bucket)) not in self._busy_ms:
                 self.wake()
             self._busy_ms[pool] = self._store.now_ms()
 
     async def lead(self, term: int) -> float | None:
+        """Reconciles every batch pool once, and returns the delay to the next pass, or `None` if idle."""
         if not (self._survey or self._busy_ms):
             return None
         workloads, now_ms = _workloads(self._store.snapshot.state), self._store.now_ms()
@@ -65,6 +67,7 @@ class BatchController(LeaderLoop):
         return PERIOD_S if self._busy_ms else None
 
     async def _reconcile(self, pool: Pool, workloads: list[WorkloadRecord], term: int) -> None:
+        """Creates the pool's workload while it has items, deletes it when idle, and fails lost items."""
         store, index = self._store, self._engine.index
         await index.settle()
         state, now_ms = store.snapshot.state, store.now_ms()
@@ -120,6 +123,7 @@ class BatchController(LeaderLoop):
         its replica could return."""
 
         def decide(transaction: Transaction) -> None:
+            """Fails, without retry, each running item whose replica is gone."""
             for _, run_id, token_id in self._engine.index.members(pool.leased):
                 run = transaction.run(pool.namespace, run_id)
                 token = None if run is None or transaction.full else run.tokens.get(token_id)

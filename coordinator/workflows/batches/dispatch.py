@@ -80,6 +80,7 @@ def patience_ms(idle: pb.ExchangeItemsRequest, size_bytes: int) -> int:
 
 
 def _noted(run: Run, token: Token, name: str) -> str:
+    """Returns the value of the token's named note, or an empty string."""
     return run.value(token.id, NOTE + name) or ""
 
 
@@ -96,6 +97,7 @@ class _Exchange:
         self._answer = Answer()
 
     def decide(self, copied: Copied) -> Answer:
+        """Takes the results, renews held items, leases new ones, sends the events and returns the answer."""
         request = self._request
         for result in request.results:
             self._take(result)
@@ -134,6 +136,7 @@ class _Exchange:
                 yield found
 
     def _holds(self, token: Token) -> bool:
+        """Returns whether the item is running and leased to this replica."""
         return token.status is Status.RUNNING and token.holder == self._replica.id
 
     def _take(self, result: pb.ItemResult) -> None:
@@ -183,6 +186,7 @@ class _Exchange:
         self._transaction.put_record(self._pool.namespace, name, value.text())
 
     def _note_checkpoint(self, run: Run, token: Token, span: str) -> None:
+        """Queues an event that records the item's checkpoint, if it has changed."""
         if span and (text := json_values.encode(span)) != _noted(run, token, _CHECKPOINT):
             self._events[run.id].append(events.Note(token.id, _CHECKPOINT, text))
 

@@ -87,6 +87,7 @@ class WorkerController(LeaderLoop):
         self._survey = True
 
     def _on_run(self, namespace: str, _run_id: int, added: Collection[Entry]) -> None:
+        """Records activity of built-in tasks in the namespace, and wakes the loop for a new namespace."""
         for bucket, _ in added:
             if bucket in (_queued_bucket(namespace), _leased_bucket(namespace)) and self.leading:
                 now_ms = self._store.now_ms()
@@ -98,6 +99,7 @@ class WorkerController(LeaderLoop):
                     self._namespaces[namespace].served_ms = now_ms
 
     async def lead(self, term: int) -> float | None:
+        """Reconciles each namespace's worker once, and returns the delay to the next pass, or `None`."""
         if self._survey:
             self._survey, now_ms = False, self._store.now_ms()
             self._namespaces = {name: _Namespace(now_ms, now_ms) for name in self._concerned()}
@@ -115,6 +117,7 @@ class WorkerController(LeaderLoop):
         return sorted({*workers, *(bucket[1] for bucket in self._engine.index.buckets(BUILTIN))})
 
     async def _reconcile(self, namespace: str, known: _Namespace) -> None:
+        """Starts the worker for queued tasks, stops it when idle, and fails tasks that it cannot serve."""
         state, now_ms, index = self._store.snapshot.state, self._store.now_ms(), self._engine.index
         queued, leased = bool(index.members(_queued_bucket(namespace))), bool(index.members(_leased_bucket(namespace)))
         record = state.workloads.get((namespace, builtin.NAME))
@@ -148,6 +151,7 @@ class WorkerController(LeaderLoop):
             await self._store.propose(DeleteWorkload(*key), actor=ACTOR, term=self.term)
 
     async def _start(self, state: State, namespace: str, known: _Namespace, *, revision: int) -> None:
+        """Proposes the worker's workload, and fails the queued tasks if it is denied or keeps failing."""
         metadata = s.Metadata(builtin.NAME, namespace, labels={"app": builtin.NAME, MANAGED: "workflows"})
         try:
             put = PutWorkload(metadata, SPEC, revision)
@@ -163,6 +167,7 @@ class WorkerController(LeaderLoop):
         failure = Failure(UNAVAILABLE, f"the built-in worker cannot start: {cause}")
 
         def decide(transaction: Transaction) -> None:
+            """Fails the namespace's queued built-in tasks as incidents, until the transaction is full."""
             for _, run_id, token_id in self._engine.index.members(_queued_bucket(namespace)):
                 if transaction.full:
                     break

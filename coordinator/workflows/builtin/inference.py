@@ -91,6 +91,7 @@ def _provider(graph: Graph, asked: str) -> str:
 
 
 def _input(request: pb.InferRequest, provider: str) -> str:
+    """Validates the inference request, and returns it as the run's JSON input."""
     given: dict[str, Any] = {"prompt": required(request.prompt, "prompt"), "system": request.system}
     if provider == _MOCK and request.model not in ("", *mock_ai.MODES):
         raise InvalidArgument(f"the models of the mock provider are {', '.join(mock_ai.MODES)}", reason="BadValue")

@@ -118,6 +118,7 @@ class BuiltinTasks:
         namespace = current().caller.claims
 
         def decide(transaction: Transaction) -> str:
+            """Sends the event to the attempt's run if the task still exists, and returns the task's type."""
             run = transaction.run(namespace, attempt.run_id)
             if run is None:
                 raise _no_task()

@@ -31,6 +31,7 @@ class Record(msgspec.Struct, frozen=True):
 
 
 def record_of(state: State, namespace: str, workflow: str) -> Record:
+    """Returns the workflow's record of image copies, or an empty one if it is missing or unreadable."""
     found = state.table(EngineRecord).get((namespace, PREFIX + workflow))
     try:
         return Record() if found is None else msgspec.json.decode(found.data, type=Record)

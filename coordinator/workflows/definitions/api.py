@@ -118,6 +118,7 @@ class Workflows(KindHandlers[StoredWorkflow, bytes]):
         return pb.GetWorkflowVersionResponse(version=self._view(version))
 
     def _view(self, version: WorkflowVersion) -> pb.WorkflowVersionView:
+        """Converts a workflow version to its message, with its live run count and step outline."""
         kept = find_version(self._backend.state, version.namespace, version.name, version.uid)
         return pb.WorkflowVersionView(
             namespace=version.namespace,

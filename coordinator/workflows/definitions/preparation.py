@@ -84,6 +84,7 @@ class WorkflowAdmission:
 
 
 def _refuse_size(size: int) -> None:
+    """Raises `InvalidArgument` if the size exceeds the limit for a workflow definition."""
     if size > limits.DEFINITION_BYTES_MAX:
         raise InvalidArgument(
             f"the workflow has {size:,} bytes; the limit is {limits.DEFINITION_BYTES_MAX // 2**20} MiB",

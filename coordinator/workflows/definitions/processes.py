@@ -40,6 +40,7 @@ def refuse_newer_elements(state: State, definition: Definition) -> None:
 
 
 def _is_newer(node: Node) -> bool:
+    """Returns whether the step uses a signal, connector, escalation, compensation or event scope."""
     signal = any(event is not None and event.signal for event in (node.wait, node.publish))
     connector = node.work is not None and node.work.executor is Executor.BUILTIN and not node.hidden
     throws = node.escalation is not None or node.compensates is not None
@@ -47,6 +48,7 @@ def _is_newer(node: Node) -> bool:
 
 
 def missing_secrets(backend: Backend, namespace: str, definition: Definition) -> Iterator[str]:
+    """Yields a warning for each secret key that the definition's connectors cannot read."""
     for key in secret_keys(definition)[:_KEYS_CHECKED_MAX]:
         try:
             secret_value(backend, namespace, f"{connectors.SECRET}/{key}")
@@ -91,5 +93,6 @@ async def shared_webhooks(backend: Backend, metadata: Metadata, definition: Defi
 
 
 def _clash(hook: Webhook, other: Webhook) -> bool:
+    """Returns whether two webhooks share an id and a method without being for the same message."""
     same_method = hook.method == other.method or "" in (hook.method, other.method)
     return hook.id == other.id and same_method and not (hook.message and hook.message == other.message)

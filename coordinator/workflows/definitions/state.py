@@ -54,6 +54,7 @@ TABLE: Final = Table(kind="workflow", record=StoredWorkflow, field="workflows", 
 
 
 def put_workflow(t: Transition, command: PutWorkflow) -> ApplyResult:
+    """Creates or updates a workflow within the quotas, and publishes a version if the spec changed."""
     metadata, workflows = command.metadata, t.state.table(StoredWorkflow)
     namespace, name = key = metadata.namespace, metadata.name
     before = workflows.get(key)

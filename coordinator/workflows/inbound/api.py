@@ -53,6 +53,7 @@ class Webhooks:
         )
 
     async def _find(self, namespace: str, call: pb.WebhookCall) -> list[_Found]:
+        """Returns each workflow version and webhook in the namespace that has the call's id."""
         if len(call.body) > BODY_BYTES_MAX:
             raise InvalidArgument("the body of a webhook has at most 60 KiB", reason="ValueTooLarge")
         await self._engine.index.settle()

@@ -52,6 +52,7 @@ def _api_key(hook: Webhook, request: Mapping[str, Any], now_ms: int) -> str:
 
 
 def _request(call: pb.WebhookCall) -> dict[str, Any]:
+    """Returns the call's parsed body, headers and parameters as a dict for expressions."""
     media_type, text = call.headers.get("content-type", "").lower(), call.body.decode(errors="replace")
     body: Any = text
     if media_type.startswith("application/x-www-form-urlencoded"):

@@ -73,12 +73,14 @@ class StepJobController(LeaderLoop):
         engine.index.on_run.append(self._on_run)
 
     def _on_run(self, namespace: str, run_id: int, added: Collection[Entry]) -> None:
+        """Marks the run dirty and wakes the loop if the run has jobs or needs a new one."""
         key = (namespace, run_id)
         if self._listed and (key in self._jobs or any(bucket == (JOB,) for bucket, _ in added)):
             self._dirty.add(namespace, key)
             self.wake()
 
     async def lead(self, term: int) -> float | None:
+        """Catches up with state changes, starts reconciling the dirty runs, and returns the next delay."""
         if self._watching is not None:
             self._watching.cancel()
         self._catch_up()
@@ -133,6 +135,7 @@ class StepJobController(LeaderLoop):
             self._dirty.add(namespace, (namespace, run_id))
 
     def _note_workload(self, state: State, key: WorkloadKey) -> None:
+        """Updates the index of step jobs after a workload changed, and marks its run dirty."""
         self._early.discard(key)
         if (run := self._runs.pop(key, None)) is not None:
             self._dirty.add(key[0], run)
@@ -147,11 +150,13 @@ class StepJobController(LeaderLoop):
                 self._early.add(key)
 
     def _note_replica(self, state: State, replica_id: str) -> None:
+        """Marks the run that owns the replica's job as dirty."""
         replica = state.replicas.get(replica_id)
         if replica is not None and (run := self._runs.get((replica.namespace, replica.workload))) is not None:
             self._dirty.add(replica.namespace, run)
 
     def _note_placement(self, state: State, namespace: str, replica_id: str) -> None:
+        """Updates whether the replica counts as an unplaced step job in its namespace."""
         replica, unplaced = state.replicas.get(replica_id), self._unplaced.setdefault(namespace, set())
         job = replica and state.workloads.get((namespace, replica.workload))
         if replica and job and job.spec.step is not None and not replica.node_id and not retries.is_early(job):
@@ -204,6 +209,7 @@ class StepJobController(LeaderLoop):
             begin(run)
 
     def _actions(self, state: State, key: RunKey) -> Iterator[Action]:
+        """Yields the planned actions for the run's jobs, those for early starts first."""
         found, names = self._engine.live(*key), self._jobs.get(key, ())
         if found is not None:
             may_start = len(self._early) + len(self._busy) < EARLY_JOBS_MAX
@@ -240,6 +246,7 @@ class StepJobController(LeaderLoop):
             self.wake()
 
     async def _annotate(self, key: RunKey, action: plan.Annotate, term: int) -> None:
+        """Proposes an update of the job with the action's hints, and ignores conflicts."""
         state, found = self._store.snapshot.state, self._engine.live(*key)
         if found is not None and (job := state.workloads.get((key[0], action.name))) is not None:
             put = jobs.put_hints(state, found[0], job, action.hints, self._store.now_ms())

@@ -135,4 +135,5 @@ def _is_usable(state: State, job: WorkloadRecord, wanted: PutWorkload | None) ->
 
 
 def _is_overdue(job: WorkloadRecord, now_ms: int) -> bool:
+    """Returns whether the job was created longer ago than an early job may wait."""
     return abs(now_ms - job.created_at_ms) > WAIT_MS_MAX

@@ -107,6 +107,7 @@ def changed_jobs(source: bytes, target: bytes) -> frozenset[str]:
 
 
 def _check(spec: WorkloadSpec) -> None:
+    """Raises `InvalidJob` if the spec is too large or fails validation."""
     if (size_bytes := len(encode(spec, spec_pb2.WorkloadSpec))) > WORKLOAD_BYTES_MAX:
         raise InvalidArgument(
             f"with the run's values the job has {size_bytes:,} bytes; the limit is {WORKLOAD_BYTES_MAX // 1024} KiB",
@@ -136,6 +137,7 @@ def _with_plain_arguments(written: WorkloadSpec, filled: WorkloadSpec) -> Worklo
 
 
 def _escaped(written: Container, filled: Container) -> Container:
+    """Returns the filled container with `$` doubled in changed words, under Kubernetes substitution."""
     if filled.substitution is not Substitution.KUBERNETES:
         return filled
 

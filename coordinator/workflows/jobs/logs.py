@@ -205,6 +205,7 @@ async def _finished(
 async def _from_node(
     backend: Backend, node_id: str, replica_id: str, namespace: str, request: step_job_pb2.GetStepLogsRequest
 ) -> AsyncIterator[bytes]:
+    """Yields the replica's log data, streamed from its node over a channel."""
     asked = session_pb2.LogsOpen(
         replica_id=replica_id,
         namespace=namespace,

@@ -136,6 +136,7 @@ def _has_begun(replica: Replica) -> bool:
 
 
 def _give_up(name: str, token: int, attempt: int, why: str, *, survives: bool = False) -> GiveUp:
+    """Returns the action that abandons the named job and marks its attempt as lost."""
     return GiveUp(name, events.Lose(token, attempt, why, json_values.encode({"job": name}), survives))
 
 

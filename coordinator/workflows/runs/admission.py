@@ -35,6 +35,7 @@ class RunCounts:
             self.update(RUNS.key(live), live)
 
     def update(self, key: Key, live: LiveRun | None) -> None:
+        """Updates the namespace's run count and bytes for a changed run, or a removed one if `None`."""
         namespace = key[0]
         self.runs[namespace] += (live is not None) - (key in self._sizes)
         self.bytes[namespace] -= self._sizes.pop(key, 0)

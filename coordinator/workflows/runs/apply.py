@@ -60,6 +60,7 @@ def change_runs(t: Transition, command: ChangeRuns) -> ApplyResult:
 
 
 def _is_current(state: State, transaction: RunTransaction) -> bool:
+    """Returns whether every record and run of the transaction still has its expected revision."""
     for record in transaction.records:
         found = state.table(EngineRecord).get((record.namespace, record.name))
         if record.expected_revision not in (ANY_REVISION, found.revision if found else 0):
@@ -92,6 +93,7 @@ def _size(parts: Iterable[tuple[str, str]]) -> int:
 
 
 def _change_run(t: Transition, change: RunChange) -> None:
+    """Stores or archives one run's change, and writes its history, summary, counters and events."""
     before = live_run(t.state, change.namespace, change.id)
     run = before or LiveRun(change.namespace, change.id, change.workflow, change.version)
     if before is not None and change.migrated:
@@ -134,6 +136,7 @@ def _emit(t: Transition, namespace: str, workflow: str, event: RunEvent, metadat
 
 
 def _version(state: State, run: LiveRun, restored: WorkflowVersion | None) -> WorkflowVersion:
+    """Returns the run's stored version, or else the restored one, marked as retired."""
     version = find_version(state, run.namespace, run.workflow, run.version)
     if version is None:
         assert restored is not None, "a live run keeps its version"
@@ -142,6 +145,7 @@ def _version(state: State, run: LiveRun, restored: WorkflowVersion | None) -> Wo
 
 
 def _change_record(t: Transition, change: RecordChange) -> None:
+    """Stores the record's data, deletes the record for empty data, and does nothing for `None`."""
     key = (change.namespace, change.name)
     if change.data:
         t.put(RECORDS, EngineRecord(*key, change.data))

@@ -103,6 +103,7 @@ class _OperationQueue:
         self._count += 1
 
     def pop(self) -> _Operation:
+        """Removes and returns the next operation, taking namespaces in turn."""
         namespace, queue = self._queues.popitem(last=False)
         operation = queue.popleft()
         if queue:
@@ -140,6 +141,7 @@ class Committer:
     async def commit(
         self, decide: Callable[[Transaction], Any], *, namespace: str = "", read_index: int = 0
     ) -> Outcome:
+        """Queues the decision and returns its outcome, retrying after a deferral or a held run."""
         while True:
             if not self._waiting.has_room(namespace):
                 raise _slow_down("too many changes of runs are waiting")
@@ -186,6 +188,7 @@ class Committer:
             self._task.cancel()
 
     async def _run(self) -> None:
+        """Commits rounds of waiting operations until none is left, and requeues the unfinished ones."""
         taken: list[_Operation] = []
         try:
             while self._waiting:
@@ -311,4 +314,5 @@ def _bug(error: Exception) -> Internal:
 
 
 def _slow_down(cause: str) -> ResourceExhausted:
+    """Returns the `SlowDown` error with the given cause."""
     return ResourceExhausted(cause, reason="SlowDown", remedy="retry with fewer concurrent requests")

@@ -31,6 +31,7 @@ class RunCache:
         self._runs: OrderedDict[int, tuple[LiveRun, Run]] = OrderedDict()
 
     def decode(self, live: LiveRun) -> Run:
+        """Returns the decoded run, from the cache if its record is unchanged."""
         known = self._runs.pop(live.id, None)
         if known is None or known[0] is not live:
             known = live, run.decode(live.parts, known and (known[0].parts, known[1]))

@@ -43,6 +43,7 @@ class Result:
 
 
 def result_of(deferred: Deferred, now_ms: int) -> Result:
+    """Runs the deferred work, and returns its value or error as a `Result`."""
     try:
         return Result(deferred.key, deferred.work(now_ms))
     except (CloudlessError, ExpressionError) as error:

@@ -49,6 +49,7 @@ class RunEngine:
         )
 
     async def run(self) -> None:
+        """Keeps the run index current until cancelled, and then closes the committer."""
         try:
             await self.index.run()
         finally:
@@ -108,6 +109,7 @@ class RunEngine:
 
 
 def _no_publisher(*_: object) -> None:
+    """Raises `Internal`, as the placeholder for an engine that cannot publish messages."""
     raise Internal("messages need a TriggerLoop on this engine")
 
 

@@ -96,6 +96,7 @@ class RunIndex:
         return namespace, int(name)
 
     def restore_timer(self, namespace: str, run_id: int) -> None:
+        """Puts the run's wake time back on the timer heap, if it has one."""
         if (key := (namespace, str(run_id))) in self._wake_ms:
             heapq.heappush(self._timers, (self._wake_ms[key], key))
 
@@ -130,11 +131,13 @@ class RunIndex:
             await asyncio.sleep(0)
 
     def _mark(self, batch: Batch[State]) -> None:
+        """Marks the runs, records and versions that the batch changed as dirty."""
         for change in batch.changes:
             if change.kind in _KINDS:
                 self._dirty[change.kind, (change.namespace, change.key)] = None
 
     def _watch_again(self) -> None:
+        """Replaces the store watch with a new one, and marks everything as dirty."""
         self._watch.close()
         self._watch = self._store.watch()
         self._mark_all()
@@ -145,6 +148,7 @@ class RunIndex:
             self._dirty.update(((kind, key), None) for key in sorted(keys, key=lambda key: (len(key[1]), key)))
 
     def _update(self, state: State, kind: str, key: Key) -> None:
+        """Reindexes a changed run, or notifies the listeners of a changed record or version."""
         if kind == RUNS.kind:
             self._update_run(state, key)
         elif kind == RECORDS.kind or "/" not in key[1]:

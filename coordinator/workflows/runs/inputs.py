@@ -62,6 +62,7 @@ async def whole(engine: RunEngine, run: Run, token: Token, text: str) -> str:
 
 
 def _item_records(view: View, run_id: int, reference: large.Reference) -> Iterator[tuple[int, str]]:
+    """Yields the index and detail of each `step.succeeded` history row of the referenced items."""
     after, index = 0, -1 if reference.index is None else reference.index
     while rows := view.query(
         "SELECT sequence, item, detail FROM workflow_history WHERE run = ? AND sequence > ? AND ? IN (-1, item) "
@@ -102,6 +103,7 @@ def files_of(view: View, run_id: int, node: str, scopes: Collection[int]) -> dic
                 urls.pop(token, None)
 
     def below(token: int, path: str) -> Iterator[tuple[str, str]]:
+        """Yields the path and URL of the token's file and of those of its nested parts."""
         if found := urls.get(token):
             yield path, found
         for name, inner in parts[token].items():

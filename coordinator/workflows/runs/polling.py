@@ -81,6 +81,7 @@ class Polls:
                 self._wake(poll.bucket)
 
     async def _wait(self, poll: Poll, deadline: float) -> list[Leased]:
+        """Waits as a poller until tasks are handed over or it is released, and returns the leased tasks."""
         waiter = _Waiter(poll)
         self._waiters.setdefault(poll.bucket, {})[waiter] = None
         timer = asyncio.get_running_loop().call_at(deadline, self._release, waiter)
@@ -106,10 +107,12 @@ class Polls:
             waiter.future.set_result([])
 
     def _wake(self, bucket: Bucket) -> None:
+        """Releases the longest-waiting poller of the bucket, if any."""
         if bucket in self._waiters:
             self._release(next(iter(self._waiters[bucket])))
 
     def _on_run(self, _namespace: str, _run_id: int, added: Collection[Entry]) -> None:
+        """Wakes one waiting poller for each entry that the run has added to a bucket."""
         for bucket, _ in added:
             self._wake(bucket)
 
@@ -150,6 +153,7 @@ class Polls:
                     handed.append((waiter, _lease(transaction, waiter.poll, pending.run, token)))
 
         def settle(applied: bool) -> None:
+            """Gives each waiter its leased task if the entry was applied, or else an empty result."""
             for waiter, leased in handed:
                 if not waiter.future.done():  # else the worker has gone, and its lease will end
                     waiter.future.set_result([leased] if applied else [])
@@ -164,6 +168,7 @@ def _input_bytes(run: Run, token: Token) -> int:
 
 
 def _offered_in(transaction: Transaction, run: Run, token: Token) -> Bucket | None:
+    """Returns the index bucket that the token is in, or `None`."""
     return bucket_of(transaction.graph(run), run.header.origin.namespace, token)
 
 

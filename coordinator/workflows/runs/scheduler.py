@@ -64,6 +64,7 @@ class RunScheduler(LeaderLoop):
         self.wake()
 
     def _note_outbox(self, key: RunKey) -> None:
+        """Adds the run to the queue of pending outboxes or removes it, according to the index."""
         if (*key, 0) in self._engine.index.members((OUTBOX,)):
             self._outboxes.add(key[0], key)
         else:
@@ -76,6 +77,7 @@ class RunScheduler(LeaderLoop):
         await super().run()
 
     async def lead(self, term: int) -> float | None:
+        """Starts work on the runs that are due, and returns the delay until the next timer."""
         store = self._engine.store
         for key in self._take_work(store.now_ms()):
             self.spawn(self._work(key), ends_with_term=False)
@@ -89,6 +91,7 @@ class RunScheduler(LeaderLoop):
         busy, sending, turns = (Counter(key[0] for key in keys) for keys in (self._busy, self._sending, self._turns))
 
         def take(key: RunKey) -> bool:
+            """Marks the run as busy and selects it, or returns false if it is already busy."""
             if key in self._busy:
                 return False
             self._busy.add(key)
@@ -125,14 +128,17 @@ class RunScheduler(LeaderLoop):
                 (self._paused_long if self._is_long(key) else self._paused).add(key[0], key)
 
     def _is_long(self, key: RunKey) -> bool:
+        """Returns whether the live run has taken at least `LONG_RUN_STEPS` steps."""
         found = self._engine.live(*key)
         return found is not None and found[1].header.steps >= LONG_RUN_STEPS
 
     def _end_rest(self) -> None:
+        """Ends the pause between turns of long runs, and wakes the loop."""
         self._rest = None
         self.wake()
 
     async def _work(self, key: RunKey) -> None:
+        """Delivers the run's effects and fires its timers in a transaction, then releases the run."""
         loop = asyncio.get_running_loop()
         began_s, rests = loop.time(), key in self._long_turns
         try:
@@ -156,10 +162,12 @@ class RunScheduler(LeaderLoop):
             self.wake()
 
     def _decide(self, transaction: Transaction, key: RunKey) -> None:
+        """Delivers the run's pending effects, and then ticks it if it is due."""
         effects.deliver(transaction, *key, self._engine.publish)
         self._tick(transaction, key)
 
     def _tick(self, transaction: Transaction, key: RunKey) -> None:
+        """Sends a tick to the run if it is due, but to a paused run only when it has a turn."""
         run = transaction.run(*key)
         if run is None or transaction.full or not is_due(run.header.wake_ms, transaction.now_ms):
             return

@@ -76,6 +76,7 @@ def waiting_events(graph: Graph, before: Run | None, run: Run) -> tuple[RunEvent
 
 
 def _new_waits(graph: Graph, before: Run | None, run: Run) -> Iterator[str]:
+    """Yields a description of each first wait for a sensor, user, timer or message that just began."""
     for token in run.tokens.values():
         first = token.visit == (2 if token.role is Role.ITEM else 1) and token.attempt <= 1  # an item follows its body
         if not first or (before is not None and (old := before.tokens.get(token.id)) and old.status is token.status):

@@ -96,6 +96,7 @@ class Batch:
         self.grown: Counter[str] = Counter()  # by namespace: bytes, at most
 
     def add(self, transaction: Transaction) -> None:
+        """Appends the transaction's command, and makes its runs, records and sizes part of the batch."""
         position = len(self.transactions)
         self.transactions.append(transaction.command())
         self.runs |= {run_id: (pending, position) for run_id, pending in transaction.runs.items()}
@@ -230,6 +231,7 @@ class Transaction:
         return self._keep(PendingRun(version, None, run, 0, True, dict(parts)), run, advanced)
 
     def _advance(self, version: WorkflowVersion, run: Run | None, event: events.Event) -> Advanced:
+        """Computes the run's next state for the event, or raises `Held` if another decision holds it."""
         run_id = 0 if run is None else run.id
         if self.batch.held.get(run_id, self._memo) is not self._memo:
             raise Held(run_id)
@@ -352,6 +354,7 @@ class Transaction:
         self.size_bytes += _OVERHEAD_BYTES + len(description)
 
     def command(self) -> RunTransaction:
+        """Returns the transaction's run changes, record changes and events as a `RunTransaction`."""
         records = (
             RecordChange(*key, self._read.get(key, ANY_REVISION), self.written.get(key))
             for key in self._read | self.written

@@ -72,6 +72,7 @@ class ImageKeeper(LeaderLoop):
         log.error("workflows.images_not_checked", exc_info=error)
 
     async def lead(self, term: int) -> None:
+        """Surveys the image copies when needs or nodes changed, starts missing ones and records them."""
         state, now_s = self._backend.state, asyncio.get_running_loop().time()
         needs = await asyncio.to_thread(self._needs, state) if state.table(WorkflowVersion) else _Needs()
         watched = state.nodes.values() if needs.jobs else ()
@@ -165,6 +166,7 @@ class ImageKeeper(LeaderLoop):
         return bool(busy or wanted)
 
     async def _fetch(self, image: str, node: str, namespace: str, job: WorkloadSpec) -> None:
+        """Makes the node pull the image, records the attempt, and wakes the loop."""
         is_module = any(entry.module == image for entry in all_containers(job))
         container = {"name": "main", "module" if is_module else "image": image}
         request = pb.PullImageOpen(reference=image, container=container, pull_secrets={"namespace": namespace})
@@ -214,6 +216,7 @@ class ImageKeeper(LeaderLoop):
         for start in range(0, len(changes), _RECORDS_AT_ONCE):
 
             def write(transaction: Transaction, start: int = start) -> None:
+                """Writes one batch of the changed image records in the transaction."""
                 for key, data in changes[start : start + _RECORDS_AT_ONCE]:
                     transaction.put_record(*key, data)
 

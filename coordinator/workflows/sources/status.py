@@ -44,6 +44,7 @@ class Sources:
         return found if found.stale_settings or found.copies_files or found.images else None
 
     def needing_attention(self, namespace: str, name: str) -> pb.WorkflowSource | None:
+        """Returns the workflow's source if it is stale, copies files or has an image at risk, else `None`."""
         found = self.of(namespace, name)
         if found and (found.stale_settings or found.copies_files or any(image.at_risk for image in found.images)):
             return found

@@ -31,6 +31,7 @@ class Agenda:
         self._heap: list[tuple[int, Subject]] = []  # entries that differ from `_times` are outdated
 
     def add(self, subject: Subject, time_ms: int = 0) -> None:
+        """Schedules the subject for the time, unless it is already scheduled no later."""
         if subject not in self._times or time_ms < self._times[subject]:
             self._times[subject] = time_ms
             heapq.heappush(self._heap, (time_ms, subject))

@@ -69,6 +69,7 @@ class Triggers:
         return version
 
     async def _version_for_write(self, request: message.Message) -> WorkflowVersion:
+        """Waits for a read barrier, and returns the current version of the request's workflow."""
         await self._backend.store.read_barrier()
         return await self._version(request)
 
@@ -184,6 +185,7 @@ class Triggers:
         return pb.DeletePoolResponse(changed=await self._resize(request, None))
 
     async def _resize(self, request: pb.PutPoolRequest | pb.DeletePoolRequest, slots: int | None) -> bool:
+        """Sets the pool's slots, or deletes the pool for `None`, and returns whether it changed."""
         namespace, name = namespace_or_default(request.namespace), required(request.name, "name")
         refuse_violations(validate_metadata(Metadata("pool", namespace)))
         changed = await self._engine.transact(
@@ -210,6 +212,7 @@ class Triggers:
         return pb.CorrelateMessageResponse(key=receipt.number, receivers=_receivers(receipt))
 
     async def _publish(self, message: Message) -> tuple[Receipt, bool]:
+        """Publishes the message, and returns its receipt and whether it was a duplicate."""
         receipt, duplicate = await loop.publish(self._engine, message)
         note_for_audit(resource=f"message/{receipt.number}")
         kept = "buffered" if receipt.buffered else "dropped"
@@ -240,6 +243,7 @@ def triggers_of(backend: Backend, version: WorkflowVersion) -> pb.WorkflowTrigge
 
 
 def _latest(transaction: Transaction, known: WorkflowVersion) -> WorkflowVersion:
+    """Returns the workflow's current version in the transaction's state."""
     return starts.version_in(transaction.state, known.namespace, known.name)
 
 
@@ -287,6 +291,7 @@ class Datasets:
         self,
         request: lineage_pb2.GetDatasetHistoryRequest | lineage_pb2.GetLineageRequest | lineage_pb2.ListDatasetsRequest,
     ) -> lineage.Lineage:
+        """Waits for the index to catch up, and returns the lineage graph that the caller may see."""
         await self._engine.index.settle()
         return lineage.Lineage(self._backend.state, loop.catalog_of(self._engine), partial(callers.lists, request))
 
@@ -305,6 +310,7 @@ class Datasets:
     async def _lineage_of_dataset(
         self, request: lineage_pb2.GetDatasetHistoryRequest | lineage_pb2.GetLineageRequest
     ) -> lineage.Lineage:
+        """Returns the visible lineage graph, or raises `NotFound` if it lacks the request's dataset."""
         known, name = await self._lineage(request), required(request.dataset, "dataset")
         if not known.knows(name):
             raise NotFound(

@@ -191,9 +191,11 @@ async def work(engine: RunEngine, catalog: Catalog, subject: Subject) -> None:
 
 
 async def _take_turn(engine: RunEngine, current: WorkflowVersion, backfill: Backfill) -> None:
+    """Looks up the backfill's next dates and active runs, and advances it in a transaction."""
     coming = list(itertools.islice(_remaining(backfill, current), _DATES_PER_TURN))
 
     def look_up(view: View) -> tuple[dates.Dates, dict[int, Phase]]:
+        """Returns the existing runs of the coming dates, and the phases of the backfill's active runs."""
         rows = {run_id: view.get(tables.RUNS, (run_id,)) for run_id in backfill.active}
         # A run whose retention has ended already counts as good.
         phases = {run_id: Phase(StoredRun(*row).phase) if row else Phase.SUCCEEDED for run_id, row in rows.items()}

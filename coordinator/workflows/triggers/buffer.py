@@ -61,6 +61,7 @@ class Buffer:
         return envelope
 
     def _count(self, namespace: str, more: int, size_bytes: int) -> None:
+        """Adjusts the message and byte counts of the namespace and of the fabric."""
         for scope in (namespace, FABRIC):
             self.messages[scope] += more
             self.bytes[scope] += more * size_bytes

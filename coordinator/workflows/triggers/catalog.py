@@ -114,6 +114,7 @@ class Catalog:
             self._wake(key, records.SCHEDULE, records.TIMERS, records.CONSUMED, FRESHNESS)
 
     def _wake(self, key: Key, *kinds: str) -> None:
+        """Puts the workflow's subjects of these kinds on the agenda, due at once."""
         for kind in kinds:
             self.agenda.add(Subject(kind, *key))
 
@@ -124,6 +125,7 @@ class Catalog:
                 self.agenda.discard(Subject(kind, *key))
 
     def _on_version(self, namespace: str, name: str) -> None:
+        """Reindexes a workflow's messages, webhooks and datasets, and puts its triggers on the agenda."""
         key, current = (namespace, name), current_version(self._state, namespace, name)
         workflow = self._workflows.setdefault(key, Workflow())
         if (before := workflow.declarations) is not None:
@@ -142,6 +144,7 @@ class Catalog:
         self._forget_if_unused(key)
 
     def _on_run(self, namespace: str, run_id: int, added: Collection[Entry]) -> None:
+        """Tracks a run's change of phase, and wakes the message topics and pools that it concerns."""
         for bucket, _ in added:
             if bucket[0] == MESSAGE and (bucket[1], bucket[2], bucket[3]) in self.buffer:
                 self.agenda.add(Subject(TOPIC, *bucket[1:]))
@@ -179,6 +182,7 @@ class Catalog:
             workflow.running += 1
 
     def _untrack(self, key: Key, run_id: int, queued_at: int) -> None:
+        """Removes the run from the workflow's counts, and wakes the triggers that may have waited for it."""
         workflow = self._workflows[key]
         workflow.competing.pop(run_id, None)
         if queued_at:
@@ -196,6 +200,7 @@ class Catalog:
         self._forget_if_unused(key)
 
     def _on_record(self, namespace: str, name: str) -> None:
+        """Updates the lookups, the message buffer and the agenda for a changed engine record."""
         if not namespace:
             return
         record = self._state.table(EngineRecord).get((namespace, name))
@@ -220,6 +225,7 @@ class Catalog:
             self._expire(namespace, name, None if receipt is None else receipt.expires_ms)
 
     def _on_pool(self, namespace: str, name: str, *, exists: bool) -> None:
+        """Updates the set of pools, and wakes the pool if tasks are waiting for it."""
         self.pools.setdefault(namespace, set()).add(name)
         if not exists:
             _unlist(self.pools, [namespace], name)
@@ -234,6 +240,7 @@ class Catalog:
             self.agenda.add(Subject(EXPIRY, namespace, name), time_ms + -time_ms % _EXPIRY_STEP_MS)
 
     def _on_workflow_record(self, namespace: str, name: str, parsed: records.Name, record: EngineRecord | None) -> None:
+        """Indexes a workflow's changed record, and puts the triggers that it concerns on the agenda."""
         key, kind, item = (namespace, parsed.workflow), parsed.kind, parsed.item
         workflow = self._workflows.setdefault(key, Workflow())
         names = workflow.records.setdefault(kind, {})
@@ -267,6 +274,7 @@ class Catalog:
         self._forget_if_unused(key)
 
     def _on_dataset(self, dataset: str) -> None:
+        """Wakes the freshness checks and dataset starts of the workflows that name the dataset."""
         for watcher in sorted(self.datasets.get(dataset, ())):
             if records.STALE in self._workflows[watcher].records:
                 self._wake(watcher, FRESHNESS)
@@ -279,6 +287,7 @@ class Catalog:
 
 
 def _unlist(lists: dict[K, set[V]], keys: Iterable[K], member: V) -> None:
+    """Removes the member from the set at each key, and deletes the sets that become empty."""
     for key in keys:
         lists[key].discard(member)
         if not lists[key]:

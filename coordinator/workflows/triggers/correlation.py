@@ -61,6 +61,7 @@ class Correlation:
                     transaction.put_record(namespace, f"{records.MESSAGE}{number}", records.encode(after))
 
     def _is_wanted(self, envelope: Envelope) -> bool:
+        """Returns whether a subscribed workflow has not taken the message, or it can start one."""
         subscribed = any(workflow not in envelope.taken for workflow in self._subscribed())
         return subscribed or any(self._startable(workflow) for workflow in envelope.starts)
 
@@ -102,6 +103,7 @@ class Correlation:
         return self._subscriptions
 
     def _candidates(self) -> Iterator[tuple[str, int]]:
+        """Yields the workflow and id of each run that may be waiting for this message."""
         members, transaction = self._catalog.index.members((MESSAGE, *self._topic)), self._transaction
         transaction.cost += len(members) // 4
         for namespace, run_id, _ in members:
@@ -141,6 +143,7 @@ class Correlation:
         return None if self._key and Records(self._transaction, current).text(KEY, self._key) else current
 
     def _start(self, current: WorkflowVersion, envelope: Envelope, payload: str) -> int:
+        """Starts a run for the message and returns its id, or reports the refusal and returns 0."""
         request = starts.StartRequest(
             self._namespace,
             current.name,

@@ -46,4 +46,5 @@ def decide(transaction: Transaction, subject: Subject) -> int | None:
 
 
 def _report(transaction: Transaction, current: WorkflowVersion, run: str, due_ms: int) -> None:
+    """Emits a `workflow.run_overdue` warning event for the run."""
     transaction.emit(current, "workflow.run_overdue", f"run {run} was due at {timestamp(due_ms)}", warning=True)

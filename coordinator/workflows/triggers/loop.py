@@ -83,6 +83,7 @@ class TriggerLoop(LeaderLoop):
         self._due = shares.FairQueue[Subject]()
 
     async def lead(self, term: int) -> float | None:
+        """Starts work on the subjects that are due, and returns the delay until the next one."""
         store = self._engine.store
         now_ms = store.now_ms()
         if store.clock_stability != self._clock_stability:
@@ -107,6 +108,7 @@ class TriggerLoop(LeaderLoop):
                 yield subject
 
     async def _work(self, subject: Subject) -> None:
+        """Reconciles the subject, and puts it back on the agenda for its next time or a retry."""
         due = self._catalog.agenda
         try:
             next_ms = await self._reconcile(subject)
@@ -130,7 +132,7 @@ class TriggerLoop(LeaderLoop):
         self.wake()
 
     async def _reconcile(self, subject: Subject) -> int | None:
-        """Does the subject's work. Returns when it is next due, or None if only a change makes it due."""
+        """Does the subject's work, and returns its next due time, or `None` if it awaits a change."""
         engine, catalog = self._engine, self._catalog
         if subject.kind == records.SCHEDULE:
             return await schedules.work(engine, catalog, subject)

@@ -136,6 +136,7 @@ def publish_effect(catalog: Catalog, transaction: Transaction, run: Run, effect:
 
 
 def _receipt_name(message: Message) -> str:
+    """Returns the name of the record that deduplicates the message, or nothing if it has no id."""
     if not message.id and not message.request:
         return ""
     key = SIGNAL if message.signal else message.key

@@ -65,6 +65,7 @@ def status_of(
 
 
 def _warned_checks(state: State, current: WorkflowVersion) -> Iterator[str]:
+    """Yields `CHECK of DATASET` for each check that warned in the last write of a dataset."""
     for dataset in sorted(declared(current).writers):
         if data := records.data_of(state, current, records.WRITE, dataset):
             yield from (f"{check} of {dataset}" for check in records.decode(data, records.Write).warned)

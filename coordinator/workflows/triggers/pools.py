@@ -97,6 +97,7 @@ class _Limits:
 
     @cached_property
     def _of_steps(self) -> Counter[tuple[str, str]]:
+        """Counts the tokens in the index bucket by workflow and step."""
         found = Counter[tuple[str, str]]()
         for namespace, run_id, token_id in self._index.members(self._bucket):
             live = live_run(self._transaction.state, namespace, run_id)

@@ -14,6 +14,7 @@ from cloudless.workflow.engine.model.run import Phase
 
 
 def decide(transaction: Transaction, catalog: Catalog, subject: Subject) -> int | None:
+    """Releases the workflow's queued runs, oldest first, up to its limit, and returns `None`."""
     namespace, workflow = subject.namespace, catalog.workflow(subject.namespace, subject.name)
     current = current_version(transaction.state, namespace, subject.name)
     running, released = workflow.running, 0

@@ -149,6 +149,7 @@ def _decide(
 
 
 def _wake_ms(schedule: Schedule, state: ScheduleState, now_ms: int) -> int | None:
+    """Returns when to check the schedule next, or `None` if no time would make it due."""
     if state.until_ms > now_ms + FAR_MS:
         return now_ms + RECHECK_MS
     if not schedule.timetable:
@@ -248,6 +249,7 @@ def _is_catching_up(
 def _skip(
     transaction: Transaction, current: WorkflowVersion, state: ScheduleState, at_ms: int, reason: str, count: int = 1
 ) -> ScheduleState:
+    """Emits a warning that due times were skipped, and returns the state with them counted."""
     earlier = f" and {count - 1} earlier due times" if count > 1 else ""
     text = f"no run for {timetable.in_words(schedule_of(current) or Schedule(''), at_ms)}{earlier}: {reason}"
     transaction.emit(current, "workflow.run_skipped", text, warning=True)
@@ -255,6 +257,7 @@ def _skip(
 
 
 def _replace_runs(transaction: Transaction, current: WorkflowVersion, run_ids: list[int]) -> None:
+    """Cancels the unfinished runs, because the next scheduled run replaces them."""
     for run_id in sorted(run_ids):
         run = None if transaction.full else transaction.run(current.namespace, run_id)
         if run is not None and not run.header.phase.finished and run.header.ending is None:
@@ -264,6 +267,7 @@ def _replace_runs(transaction: Transaction, current: WorkflowVersion, run_ids: l
 
 
 def _startable(catalog: Catalog, current: WorkflowVersion, state: ScheduleState) -> tuple[int, ...]:
+    """Returns the waiting due times that may start now, given pauses and the concurrency policy."""
     schedule = schedule_of(current)
     if schedule is None or schedule.suspend or state.paused_by:
         return ()

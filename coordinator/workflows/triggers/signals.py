@@ -39,6 +39,7 @@ class Broadcaster:
         self._namespace, self._name, _ = topic
 
     def drain(self) -> None:
+        """Continues the broadcast of each buffered signal, and deletes those that are complete."""
         transaction, namespace = self._transaction, self._namespace
         for number, _ in self._catalog.buffer.of(self._topic):
             name, payload = f"{records.MESSAGE}{number}", f"{records.PAYLOAD}{number}"
@@ -75,6 +76,7 @@ class Broadcaster:
         return not self.cut_short
 
     def _candidates(self, first: int) -> list[int]:
+        """Returns the sorted ids, from `first` on, of the runs that may subscribe to the signal."""
         found = {run_id for _, run_id, _ in self._catalog.index.members((MESSAGE, *self._topic))}
         # The index does not show what this entry has changed.
         changed = (*(entry for entry, _ in self._transaction.batch.runs.values()), *self._transaction.runs.values())
@@ -116,5 +118,6 @@ class Broadcaster:
             return []
 
     def _report(self, workflow: str, text: str) -> None:
+        """Emits a `workflow.run_skipped` warning event, if the workflow still exists."""
         if (current := current_version(self._transaction.state, self._namespace, workflow)) is not None:
             self._transaction.emit(current, "workflow.run_skipped", text, warning=True)

@@ -53,6 +53,7 @@ def next_ms(states: TimerStates) -> int | None:
 
 
 def _key(event: StartEvent) -> str:
+    """Returns the key that identifies a timer start event across versions."""
     return f"{event.at} {event.wait.timer} {event.wait.time.text if event.wait.time else ''}"
 
 

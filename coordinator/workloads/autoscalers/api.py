@@ -23,6 +23,7 @@ class Autoscalers(KindHandlers[Autoscaler, AutoscalerSpec]):
     delete_command = DeleteAutoscaler
 
     def with_status(self, state: State, record: Autoscaler) -> Autoscaler:
+        """Returns the autoscaler, with the reason as its status if it is inactive."""
         why = why_inactive(state, record)  # the controller records nothing for an inactive autoscaler
         return replace(record, status=AutoscalerStatus(message=why)) if why else record
 

@@ -45,12 +45,14 @@ class AutoscalerLoop(LeaderLoop):
         self._histories = {}
 
     async def lead(self, term: int) -> float:
+        """Evaluates all autoscalers once, and returns the time until the next period."""
         now_s = asyncio.get_running_loop().time
         next_s = now_s() + self._period_ms / 1000
         await self._evaluate_all(term, sample_ms=min(_SAMPLE_MS_MAX, self._period_ms // 2))
         return next_s - now_s()
 
     def on_bug(self, error: Exception) -> float:
+        """Logs the unexpected error, and returns the delay before the next attempt."""
         log.error("autoscaler.bug", exc_info=error)
         return self._period_ms / 1000
 
@@ -74,6 +76,7 @@ class AutoscalerLoop(LeaderLoop):
                 log.info("autoscaler.refused", autoscaler="/".join(key), reason=error.reason, cause=error.message)
 
     async def _sample(self, autoscalers: Collection[Autoscaler], sample_ms: int) -> Sample:
+        """Measures the container usage and the demand of the autoscalers' workloads over the interval."""
         state, began_at_ms = self._backend.state, self._store.now_ms()
         replicas = [
             replica

@@ -46,6 +46,7 @@ TABLE: Final = Table(kind="autoscaler", record=Autoscaler, field="autoscalers", 
 
 
 def _keep_status(t: Transition, before: Autoscaler | None, record: Autoscaler) -> Autoscaler:
+    """Returns the record with its previous status, minus the metrics and message if the spec changed."""
     status = None if before is None else before.status
     if before is not None and status is not None and before.spec != record.spec:
         status = replace(status, current=(), message="")  # both described the old metrics and bounds

@@ -87,6 +87,7 @@ def assignments_for(state: State, node_id: str) -> tuple[Assignment, ...]:
 
 
 def _with_stop_grace(grace_ms: int, spec: WorkloadSpec) -> WorkloadSpec:
+    """Returns the spec with its grace period overridden, unless `grace_ms` is 0."""
     return replace(spec, termination=replace(spec.termination, grace_period_ms=grace_ms)) if grace_ms else spec
 
 
@@ -143,6 +144,7 @@ def _labels(state: State, replica: Replica, spec: WorkloadSpec) -> Mapping[str, 
 
 
 def _required_signatures(state: State, replica: Replica, spec: WorkloadSpec) -> tuple[SignatureDemand, ...]:
+    """Returns the image signatures that policies require for the replica, or none if it is stopping."""
     record = state.workloads.get((replica.namespace, replica.workload))
     if record is None or replica.stopping or not state.table(Policy):
         return ()

@@ -75,6 +75,7 @@ def failure_of(state: State, record: WorkloadRecord) -> str:
 
 
 def announce_rollout(t: Transition, metadata: Metadata, generation: int) -> None:
+    """Emits the `workload.rollout_started` event."""
     t.emit_workload(
         "workload.rollout_started",
         metadata,

@@ -29,6 +29,7 @@ def resolvers(state: State, namespace: str, spec: WorkloadSpec, tag: str, *, amo
     secrets = [secret.name for secret in spec.image_pull_secrets]
 
     def rank(node_id: str) -> tuple[bool, bool, str]:
+        """Returns a sort key that prefers nodes with the pull secrets, and then those with replicas."""
         lacks_secrets = bool(secrets) and not may_have_secrets(state, node_id, namespace=namespace, names=secrets)
         return lacks_secrets, node_id not in running, node_id
 

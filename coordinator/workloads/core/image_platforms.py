@@ -123,6 +123,7 @@ def misplaced(state: State, record: WorkloadRecord, replicas: Iterable[Replica])
     others = set(eligible_nodes(state, metadata, spec)) if stuck else set()
 
     def can_move(replica: Replica) -> bool:
+        """Returns whether the replica's volumes let it move to one of the other nodes."""
         ordinal = replica.ordinal if spec.ordinals else None
         demand = volume_demand(state, namespace=metadata.namespace, workload=metadata.name, spec=spec, ordinal=ordinal)
         return spec.type is WorkloadType.SYSTEM or not demand.node_id or demand.node_id in others

@@ -104,6 +104,7 @@ def restarted(t: Transition, preparation: Preparation) -> Preparation:
 
 
 def live_replicas(state: State, record: WorkloadRecord) -> list[Replica]:
+    """Returns the workload's replicas that are placed, and neither stopping nor finished."""
     replicas = state.replicas_of(record.metadata.namespace, record.metadata.name)
     return [replica for replica in replicas if replica.node_id and not (replica.stopping or replica.finished)]
 
@@ -127,6 +128,7 @@ def stops_first(spec: WorkloadSpec) -> bool:
 
 
 def has_other_images(old: WorkloadRevision | None, new: WorkloadRevision) -> bool:
+    """Returns whether the new revision is the first, names new images, or pins other digests."""
     if old is None:
         return True
     is_named_anew = not references_of(new.spec) <= references_of(old.spec)

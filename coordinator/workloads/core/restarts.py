@@ -31,6 +31,7 @@ def require_return(state: State, namespace: str, names: Collection[str], *, now_
 
 
 def _works(state: State, record: WorkloadRecord) -> bool:
+    """Returns whether the workload has a running generation, and a healthy replica on a ready node."""
     return bool(running_generation(state, record)) and any(
         replica.status.phase is ReplicaPhase.READY and state.is_ready(replica.node_id) and not failing_reason(replica)
         for replica in live_replicas(state, record)

@@ -124,5 +124,6 @@ def _run_in_words(run: JobRun, completions: int) -> str:
 
 
 def _abridged(text: str) -> str:
+    """Shortens a comma-separated list to its first entries, followed by `...`."""
     parts = text.split(",")
     return text if len(parts) <= _RANGES_SHOWN else ",".join([*parts[:_RANGES_SHOWN], "..."])

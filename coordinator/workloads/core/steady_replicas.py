@@ -123,6 +123,7 @@ class SteadyIndex:
                 self._trim(state)
 
     def _trim(self, state: State) -> None:
+        """Evicts the cached partitions of all but the largest workloads."""
         by_size = sorted(self._kept.copy(), key=lambda key: len(state.replicas_by_workload.get(key, ())))
         for key in by_size[:-KEPT]:
             self._kept.pop(key, None)

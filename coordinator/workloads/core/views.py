@@ -184,6 +184,7 @@ def _is_steady(state: State, record: WorkloadRecord, replica: Replica) -> bool:
 
 
 def _exit_code(replica: Replica) -> int:
+    """Returns the first non-zero exit code of the replica's containers, or 0."""
     return next((container.exit_code for container in replica.status.containers if container.exit_code), 0)
 
 
@@ -196,6 +197,7 @@ def _rollout(record: WorkloadRecord) -> str:
 
 
 def _drains(state: State, replica: Replica) -> bool:
+    """Returns whether the replica's node is draining."""
     node = state.nodes.get(replica.node_id)
     return node is not None and node.draining
 

@@ -80,6 +80,7 @@ class SleepLoop(LeaderLoop):
         log.error("sleep.bug", exc_info=error)
 
     async def lead(self, term: int) -> None:
+        """Decides and proposes the next sleep transition of each group of workloads."""
         state, index = self._store.snapshot.state, self._store.snapshot.index
         if index != self._index:
             self._groups, self._index = groups.groups_of(state, self._selection), index
@@ -159,6 +160,7 @@ class SleepLoop(LeaderLoop):
         return await self._idle_ms(group) >= group.after_ms and not self._fabric.steps(group)
 
     async def _idle_ms(self, group: Group) -> int:
+        """Asks the group's nodes, and returns the shortest idle time that they report."""
         replicas = group.replicas(self._store.snapshot.state)
         own = [replica.status.address for replica in replicas]
         questions: defaultdict[str, IdleOpen] = defaultdict(lambda: IdleOpen(own_addresses=own))

@@ -40,6 +40,7 @@ class ConnectedFabric:
         await refuse_erasure(self.backend, StopWorkloads(group.namespace, group.names, SLEEP))
 
     def steps(self, group: Group) -> int | None:
+        """Returns the number of workflow steps for the group's autoscalers, or `None` if none counts any."""
         counts = [
             count for autoscaler in group.autoscalers if (count := steps_of(self.backend, autoscaler)) is not None
         ]

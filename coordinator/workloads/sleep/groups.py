@@ -90,6 +90,7 @@ def _after_ms(record: WorkloadRecord, autoscaler: Autoscaler | None) -> int:
 
 
 def _live(state: State, key: WorkloadKey) -> list[Replica]:
+    """Returns the workload's replicas that are neither stopping nor kept as results."""
     return [replica for replica in state.replicas_of(*key) if not replica.stopping and not is_result(replica)]
 
 

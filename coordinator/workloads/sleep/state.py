@@ -26,6 +26,7 @@ _SOURCES: Final = {
 
 
 def change_sleep(t: Transition, command: ChangeSleep) -> ApplyResult:
+    """Starts the named dormant workloads on waking; otherwise moves each into the command's phase."""
     before = t.state
     if command.phase is SleepPhase.WAKING:
         found = (before.workloads.get((command.namespace, name)) for name in command.names)

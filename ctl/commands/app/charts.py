@@ -81,6 +81,7 @@ def _read(file: str) -> bytes:
 
 
 def _template(app: App, arguments: Sequence[str], *, quiet: bool) -> str:
+    """Runs `helm template` with the arguments, and returns the rendered manifests."""
     program = shutil.which("helm", path=app.environment.get("PATH"))
     if program is None:
         remedy = "install it: https://helm.sh/docs/intro/install/"

@@ -100,9 +100,11 @@ class DockerProject:
             self.files[PurePosixPath(".env")] = File(dotenv({"COMPOSE_PROFILES": ",".join(sorted(model.profiles))}))
 
     def _write_yaml(self, name: str, content: Any) -> None:
+        """Adds a YAML file to the project, with each `$` escaped for Compose."""
         self.files[PurePosixPath(name)] = File(formats.to_yaml(content).replace("$", "$$").encode())
 
     def _own(self, name: str) -> PurePosixPath:
+        """Returns the path in the export of a name that is relative to the project's directory."""
         return inside("", posixpath.normpath(f"{self._home}/{name}"))
 
     def _mounted_paths(self) -> Iterator[PurePosixPath]:
@@ -117,6 +119,7 @@ class DockerProject:
                     yield path
 
     def _services(self, metadata: Metadata, spec: WorkloadSpec) -> Iterator[tuple[str, Container]]:
+        """Yields each Compose service that a workload runs, with its container."""
         for name, short in short_names(list(self._model.services)).items():
             if label_value(name) == metadata.labels.get(COMPOSE_SERVICE):
                 yield name, spec.containers[0]
@@ -125,6 +128,7 @@ class DockerProject:
             )
 
     def _local(self, service: str, mount: VolumeMount, volume: Volume, volumes: Mapping[str, Volume]) -> None:
+        """Turns a mount of local files into a bind mount, and adds its files or its archive's destination."""
         name = volume.persistent.name if volume.persistent else ""
         stated = self._paths.get(volume.name.rpartition("-")[2]) if not volume.name.startswith(BIND_FILE) else None
         top = inside("mounts", name or volume.name) if stated is None else self._own(stated)
@@ -141,6 +145,7 @@ class DockerProject:
         self._mount(service, mount, type="bind", source=source, bind={"create_host_path": may_create})
 
     def _named(self, service: str, mount: VolumeMount, name: str) -> None:
+        """Mounts an archived volume as an external Docker volume, and records where to restore it."""
         if (restored := self._archived.get(name)) is not None:
             self.destinations[name] = restored
             self._override["volumes"][restored] = {"external": True}
@@ -171,6 +176,7 @@ class DockerProject:
                 self._override.setdefault(section, {})[key] = {"file": path}
 
     def _uploaded(self, volume: Volume) -> Iterator[tuple[str, File]]:
+        """Yields the path and content of each file of a projected volume's config maps and secrets."""
         if volume.projected is None:
             return
         stored = [(f"configmap/{config.name}", config.items) for config in volume.projected.config_maps]

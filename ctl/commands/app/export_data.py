@@ -108,6 +108,7 @@ def _at_rest(app: App, name: str, timeout_ms: int) -> Iterator[str]:
 
 
 def _clone(app: App, volume: volume_pb2.PersistentVolume, temporary: ExitStack, timeout_ms: int) -> str:
+    """Snapshots a volume, creates a temporary clone from it, and returns the clone's name."""
     snapshot = snapshots.take(app, volume.metadata.name, {}, timeout_ms)
     temporary.callback(volume_snapshots.STUB.delete, app, app.namespace, snapshot)
     name = dns_label(f"export-{volume.metadata.name}", unique_by=snapshot)

@@ -207,6 +207,7 @@ def _write(app: App, item: app_pb2.App, request: app_pb2.PutAppRequest, written:
 
 
 def _has_username(app: App, secret: str) -> bool:
+    """Returns whether the named secret exists and has a git username key."""
     found = kept_settings.stored(app, SECRETS, secret) if secret else None
     return found is not None and any(entry.key == git.USERNAME for entry in found.entries)
 

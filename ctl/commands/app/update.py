@@ -128,6 +128,7 @@ def undo(app: App, request: pb.UndoAppUpdateRequest, *, yes: bool, timeout_ms: i
 
 
 def _describe_undo_time(item: app_pb2.App, undo: pb.AppUpdate, now_ms: int) -> str:
+    """Returns a phrase that says before which revision or update an undo goes, and how long ago."""
     if number := undo.undoes_revision:
         at_ms = next(revision.created_at_ms for revision in item.history if revision.number == number)
         return f"before revision {number}, {span(now_ms - at_ms)} ago"

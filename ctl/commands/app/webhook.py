@@ -74,4 +74,5 @@ def _stored_ingress(app: App, name: str) -> ingress_pb2.Ingress | None:
 
 
 def _is_own(ingress: ingress_pb2.Ingress, name: str) -> bool:
+    """Returns whether an ingress is the git webhook of the named app."""
     return bool(ingress.spec.git_webhook and ingress.metadata.labels.get(GIT_OF) == name)

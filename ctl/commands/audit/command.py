@@ -250,6 +250,7 @@ def _time_ms(app: App, text: str, flag: str) -> int:
 
 
 def _cells(record: AuditRecord) -> list[str]:
+    """Returns the table cells of an audit record."""
     actor = f"{record.actor} ({record.token_id})" if record.token_id not in record.actor else record.actor
     outcome = f"{record.outcome}: {record.reason}" if record.reason else record.outcome
     texts = (actor, record.action, record.namespace, record.resource, outcome, str(record.count), record.source)

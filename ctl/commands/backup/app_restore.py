@@ -241,6 +241,7 @@ class AppRestore:
                     getattr(rpc, f"Put{kind}")(self.app.client, request)
 
     def _restore_volume(self, volume: AppBackupVolume, sources: dict[str, Stored | None]) -> None:
+        """Restores one volume from its snapshot, or creates it empty if it has none."""
         app, name, options = self.app, volume.metadata.name, self.options
         target = Target(app, app.namespace, name, options.timeout_ms)
         wanted, present = volume_pb2.PutVolumeRequest(metadata=volume.metadata, spec=volume.spec), target.get()
@@ -275,6 +276,7 @@ class AppRestore:
         return planned_node(app, self._backup.workloads, planned, (app.namespace, name))
 
     def _restore_bucket(self, name: str) -> None:
+        """Restores a bucket from its latest snapshot, unless it already has objects."""
         from cloudless.ctl.commands.backup import bucket_restore
 
         present = self.app.fabric.get("Bucket", self.app.namespace, name)

@@ -103,6 +103,7 @@ def restore(
 
 @contextlib.contextmanager
 def _collect_error(errors: list[tuple[str, CloudlessError]], name: str) -> Iterator[None]:
+    """Catches a CloudlessError in the block, and appends it to `errors` with the name."""
     try:
         yield
     except CloudlessError as error:
@@ -110,6 +111,7 @@ def _collect_error(errors: list[tuple[str, CloudlessError]], name: str) -> Itera
 
 
 def _remind_of_target(app: App) -> None:
+    """Prints a note if the fabric has no off-site target."""
     with contextlib.suppress(CloudlessError):
         if not rpc.GetOffsiteStatus(app.client, offsite_pb2.GetOffsiteStatusRequest(omit_coverage=True)).HasField(
             "target"

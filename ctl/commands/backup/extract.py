@@ -109,6 +109,7 @@ def extract(
 
 
 def _extract_app(app: App, stored: Stored, directory: Path) -> Report:
+    """Writes an app backup's source files and manifests to a directory, and returns a report."""
     from cloudless.backups.repository import app_copies
     from cloudless.ctl.commands.app import export
     from cloudless.ctl.resources.app import contents

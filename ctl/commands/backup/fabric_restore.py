@@ -187,6 +187,7 @@ class FabricRestore:
             ]
 
     def _restore_bucket(self, bucket: bucket_pb2.Bucket, history: list[Stored]) -> None:
+        """Restores a bucket from its newest snapshot, or only clears its restoring label if it has none."""
         app, name = self.app, bucket.metadata.name
         if not history and (bucket.status.objects or bucket.status.versions):
             if bucket.metadata.labels.get(EXEMPT) != "true" or bucket.spec.HasField("snapshots"):

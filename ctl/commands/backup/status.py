@@ -51,6 +51,7 @@ def status(
 
 
 def _show(app: App, answer: pb.GetBackupStatusResponse) -> None:
+    """Prints the tables of protected data and of losses per machine, then warnings and next steps."""
     header = ("DATA", "PROTECTION", "ON", "SIZE", "SCHEDULE", "CHECKED", "COPY", "AGE")
     table.show(app, header, [row for data in answer.data for row in _data_rows(data, app.clock.now_ms())])
     if answer.omitted_data:
@@ -75,6 +76,7 @@ def _title(data: pb.DataLoss | pb.ProtectedData) -> str:
 
 
 def _data_rows(data: pb.ProtectedData, now_ms: int) -> Iterator[tuple[str, ...]]:
+    """Yields one table row per copy of the data, with the data's own cells only in the first."""
     size = rough_bytes(data.size_bytes) if data.kind in ("volume", "bucket") else "-"
     if data.kind == "volume" and not data.size_bytes:  # nodes do not measure a directory or a share
         size = "unknown"
@@ -93,6 +95,7 @@ def _copy_title(copy: pb.DataCopy, now_ms: int) -> str:
 
 
 def _machine_rows(answer: pb.GetBackupStatusResponse) -> Iterator[tuple[str, str, str]]:
+    """Yields the table rows of what the loss of each machine, and of all machines, would cost."""
     for machine in answer.machines:
         yield from _loss_rows(machine)
     if answer.omitted_machines:

@@ -155,4 +155,5 @@ def _verify_control_planes(at: Destination, *, include_deleted: bool) -> list[tu
 
 
 def _instant(copy: Copy) -> str:
+    """Returns the copy's time as a formatted timestamp."""
     return instant(int(datetime.fromisoformat(copy.time).timestamp() * 1000))

@@ -113,6 +113,7 @@ def _upload(transfers: Transfers, source: str, goal: Location, *, recursive: boo
     from cloudless.ctl.commands.bucket.transfers import Job
 
     def unreadable(error: OSError) -> None:
+        """Reports an error of the directory walk as a failed transfer of that path."""
         with transfers.reporting(error.filename):
             raise error
 

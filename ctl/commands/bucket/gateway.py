@@ -77,6 +77,7 @@ def _check(endpoint: str) -> None:
 
 
 def _gateways(app: App) -> bucket_pb2.ListS3EndpointsResponse:
+    """Fetches the namespace's S3 endpoints from the coordinator."""
     return rpc.ListS3Endpoints(app.client, bucket_pb2.ListS3EndpointsRequest(namespace=app.namespace))
 
 

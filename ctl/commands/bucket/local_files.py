@@ -121,6 +121,7 @@ def _replacing(directory: Directory, name: str) -> Iterator[Target]:
                     portable.set_mode(file.fileno(), mode & 0o777)  # a private file stays private
 
             def commit() -> None:
+                """Closes the temporary file and renames it to its final name."""
                 file.close()
                 os.replace(temporary, name, src_dir_fd=parent, dst_dir_fd=parent)
 

@@ -36,6 +36,7 @@ class Job:
     _lock: threading.Lock = field(default_factory=threading.Lock)
 
     def on_queued(self, future: Any, **_: Any) -> None:
+        """Gives s3transfer the object's size and ETag, if known, which saves a HEAD request."""
         if self.etag:  # saves a HEAD request
             future.meta.provide_transfer_size(self.size_bytes)
             future.meta.provide_object_etag(self.etag)
@@ -115,6 +116,7 @@ class Transfers:
             self.note(f"error: {error.message}")
 
     def _finish_oldest(self) -> None:
+        """Waits for the oldest transfer while showing progress, then commits and counts it."""
         job = self._open[0]
         while True:
             self._show(job)

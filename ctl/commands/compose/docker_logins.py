@@ -114,5 +114,6 @@ def _parse_json_object(data: bytes) -> dict[str, object] | None:
 
 
 def _unreadable(what: str) -> FailedPrecondition:
+    """Returns the `LoginUnreadable` error with the given message."""
     remedy = "run `docker login` again, or name the credentials under x-cloudless.registries"
     return FailedPrecondition(what, reason="LoginUnreadable", remedy=remedy)

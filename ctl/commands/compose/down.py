@@ -208,4 +208,5 @@ def _named(project: Project, names: Sequence[str], labelled: Sequence[str]) -> C
 
 
 def _has_no_replicas(workload: types_pb2.Workload) -> bool:
+    """Returns whether the workload is a service that is scaled to zero."""
     return bool(workload.spec.type == spec_pb2.WORKLOAD_TYPE_SERVICE and not workload.spec.replicas)

@@ -38,6 +38,7 @@ class ProgramCommand(Command):
     """Passes every word after the service's name to the program."""
 
     def parse_args(self, ctx: Context, args: list[str]) -> list[str]:
+        """Parses the arguments after rewriting the leading flags; options end at the first positional one."""
         ctx.allow_interspersed_args = False
         with_value = {name for param in self.params if not getattr(param, "is_flag", True) for name in param.opts}
         words, at = list(args), 0

@@ -42,6 +42,7 @@ class Terminal(sequence.FrontEnd):
         return sequence.Deployment(self.app.fabric, read, options, self)
 
     def build(self, read: Parsed) -> Parsed:
+        """Builds the project's images unless building is off, and returns the manifests to deploy."""
         from cloudless.ctl.commands.image import compose_builds
 
         return (compose_builds.build if self.builds else compose_builds.without_building)(self.app, read)
@@ -56,6 +57,7 @@ class Terminal(sequence.FrontEnd):
             self.changes_files = _preview_uploads(self.app, read)
 
     def upload(self, read: Parsed) -> None:
+        """Fills the project's volumes from this machine, and records whether that changes files."""
         if read.uploads or self.offers_import or self.import_data:
             from cloudless.ctl.commands.compose import volume_uploads
 

@@ -65,6 +65,7 @@ def pull(
 
 
 def _report(app: App, progress: Progress, message: app_pb2.PullAppImagesResponse, *, quiet: bool) -> None:
+    """Shows one pull message as an error, a result line or a progress update."""
     line = f"{message.reference}{message.node_id and f' on node/{message.node_id}'}: {message.message}"
     progress.clear()
     if message.failed:

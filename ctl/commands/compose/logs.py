@@ -78,6 +78,7 @@ class ServiceLogs:
         self._write = plain.write_sanitized if sys.stdout.isatty() else plain.write
 
     def show(self, *, tail: int) -> int:
+        """Prints the services' merged logs without following, and returns the status for failed reads."""
         found = list(self._containers(self._project.all_replicas()))
         removed = list(
             self._removed([service for service in self.services if all(service != logged for logged, _, _ in found)])

@@ -69,6 +69,7 @@ class News:
                 self._app.note(note)
 
     def _protection(self, workloads: Collection[tuple[str, str]]) -> list[str]:
+        """Returns the notes on how the workloads' volumes are protected."""
         return protection_notes(self._app, workloads, shown_name=self._project.names.volume)
 
 

@@ -127,6 +127,7 @@ def leased(app: App, metadata: s.Metadata, spec: s.WorkloadSpec) -> Iterator[Non
         return with_lease(spec, app.clock.monotonic_ms() - began_ms)
 
     def renew() -> None:
+        """Extends the job's lease by updating its workload periodically, until `done` is set."""
         while not done.wait(_RENEWAL_S):
             with suppress(CloudlessError):  # the next attempts are in time too
                 _send_workload(app, rpc.UpdateWorkload, metadata, extended())

@@ -68,6 +68,7 @@ class Project:
 
     @cached_property
     def sources(self) -> list[Source]:
+        """Returns the project's Compose files as sources, or raises a usage error if there are none."""
         if not self._found:
             remedy = "change to the project's directory, or give its file: cloudlessctl compose -f FILE ..."
             raise usage("there is no compose.yaml or docker-compose.yml in this directory or its parents", remedy)
@@ -95,6 +96,7 @@ class Project:
         self._require(names, self.model.services)
 
     def _require(self, names: Sequence[str], known: Collection[str]) -> None:
+        """Raises `NotFound` for the first name that is not a known service of the project."""
         for name in names:
             if name not in known:
                 hint = f"its services are {listed(sorted(known))}" if known else "`cloudlessctl compose ls` lists them"

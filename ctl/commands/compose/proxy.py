@@ -15,6 +15,7 @@ if TYPE_CHECKING:
 
 
 def _configs(project: Project) -> list[proxyconfig_pb2.ProxyConfig]:
+    """Returns the project's ProxyConfigs that name a proxy program."""
     return [config for config in project.listed("ProxyConfig") if config.spec.program]
 
 

@@ -80,6 +80,7 @@ def _agrees(app: App, registry: str, *, asks: bool) -> bool:
 
 
 def _store_login(app: App, name: str, registry: str) -> None:
+    """Stores the user's local registry login as a secret, or warns that there is none."""
     configs = (login.read(app.environment) for login in docker_logins.find(app.environment, registry))
     if (config := next(filter(None, configs), None)) is None:
         app.note(f"warning: you have no login for {registry}; if its images are private, run `docker login {registry}`")

@@ -146,6 +146,7 @@ def _with_placeholder(read: Parsed, service: Manifest) -> Parsed:
     idle = replace(service.spec, type=WorkloadType.SERVICE, replicas=0, completion=None, depends_on=())
 
     def unpublished(spec: Any) -> Any:
+        """Returns the spec without node ports, and without the ports that exist only on nodes."""
         ports = (replace(port, node_port=0, auto_node_port=False, node_address="") for port in spec.ports)
         return replace(spec, ports=tuple(port for port in ports if not port.node_only))
 
@@ -178,6 +179,7 @@ def _started(app: App, project: Project, job: Metadata, *, unless: Callable[[str
 
 
 def _replicas(app: App, job: Metadata) -> list[Any]:
+    """Lists the job's replicas that are not stopping."""
     return [
         replica for replica in list_replicas(app, namespace=job.namespace, workload=job.name) if not replica.stopping
     ]

@@ -147,6 +147,7 @@ def has_started(workload: types_pb2.Workload, replicas: Sequence[types_pb2.Repli
 
 
 def _has_run(replica: types_pb2.Replica) -> bool:
+    """Returns whether the replica finished, or all containers not stopped by a user have started."""
     containers = [container for container in replica.status.containers if container.reason != STOPPED_BY_USER]
     return replica.finished or (
         bool(containers) and all(container.started_at_ms or container.restart_count for container in containers)
@@ -154,11 +155,13 @@ def _has_run(replica: types_pb2.Replica) -> bool:
 
 
 def _state(replica: types_pb2.Replica) -> str:
+    """Returns the replica's status as text, with its message or the reason that it is unplaced."""
     why = replica.status.message or ("" if replica.node_id else replica.placement.summary)
     return replica_status(replica) + (f": {why}" if why else "")
 
 
 def _see_logs(workload: Any) -> str:
+    """Returns a hint that names the `compose logs` command for the workload's service."""
     return f"`cloudlessctl compose logs {service_of(workload)}` shows its output"
 
 

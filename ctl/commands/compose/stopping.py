@@ -133,6 +133,7 @@ def kill(
 
 
 def _check_proxy_stop(app: App, project: Project, names: Sequence[str]) -> None:
+    """Applies `proxy.refuse_stop` to the named services, and prints the note that it returns."""
     if note := proxy.refuse_stop(project, names):
         app.note(note)
 
@@ -203,6 +204,7 @@ def _stopped_for_restart(app: App, project: Project, services: Sequence[Service]
     """Stops the guests that can restart alone, and returns their names. One that has exited needs a new replica."""
 
     def is_alive(guest: Service) -> bool:
+        """Returns whether the guest has containers and none of them has exited."""
         own = [
             container
             for replica in project.replicas(guest)
@@ -253,6 +255,7 @@ def _restarts(one: types_pb2.Workload, other: types_pb2.Workload) -> bool:
 
 
 def _grace_ms(seconds: int) -> int:
+    """Converts seconds to at least 1 ms, or returns 0 for a negative value."""
     return 0 if seconds < 0 else max(1, 1000 * seconds)
 
 

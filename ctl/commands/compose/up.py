@@ -201,6 +201,7 @@ def up(
         were_available = {workload.metadata.name for workload in known if is_available(workload)}
 
         def done(workload: types_pb2.Workload) -> None:
+            """Prints that the workload is available, unless it already was before."""
             if workload.metadata.name not in were_available:
                 waiting.print_available(app, workload)
 
@@ -234,6 +235,7 @@ def _named_among(configs: Sequence[Document], names: Sequence[str]) -> list[Any]
 
 
 def _is_set(app: App, variable: str) -> bool:
+    """Returns whether the environment variable is `1` or `true`, in any case."""
     return app.environment.get(variable, "").lower() in ("1", "true")
 
 
@@ -320,6 +322,7 @@ def _attach(
         return True
 
     def is_over(workloads: Sequence[types_pb2.Workload], replicas: Sequence[types_pb2.Replica]) -> bool:
+        """Returns whether the user interrupted, or a service whose exit ends the command has exited."""
         nonlocal is_starting
         is_starting = is_starting and bool(watch.pending(workloads, replicas))
         ended = following.exit_codes

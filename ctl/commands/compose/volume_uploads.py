@@ -95,6 +95,7 @@ def preview(app: App, parsed: Parsed) -> bool:
 
 
 def _note_differences(app: App, upload: VolumeUpload, plan: mirror.Plan, left: Sequence[str]) -> None:
+    """Prints findings for the files that the upload kept or left different in the volume."""
     kept = [] if upload.is_small else plan.newly_kept  # the deployment has compared the files that its manifests carry
     for finding in new_differences(upload.namespace, upload.volume, kept, left):
         app.note_finding(finding)
@@ -244,6 +245,7 @@ class _Uploads:
             importer.step(self._target(upload), session_pb2.IMPORT_ACTION_BEGIN)
 
     def import_(self, upload: VolumeUpload, source: Source) -> None:
+        """Places the volume on a node, imports the source into it, and prints a summary."""
         target = self._target(upload)
         volume = self._place(upload, holds=True, size_bytes=source.size_bytes)
         self._app.note(f"importing {source.name} into volume/{upload.volume} on node/{volume.status.node_id}")
@@ -254,6 +256,7 @@ class _Uploads:
         self._app.note(work.summary(work.run()))
 
     def _copy_to_earlier_release(self, upload: VolumeUpload, volume: volume_pb2.PersistentVolume) -> None:
+        """Marks the volume as uploading and fills it as `cp` does, for a release without imports."""
         volume.metadata.annotations[_UPLOADING] = "true"
         self._target(upload).put(volume, size_bytes=volume.spec.size_bytes)
         source = f"{upload.directory}/." if upload.directory.is_dir() else str(upload.directory)
@@ -433,6 +436,7 @@ def _is_external(volume: volume_pb2.PersistentVolume | None) -> bool:
 
 
 def _was_used(volume: volume_pb2.PersistentVolume | None) -> bool:
+    """Returns whether the volume exists and has an epoch or a source, or is unclaimed or lost."""
     if volume is None:
         return False
     return bool(volume.status.epoch or volume.spec.HasField("source") or phase(volume) in ("Unclaimed", "Lost"))

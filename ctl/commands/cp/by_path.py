@@ -58,6 +58,7 @@ class Unpacker:
         self._archive.close()
 
     def finish(self) -> Report:
+        """Extracts the buffered tar archive, and returns a report of the files written and left out."""
         report = Report()
         self._archive.seek(0)
         try:
@@ -72,6 +73,7 @@ class Unpacker:
         return report
 
     def _write(self, archive: tarfile.TarFile, member: tarfile.TarInfo, report: Report) -> None:
+        """Extracts one directory or regular file, and raises `OSError` for any other member."""
         top, slash, rest = member.name.partition("/")
         if self._only and top != self._only:
             raise OSError(0, "it was not requested")

@@ -35,6 +35,7 @@ class _Reading:
             cancel()
 
     def receive(self, sink: Callable[[bytes], object], on_bytes: Callable[[int], None]) -> session_pb2.CopyReport:
+        """Passes each chunk of the snapshot's archive to `sink`, and returns an empty report."""
         for data in self.pieces():
             sink(data)
             on_bytes(len(data))
@@ -67,6 +68,7 @@ def put_back(app: App, source: transfer.Place, to: transfer.Place) -> int:
     first = next(pieces)  # so that a wrong path fails before the volume is opened
 
     def archive() -> Iterator[bytes]:
+        """Yields the archive's chunks, and turns an API error into an `OSError`."""
         try:
             yield from itertools.chain([first], pieces)
         except CloudlessError as error:

@@ -105,6 +105,7 @@ def download(app: App, source: Place, to: str, *, container: str) -> int:
     """Copies a path of a replica or a volume to this machine, and returns the exit code. Raises CloudlessError."""
 
     def call(sink: Callable[[bytes], Any], on_bytes: Callable[[int], None]) -> Any:
+        """Runs the download call, passes its chunks to `sink`, and returns its report."""
         start = _start(app, source, container, "", upload=False, contents=not last_name(source[1]))
         start.keep_owners = bool(start.volume) and to == STREAM
         return CopyCall(app, start).receive(sink, on_bytes)
@@ -323,6 +324,7 @@ class _Meter:
         self._progress, self._verb, self._count = progress, verb, 0
 
     def add(self, count: int) -> None:
+        """Adds the bytes to the count and updates the progress line."""
         self._count += count
         text = rough_bytes(self._count)
         if self.total:

@@ -132,6 +132,7 @@ class ActionScreen(Screen[None]):
         )
 
     def action_cordon(self) -> None:
+        """Cordons the selected node without asking for confirmation."""
         name = self._target_item().node.id
         request = control_pb2.UpdateNodeRequest(id=name, cordoned=True)
         self._write(f"cordon node/{name}", rpc.UpdateNode, request)

@@ -65,6 +65,7 @@ class ResourceCache:
             self._versions[resource.plural] += 1
 
     def drop(self, resource: Resource, key: Key) -> None:
+        """Removes one item from the cache and increments the version of its kind."""
         with self._lock:
             self._tables[resource.plural].pop(key, None)
             self._versions[resource.plural] += 1

@@ -85,6 +85,7 @@ class DetailScreen(ActionScreen):
             self.open_logs(REPLICA, selected)
 
     def tick(self) -> None:
+        """Refreshes the title and replicas, and reloads a changed description in the background."""
         super().tick()
         cache, clock = self.app.cache, self.app.ctl.clock
         present = cache.get(self._resource, self._key)
@@ -126,11 +127,13 @@ class DetailScreen(ActionScreen):
         listing.show(REPLICAS, mine, at, words=(), scoped=scoped, empty=REPLICAS.when_empty)
 
     def _is_mine(self, replica: types_pb2.Replica) -> bool:
+        """Returns whether the replica belongs to the node or workload that the screen shows."""
         if self._resource is NODE:
             return bool(replica.node_id == self._item.node.id)
         return (replica.namespace, replica.workload) == self._key
 
     def _set_text(self, item: Any, text: str) -> None:
+        """Records that the item's description has loaded, and displays the text if it changed."""
         self._loading, self._described = False, item
         if text != self._text:
             self._text = text
@@ -153,5 +156,6 @@ class DetailScreen(ActionScreen):
         self.query_one(Log).scroll_relative(y=by, animate=False)
 
     def on_listing_opened(self) -> None:
+        """Opens the detail screen of the selected replica."""
         selected = self.query_one(Listing).selected
         self.app.push_screen(DetailScreen(REPLICA, key_of(REPLICA, selected), selected))

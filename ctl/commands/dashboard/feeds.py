@@ -139,6 +139,7 @@ class _Watch:
         self._failures = 0  # in a row
 
     def run(self) -> None:
+        """Follows the watch until the feeds stop, and reopens it with backoff after a failure."""
         while not self._feeds.stopped:
             delay_ms = exponential_delay(self._failures, first=RETRY_MS_FIRST, limit=RETRY_MS_MAX)
             self._failures += 1

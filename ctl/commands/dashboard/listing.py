@@ -124,6 +124,7 @@ class Listing(ScrollView, can_focus=True):
         self._needed = [max(width, table.width(cell)) for width, cell in zip(self._needed, cells, strict=True)]
 
     def _fit_columns(self) -> list[tuple[int, int]]:
+        """Returns the layout of the columns that fit the widget's width."""
         return columns.fit(self._fields, self._needed, self.size.width - 1) if self._needed else []
 
     def _arrange(self) -> None:
@@ -169,6 +170,7 @@ class Listing(ScrollView, can_focus=True):
         self.action_move(by * max(self.size.height - 2, 1))
 
     def action_open(self) -> None:
+        """Posts the `Opened` message, unless the list is empty."""
         if self._items:
             self.post_message(self.Opened())
 

@@ -62,6 +62,7 @@ class LogScreen(Screen[None]):
         yield Footer(compact=True, show_command_palette=False)
 
     def on_mount(self) -> None:
+        """Starts a thread for each replica that follows its log."""
         for replica in self._replicas:
             request = request_of(replica, container="", follow=True, tail=LINES_FIRST)
             reader = LogReader(self.app.ctl, replica, request, note=self._arrived.append)

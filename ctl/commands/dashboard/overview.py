@@ -153,6 +153,7 @@ class Overview(ActionScreen):
         self._open("#command")
 
     def action_clear(self) -> None:
+        """Empties and closes the filter and command inputs."""
         for line in self.query(Input):
             line.value = ""
         self._close()
@@ -175,6 +176,7 @@ class Overview(ActionScreen):
             self.tick()
 
     def on_input_submitted(self, event: Input.Submitted) -> None:
+        """Runs the entered command, if any, to quit or switch views, and closes the input."""
         word = event.value.strip()
         if event.input.id == "command":
             event.input.value = ""

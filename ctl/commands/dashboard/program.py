@@ -104,6 +104,7 @@ class Dashboard(Terminal[None]):
         """Runs `work` in a daemon thread, then calls `then` with its result on the UI thread."""
 
         def run() -> None:
+            """Runs `work` and queues `then` with its result, or fails the dashboard on an exception."""
             try:
                 result = work()
             except Exception as error:  # a bug: `work` returns API errors as results
@@ -124,6 +125,7 @@ class Dashboard(Terminal[None]):
         self.pop_screen()
 
     def _handle_exception(self, error: Exception) -> None:
+        """Records the first exception as the crash, and passes it to Textual's handler."""
         self.crash = self.crash or error
         super()._handle_exception(error)
 

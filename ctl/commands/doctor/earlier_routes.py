@@ -117,4 +117,5 @@ def _is_within(one: Audience, other: Audience) -> bool:
 
 
 def _is_on_shared_network(project: str, spec: ingress_pb2.IngressSpec) -> bool:
+    """Returns whether the route's proxy is on a network that does not belong to the project."""
     return any(not network.startswith(f"{project}_") for network in spec.proxy.networks)

@@ -94,6 +94,7 @@ def _misdirected(ingresses: Sequence[ingress_pb2.Ingress]) -> list[str]:
 
 
 def _addresses(ingresses: Sequence[ingress_pb2.Ingress]) -> list[str]:
+    """Returns the distinct addresses in the status of the ingresses, sorted."""
     return sorted({address for ingress in ingresses for address in ingress.status.addresses})
 
 

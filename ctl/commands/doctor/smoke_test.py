@@ -139,6 +139,7 @@ class _Trial:
             yield from self._through_ingress(PROBLEM if needs_ingress else WARNING)
 
     def remove(self) -> None:
+        """Deletes the test's ingress, service and workload, and ignores API errors."""
         for kind in ("Ingress", "Service", "Workload"):
             with suppress(CloudlessError):
                 self._app.fabric.delete(kind, NAMESPACE, self._name)
@@ -201,6 +202,7 @@ class _Trial:
         """Returns a finding on whether another node reaches the container, retrying for a while."""
 
         def verdict() -> Diagnosis:
+            """Returns an OK diagnosis if any tried peer reaches the test container, or else a problem."""
             causes = []
             for peer in peers[:_PEERS_MAX]:
                 if not (cause := self._ping(peer)):

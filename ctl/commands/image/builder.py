@@ -134,4 +134,5 @@ def _run_captured(
 
 
 def _last_line(done: subprocess.CompletedProcess[str]) -> str:
+    """Returns the last line of the process's stderr, or its exit status if that is empty."""
     return (done.stderr.strip().splitlines() or [f"exit status {done.returncode}"])[-1][:300]

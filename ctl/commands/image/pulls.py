@@ -103,6 +103,7 @@ def prune(
     wanted = _wanted(app, nodes, selector, all_nodes=all_nodes or not (nodes or selector))
 
     def pruner(node: str) -> Callable[[], Sequence[Any]]:
+        """Returns a function that prunes the node's images and returns those that it reports."""
         request = control_pb2.PruneImagesRequest(node_id=node, unused_for_ms=unused_for_ms, force=force)
         return lambda: list(rpc.PruneImages(app.client, request).images)
 
@@ -169,6 +170,7 @@ class _PullProgress:
             self._progress.show(f"{self._done} of {self._total} pulled; {node}: {message}")
 
     def done(self) -> None:
+        """Counts one more finished pull."""
         with self._lock:
             self._done += 1
 
@@ -177,6 +179,7 @@ def _puller(app: App, node: str, image: str, pulls: _PullProgress) -> Callable[[
     """Returns a job that pulls the image on the node and returns its record."""
 
     def run() -> Any:
+        """Makes the node pull the image while showing progress, and returns the pulled image."""
         request = control_pb2.PullImageRequest(node_id=node, image=image)
         messages, cancel = rpc.PullImage(app.client, request)
         found = None

@@ -56,6 +56,7 @@ class ImageSource:
             raise _unreadable(self.name, error) from None
 
     def starts_with(self, prefix: bytes) -> bool:
+        """Returns whether the decompressed data begins with the prefix."""
         head = b""
         for chunk in self.chunks():
             head += chunk
@@ -174,6 +175,7 @@ def _plain(file: io.BufferedIOBase) -> Iterator[bytes]:
 
 
 def _gzip(file: io.BufferedReader) -> Iterator[bytes]:
+    """Returns the decompressed chunks of a gzip file."""
     return _plain(gzip.GzipFile(fileobj=file))
 
 
@@ -194,6 +196,7 @@ def _xz(file: io.BufferedReader) -> Iterator[bytes]:
 
 
 def _zstd(file: io.BufferedReader) -> Iterator[bytes]:
+    """Returns the decompressed chunks of a zstd file, with a limit on the window size."""
     return _plain(zstd.ZstdFile(file, options={zstd.DecompressionParameter.window_log_max: _WINDOW_LOG_MAX}))
 
 

@@ -77,6 +77,7 @@ class _Meter:
         self._lock = threading.Lock()
 
     def add(self, count: int) -> None:
+        """Adds the bytes to the count sent and updates the progress line."""
         with self._lock:
             self._sent += count
             percent = 100 * self._sent // max(self._total, 1)
@@ -103,6 +104,7 @@ def _importer(
         yield control_pb2.ImportImageRequest(end=True)
 
     def run() -> list[Any]:
+        """Streams the archive to the node, collects its warnings, and returns the imported images."""
         if unreadable:
             return []
         messages, cancel = rpc.ImportImage(app.client, requests())

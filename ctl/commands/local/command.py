@@ -165,6 +165,7 @@ def start(
 
 
 def _has_containers(app: App, name: str) -> bool:
+    """Returns whether the node reports containerd as an available runtime."""
     return any(
         runtime.name == "containerd" and runtime.available for runtime in exact_node(app, name).node.device.runtimes
     )

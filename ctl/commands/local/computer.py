@@ -96,6 +96,7 @@ class _Script(Running):
             super().__init__(command, **streams)
 
     def terminate(self) -> None:
+        """Terminates the script's process, using root privileges to signal it."""
         with _as_root():
             super().terminate()
 
@@ -174,6 +175,7 @@ class LocalInstallation(Installation):
         self._there = str(self._local.resolve())
 
     def offer_to_fabric(self) -> None:
+        """Offers the release to the fabric, but only if it is a local one."""
         if self._local is not None:
             super().offer_to_fabric()
 

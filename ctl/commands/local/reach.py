@@ -67,6 +67,7 @@ def open_ports(plan: Plan, *, is_ingress: bool, is_gateway: bool) -> list[OpenPo
 
 
 def _listening(file: SettingsFile, listeners: Sequence[_Listener]) -> Iterator[OpenPort]:
+    """Yields the ports that the settings file opens to other devices, one per protocol."""
     for key, default, protocols, use, is_needed in listeners:
         host = str(file.get(key) or "").rpartition(":")[0]
         if (number := file.port(key, default)) and (not host or is_for_others(host)):

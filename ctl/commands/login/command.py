@@ -92,6 +92,7 @@ def login(
     context = _context_of(fabric, result)
 
     def store(contexts: Contexts) -> Contexts:
+        """Returns the contexts with the new login as current, under the name of one that it replaces."""
         nonlocal context
         earlier = [known for known in contexts.contexts if known.is_replaced_by(context)]
         if earlier:

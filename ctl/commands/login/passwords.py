@@ -9,6 +9,7 @@ from cloudless.resources.access.invitations import PASSWORD_LENGTH_MAX, PASSWORD
 
 
 def read(prompt: str, *, what: str = "password") -> str:
+    """Reads a secret without echo or from standard input, and raises a usage error if it is empty."""
     import getpass
 
     try:

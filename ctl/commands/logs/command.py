@@ -396,6 +396,7 @@ class LogReader:
 
 
 def write(data: bytes) -> None:
+    """Writes the bytes to standard output and flushes it."""
     sys.stdout.buffer.write(data)
     sys.stdout.buffer.flush()
 

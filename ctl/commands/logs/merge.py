@@ -60,6 +60,7 @@ def read_aside(source: Source, timestamps: bool, put: Callable[[Line | None], No
     """Passes each line to `put` on another thread, and None at the end."""
 
     def run() -> None:
+        """Passes each line of the source to `put`, and finally `None`."""
         try:
             for line in lines(source, timestamps=timestamps):
                 put(line)

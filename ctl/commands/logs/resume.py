@@ -63,6 +63,7 @@ class OverlapFilter:
         return self._text(rest)
 
     def _finish_matching(self, lines: list[bytes]) -> bytes:
+        """Stops looking for the overlap, clears its buffers, and returns the lines as output."""
         self._matching, self._held, self._before = False, [], []
         return self._show(lines)
 
@@ -72,6 +73,7 @@ class OverlapFilter:
         return b"".join(self._text(line) + b"\n" for line in lines)
 
     def _text(self, line: bytes) -> bytes:
+        """Returns the line without its timestamp, unless timestamps were requested."""
         return line if self._timestamps else _parts(line)[1]
 
 
@@ -92,6 +94,7 @@ def _same(one: bytes, other: bytes) -> bool:
 
 
 def _seconds(stamp: bytes) -> float:
+    """Parses an ISO timestamp as UTC into Unix seconds, or returns 0 if it is invalid."""
     try:
         return datetime.fromisoformat(stamp.decode()).replace(tzinfo=UTC).timestamp()
     except ValueError:

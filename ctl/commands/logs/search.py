@@ -84,6 +84,7 @@ class Search:
                 request.ClearField("tail_lines")
 
     def _print(self, lines: Sequence[pb.ReplicaLogLine]) -> None:
+        """Prints the lines as text or JSON, and records the last position of each container."""
         self.printed.update(((item.replica_id, item.container), (item.time_ms, item.position)) for item in lines)
         if self.prefix is None and len(self.printed) > 1:
             self.prefix = True

@@ -124,6 +124,7 @@ class StepLogs:
         places = threading.Semaphore(_AT_ONCE)
 
         def read(source: Source) -> None:
+            """Prints one source's log or its error, and then releases its concurrency slot."""
             try:
                 self._copy_or_note(source)
             except BrokenPipeError:  # the main thread notices it when it flushes
@@ -132,6 +133,7 @@ class StepLogs:
                 places.release()
 
         def start(sources: list[Source]) -> None:
+            """Starts a reader thread for each source that has none, waiting for a free slot."""
             for source in sources:
                 if (key := (source.token, source.attempt)) not in threads:
                     places.acquire()
@@ -148,6 +150,7 @@ class StepLogs:
             thread.join()
 
     def _copy_or_note(self, source: Source) -> None:
+        """Prints the source's log, and reports and records an API error instead of raising it."""
         try:
             self.copy(source)
         except CloudlessError as error:

@@ -445,6 +445,7 @@ def _hosts_to_probe(target: Installation, advertised: Sequence[str]) -> list[str
 
 
 def _note_lent(app: App, host: str, *, is_lent: bool) -> None:
+    """Prints that a lent machine keeps no secrets, and how to add it as dedicated."""
     if is_lent:
         app.note(
             "# the machine is lent: it keeps no secrets, so after a reboot the apps with secrets wait for a "
@@ -469,6 +470,7 @@ def _opened(app: App, host: str, release: Path | None, *, downgrade: bool, repla
 
 
 def _advise_on_quorum(app: App, views: Sequence[control_pb2.CoordinatorView]) -> None:
+    """Warns if the fabric has exactly two voting coordinators."""
     if sum(view.role in ("leader", "voter") for view in views) == 2:
         app.note("warning: with two coordinators, the failure of either stops all writes; add a third")
 

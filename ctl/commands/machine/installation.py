@@ -93,6 +93,7 @@ class Installation:
         return next((release for release in current if any(file.name.endswith(ending) for file in release.files)), None)
 
     def _show(self, line: str) -> None:
+        """Prints a line of the installer's output only if it reports progress or a warning."""
         if line.startswith(("Installing", "Waiting", "The copy", "warning")):  # the rest is for a user at the machine
             self._app.note(f"  {line}")
 
@@ -102,6 +103,7 @@ class Installation:
             self.remote.upload(file, lambda sent: progress.show(f"{file.name}: {100 * sent // size_bytes}%"))
 
     def _is_stored(self, release: metadata.Release) -> bool:
+        """Returns whether the fabric already stores the release."""
         return any(stored.metadata.name == release.id for stored in self._stored())
 
     def _stored(self) -> list[release_pb2.Release]:

@@ -167,6 +167,7 @@ class Removal:
             self._refuse_volumes(list(self._staying()))
 
     def run(self, *, timeout_ms: int) -> None:
+        """Removes the machine's node and coordinator, unless it is the last one, and uninstalls it."""
         deletes_volumes = self._consent.delete_volumes
         if self.node is not None and not self.is_last:
             # A connected node has reported its volumes; only standbys and the old copies of moved ones are left.
@@ -266,6 +267,7 @@ def confirm(app: App, losses: Sequence[str], *, yes: bool) -> None:
 
 
 def _own_installer() -> Path | None:
+    """Returns the path of the installer script that comes with this CLI, or `None` if it is missing."""
     path = checkout.beside("deployments/install")
     return path if path.is_file() else None
 

@@ -112,12 +112,14 @@ class Recovery:
         )
 
     def remove_lost_nodes(self, app: App) -> None:
+        """Removes the lost nodes from the fabric if the recovery has an off-site target."""
         if self.target is not None:
             from cloudless.ctl.commands.backup import fabric_restore
 
             fabric_restore.remove_lost_nodes(app)
 
     def restore_data(self, app: App, *, takes_over: bool) -> None:
+        """Restores the fabric's data from the off-site target, if the recovery has one."""
         if self.target is not None:
             from cloudless.ctl.commands.backup import fabric_restore
 
@@ -342,6 +344,7 @@ def is_off_lan(target: Installation) -> bool:
 
 
 def _resolved(host: str) -> set[str]:
+    """Returns the IP addresses of the host name, or an empty set if it does not resolve."""
     try:
         return {str(info[4][0]) for info in socket.getaddrinfo(host, None)}
     except (OSError, UnicodeError):  # only a jump host may know the name

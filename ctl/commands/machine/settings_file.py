@@ -89,6 +89,7 @@ class SettingsFile:
             return error
 
     def _values(self) -> dict[str, Any]:
+        """Returns the file's settings as a dict, or raises an error if it is not a YAML mapping."""
         if not isinstance(values := self._parsed(), dict):
             mark = getattr(values, "problem_mark", None)  # its text may quote a secret
             raise FailedPrecondition(

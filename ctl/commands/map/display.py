@@ -118,6 +118,7 @@ class Display(Observer):
         return (ended - samples[0][1]) * 1000 / max(now_ms - samples[0][0], 1)
 
     def result(self, result: MapResult) -> None:
+        """Keeps the result for the final data output, or else prints its standard output."""
         if self._keeps:
             self._kept.append(result)
         elif result.stdout:
@@ -169,6 +170,7 @@ class Display(Observer):
             )
 
     def data(self, summary: MapSummary, *, keeps_order: bool = False) -> dict[str, Any]:
+        """Returns the summary and the kept results as a dict for structured output."""
         counts = {"total": summary.total, "earlier": summary.earlier, "succeeded": summary.succeeded}
         counts |= {"failed": len(summary.failed), "pending": summary.pending}
         kept = sorted(self._kept, key=lambda result: result.number) if keeps_order else self._kept

@@ -43,6 +43,7 @@ class MapCommand(Command):
     """Marks where the user's command begins, because the parser drops `--`."""
 
     def parse_args(self, ctx: Context, args: list[str]) -> list[str]:
+        """Separates the flags from the command and its sources, rewrites `-nN`, and parses the result."""
         own = list(outside_values(args, self.valued_flags))
         first = next((at for at in own if not args[at].startswith("-")), len(args))
         has_sources = _has_sources(args) if "--" in args else any(word in _SOURCES for word in args)

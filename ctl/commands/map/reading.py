@@ -48,6 +48,7 @@ class Flags:
 
     @property
     def header_lines(self) -> int:
+        """Returns the number of header lines that `--header` specifies, and rejects a pattern."""
         if self.header not in ("", ":") and not (self.header.isdecimal() and len(self.header) < 6):
             raise usage(f"--header {self.header[:40]}: a pattern is not supported", "write : for one line, or a number")
         return 1 if self.header == ":" else int(self.header or 0)

@@ -53,6 +53,7 @@ class PingSummary:
         return round(100 * (self.sent - len(self.trips_us)) / self.sent) if self.sent else 0
 
     def words(self) -> str:
+        """Returns the summary line: pings sent, answered and lost, and the round-trip times."""
         counted = f"{self.sent} sent, {len(self.trips_us)} answered, {self.lost_percent} % lost"
         if not self.trips_us:
             return counted

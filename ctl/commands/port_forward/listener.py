@@ -134,6 +134,7 @@ class Forwarder:
             listener.close()
 
     def _accept(self, listener: socket.socket, port: int) -> None:
+        """Accepts connections while slots are free, and serves each on a new thread, until stopped."""
         while not self._stopped.is_set():
             self._slots.acquire()
             try:
@@ -146,6 +147,7 @@ class Forwarder:
             threading.Thread(target=self._serve, args=(accepted, address, port), daemon=True).start()
 
     def _serve(self, accepted: socket.socket, address: Any, port: int) -> None:
+        """Relays one connection to the replica's port, reports any error, and frees its slot."""
         try:
             with contextlib.closing(PortRelay(self._app.client, accepted)) as relay:
                 accepted.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
@@ -178,6 +180,7 @@ class Forwarder:
             time.sleep(_RETRY_DELAY_S)
 
     def _report(self, source: str, port: int, error: CloudlessError) -> None:
+        """Prints a connection's error, with its hint only the first time for each reason."""
         self._app.note(f"error: {source} -> {self._target.name}, port {port}: {error.message}")
         if error.remedy and error.reason not in self._hinted:
             self._hinted.add(error.reason)

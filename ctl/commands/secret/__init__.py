@@ -216,6 +216,7 @@ def _lines(file: str) -> Iterator[tuple[str, bytes]]:
 
 
 def _password(*, from_stdin: bool) -> bytes:
+    """Reads a non-empty password from standard input or a terminal prompt."""
     if from_stdin:
         # As in `docker login`, strip the trailing newline that echo and editors add.
         password = sys.stdin.buffer.read().removesuffix(b"\n").removesuffix(b"\r")

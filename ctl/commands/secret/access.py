@@ -145,12 +145,14 @@ def get(
 
 
 def _status(token: secret_pb2.AccessToken) -> str:
+    """Returns `Revoked`, `UsedUp` or `Active`."""
     if token.revoked:
         return "Revoked"
     return "UsedUp" if 0 < token.max_uses <= token.uses else "Active"
 
 
 def _token_required(name: str) -> PermissionDenied:
+    """Returns the error that reading the secret's values needs an access token."""
     return PermissionDenied(
         "values can be read only with an access token for the secret",
         reason="TokenRequired",

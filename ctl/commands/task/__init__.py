@@ -84,6 +84,7 @@ def _who(found: task_pb2.HumanTask) -> str:
 
 
 def _title(found: task_pb2.HumanTask) -> str:
+    """Returns the task's title, or its name if it is a user task without one."""
     return str(found.title or (found.name if found.type == "user" else ""))
 
 

@@ -88,6 +88,7 @@ def follow(app: App, status: pb.UpgradeStatus, *, timeout_ms: int) -> pb.Upgrade
 
 
 def _note_changes(app: App, status: pb.UpgradeStatus, seen: dict[str, str]) -> None:
+    """Prints the machine states and the wait reason that changed, and updates `seen`."""
     for item in status.machines:
         if seen.get(item.machine) != item.state and item.state in (*_BUSY, "Done"):
             app.note(f"{item.machine}: {item.state.lower()}")
@@ -98,6 +99,7 @@ def _note_changes(app: App, status: pb.UpgradeStatus, seen: dict[str, str]) -> N
 
 
 def _activity(status: pb.UpgradeStatus) -> str:
+    """Returns a progress line: the machines done, and the busy ones or the wait reason."""
     if status.upgrade.phase == pb.UPGRADE_PHASE_BACKING_UP:
         return "taking a backup"
     busy = ", ".join(f"{item.machine} {item.state.lower()}" for item in status.machines if item.state in _BUSY)

@@ -36,6 +36,7 @@ def upload(app: App, directory: Path, *, current: bool = False) -> pb.Release:
     unreadable: list[OSError] = []  # gRPC would only log what a request iterator raises
 
     def requests(progress: Progress) -> Iterator[pb.UploadReleaseRequest]:
+        """Yields the start message, and then the file data that the coordinator lacks."""
         start = pb.ReleaseUpload(root=release.root, targets=release.targets, current=current)
         yield pb.UploadReleaseRequest(start=start)
         known = {metadata.ROOT, metadata.TARGETS, *release.files}
@@ -107,6 +108,7 @@ def restore_lost(app: App) -> None:
 
 
 def _listed(app: App) -> pb.ListReleasesResponse:
+    """Fetches the stored releases; a coordinator of an earlier version yields an empty list."""
     try:
         return rpc.ListReleases(app.client, pb.ListReleasesRequest())
     except CloudlessError as error:

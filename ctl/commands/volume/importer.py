@@ -104,6 +104,7 @@ class Import:
         return last if last is not None and last.number >= segments.number_of(reached or "") else None
 
     def _segments(self) -> Generator[Segment, None, None]:
+        """Yields the source's archive cut into segments, and then warns about the entries left out."""
         report = Report()
         try:
             with contextlib.closing(self.source.pieces()) as pieces:
@@ -133,10 +134,12 @@ class Import:
         sent = [done_bytes]
 
         def pieces() -> Iterator[bytes]:
+            """Resets the count of bytes sent, and returns the segment's data in frame-sized chunks."""
             sent[0], view = done_bytes, memoryview(segment.data)
             return (bytes(view[at : at + transfer.FRAME_BYTES]) for at in range(0, len(view), transfer.FRAME_BYTES))
 
         def count(more: int) -> None:
+            """Adds the bytes to the count sent and updates the progress line."""
             sent[0] += more
             self._show("sent", min(sent[0], segment.size_bytes))
 

@@ -108,6 +108,7 @@ def _prepare(target: Target, source: Source, node: str, size_bytes: int) -> None
 
 
 def _best_node(target: Target, volume: volume_pb2.PersistentVolume, room_bytes: int) -> str:
+    """Returns the node that is planned for the volume, given its size and the workloads that use it."""
     from cloudless.ctl.commands.volume.target import planned_node
 
     users = [workload for workload in list_workloads(target.app, target.namespace) if uses(workload, target.name)]

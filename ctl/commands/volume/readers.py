@@ -88,6 +88,7 @@ class Docker:
             yield from output(self.app, (*self._command, "cp", f"{container}:/source", "-"))
 
     def _remove(self, verb: str, name: str) -> None:
+        """Runs a Docker removal command, and only warns if it fails."""
         try:
             self.run(verb, name)
         except FailedPrecondition as error:
@@ -129,6 +130,7 @@ def _started(command: Sequence[str]) -> Iterator[None]:
 
 
 def _check(command: Sequence[str], status: int, errors: bytes) -> None:
+    """Raises `ReaderFailed` with the end of stderr if the command's exit status is not 0."""
     if status:
         said = " ".join(errors.decode(errors="replace").split())[-500:]
         raise FailedPrecondition(

@@ -184,6 +184,7 @@ def _ended(app: App, started: volume_pb2.PersistentVolume, scrub_id: int, timeou
 def _results(
     volume: volume_pb2.PersistentVolume, standbys: list[volume_pb2.PersistentVolume], scrub_id: int
 ) -> Iterator[str]:
+    """Yields the lines of a scrub's result for the volume, its standbys and its snapshots."""
     status = volume.status
     result = scrub_result(status) if status.scrub.id else "not read: a directory or share has no checksums"
     yield f"volume/{volume.metadata.name} on {status.node_id}: {result}"
@@ -216,6 +217,7 @@ def _require_whole(
 
 
 def _unrepaired(volume: volume_pb2.PersistentVolume, repaired: int, failures: list[str]) -> Corrupt:
+    """Returns the `VolumeDamaged` error that describes the files still damaged after a repair."""
     name, report = volume.metadata.name, volume.status.damage.report
     is_named = report.count or report.missing_paths
     cause = "; ".join(failures[:3]) or ("no copy has the good version" if is_named else "their names are not known")

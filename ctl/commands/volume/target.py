@@ -75,6 +75,7 @@ class Target:
     timeout_ms: int
 
     def get(self) -> Any | None:
+        """Fetches the volume, or returns `None` if it does not exist."""
         try:
             return STUB.get(self.app, self.namespace, self.name)
         except NotFound:
@@ -110,6 +111,7 @@ class Target:
         return volume
 
     def put(self, volume: Any, *, size_bytes: int) -> None:
+        """Creates or updates the volume with the given size."""
         request = volume_pb2.PutVolumeRequest(metadata=volume.metadata, spec=volume.spec)
         request.spec.size_bytes = size_bytes
         rpc.PutVolume(self.app.client, request)
@@ -153,6 +155,7 @@ class Target:
                 time.sleep(_RETRY_S)
 
     def _grow(self) -> None:
+        """Enlarges the full volume and waits until its node has grown it, or raises `VolumeFull`."""
         volume = STUB.get(self.app, self.namespace, self.name)
         if volume.status.thin:  # its node grows it for as long as it can
             raise FailedPrecondition(

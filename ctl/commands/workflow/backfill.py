@@ -97,6 +97,7 @@ def backfill(
 
 
 def _listed(app: App, name: str) -> Sequence[pb.Backfill]:
+    """Fetches the backfills of the named workflow."""
     request = pb.ListBackfillsRequest(namespace=app.namespace, workflow=name)
     return list(rpc.ListBackfills(app.client, request).backfills)
 
@@ -124,6 +125,7 @@ def _report(app: App, found: Any, format: str) -> None:
 
 
 def _wait(app: App, found: Any, timeout_ms: int | None) -> Any:
+    """Polls the backfill until it stops running, showing progress, and returns its final state."""
     began_ms, number = app.clock.monotonic_ms(), found.id
     with Progress(app) as progress:
         while found.state == "Running":

@@ -206,6 +206,7 @@ def _list(
     no_headers: bool,
     none: str,
 ) -> None:
+    """Prints the items as a table or as data, without their `graph` field."""
     values = ({key: value for key, value in calls.data(item).items() if key != "graph"} for item in items)
     rows = [[cell or "-" for cell in cells(item)] for item in items]
     formats.print_list(app, format, values, header, rows, empty=none, no_headers=no_headers)

@@ -92,6 +92,7 @@ def rerun(
     timeout_ms = run_options.timeout_ms(timeout, wait=wait)
 
     def act(run_id: int) -> tuple[run_pb2.WorkflowRun, str]:
+        """Reruns one run, and returns it with a phrase that describes the outcome."""
         run = calls.call(app, rpc.RerunWorkflowRun, run_id, steps=steps, only=only, latest=latest).run
         if not latest:
             _note_newer_version(app, run)
@@ -137,6 +138,7 @@ def migrate(
     """
 
     def act(run_id: int) -> tuple[run_pb2.WorkflowRun, str]:
+        """Migrates one run, and returns it with a phrase that names its new version."""
         moved = calls.call(app, rpc.MigrateWorkflowRun, run_id).run
         advice = "; retry its incidents with `workflow resolve`" if moved.incidents else ""
         return moved, f"is on version {moved.generation}{advice}"
@@ -182,6 +184,7 @@ def resolve(
         raise usage("--token needs a run", "name the run, or leave out --token")
 
     def act(run_id: int) -> tuple[run_pb2.WorkflowRun, str]:
+        """Resolves one run's incidents, and returns the run with a phrase that counts them."""
         response = calls.call(app, rpc.ResolveIncident, run_id, step=step, token=token, action=action)
         said = f"had {response.resolved} incident{'' if response.resolved == 1 else 's'} resolved"
         if left := response.run.incidents:

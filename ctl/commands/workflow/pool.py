@@ -58,6 +58,7 @@ def pool(
 
 
 def _list(app: App, name: str, format: str) -> None:
+    """Prints the namespace's pools, or the named one, with their slots and waiting tasks."""
     response = rpc.ListPools(app.client, pb.ListPoolsRequest(namespace=app.namespace))
     pools = [item for item in response.pools if name in ("", item.name)]
     if name and not pools:

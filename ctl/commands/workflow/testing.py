@@ -83,6 +83,7 @@ def run_tests(
 
 
 def _suite(app: App, paths: Sequence[str]) -> Suite:
+    """Reads the workflow manifests at the paths into a test suite."""
     from cloudless.client._authoring.tests import Suite
     from cloudless.resources.workflow.manifest import WorkflowManifest
 

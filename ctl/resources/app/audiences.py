@@ -20,6 +20,7 @@ def ways_in(app: App, namespace: str, name: str) -> list[pb.Exposure]:
 
 
 def _line(way: pb.Exposure, *, with_outage: bool) -> str:
+    """Returns a line that states an address, who can reach it and, optionally, its outage."""
     place = way.address if way.type == "route" else f"{way.address} ({way.target})"
     outage = f", but gets no answer: {way.outage}" if way.outage and with_outage else ""
     return safe(f"{place} is open to {way.open_to}{outage}")

@@ -29,6 +29,7 @@ def report(app: App, answer: app_pb2.RollbackAppResponse, format: str, *, dry_ru
 def print_changes(
     app: App, answer: app_pb2.ApplyAppResponse | app_pb2.RollbackAppResponse, format: str, *, dry_run: bool
 ) -> None:
+    """Prints each changed resource of the app, and then the app's own change and revision."""
     app.flush_lines()  # a wait may follow
     suffix, number = " (dry run)" if dry_run else "", current(answer.app).number
     lines = [
@@ -62,6 +63,7 @@ def await_workloads(app: App, item: app_pb2.App, *, timeout_ms: int) -> None:
     reported: set[tuple[str, str]] = set()
 
     def report_obstacle(workload: types_pb2.Workload) -> None:
+        """Prints why a workload is not ready yet, once per workload and reason."""
         # No error: a workload may crash until the database that it needs has started.
         name, status = workload.metadata.name, workload.status
         if status.reason and (name, status.reason) not in reported:

@@ -53,6 +53,7 @@ def _commit(commit: app_git_pb2.AppCommit) -> str:
 
 
 def _status(item: Any) -> dict[str, Any]:
+    """Returns the app's status as a dict, with its history, update and git fields added."""
     record = formats.plain(item)
     return dict(record.get("status", {})) | {key: record[key] for key in ("history", "update", "git") if key in record}
 
@@ -64,6 +65,7 @@ def _ready(status: app_pb2.AppStatus, form: str) -> str:
 
 
 def _traffic(app: App, item: app_pb2.App) -> Iterator[str]:
+    """Yields the lines about the traffic of the app's workloads, if the app is running."""
     from cloudless.ctl.resources.workload import traffic
 
     names = [member.name for member in current(item).members if member.kind == "Workload"]

@@ -21,16 +21,19 @@ if TYPE_CHECKING:
 
 
 def _targets(autoscaler: Any) -> str:
+    """Returns the current use and the target of each metric, joined by commas."""
     from cloudless.resources.autoscaler.model import UNKNOWN, describe_use, metrics_of
 
     return ", ".join(map(describe_use, metrics_of(autoscaler.spec), chain(autoscaler.status.current, repeat(UNKNOWN))))
 
 
 def _min_replicas(spec: autoscaler_pb2.AutoscalerSpec) -> int:
+    """Returns 0 if the workload may sleep, and otherwise the minimum, which defaults to 1."""
     return 0 if spec.sleep_after_ms else spec.min_replicas or 1
 
 
 def _replicas(autoscaler: autoscaler_pb2.Autoscaler) -> str:
+    """Returns the replica count from the status as text, or "" if it is 0."""
     return str(autoscaler.status.replicas) if autoscaler.status.replicas else ""
 
 

@@ -25,10 +25,12 @@ STUB: Final = Stub(registered("Bucket"))
 
 
 def _is_degraded(bucket: bucket_pb2.Bucket) -> bool:
+    """Returns whether there are fewer storage nodes than the bucket's replication factor."""
     return bool(bucket.status.storage_nodes < bucket.spec.replication_factor)
 
 
 def _copies(bucket: bucket_pb2.Bucket) -> str:
+    """Returns the replication factor as text, or "nodes/factor (degraded)" with too few nodes."""
     factor = bucket.spec.replication_factor
     return f"{bucket.status.storage_nodes}/{factor} (degraded)" if _is_degraded(bucket) else str(factor)
 
@@ -74,6 +76,7 @@ def _describe(app: App, bucket: bucket_pb2.Bucket) -> Iterator[str]:
 
 
 def _public(bucket: bucket_pb2.Bucket) -> str:
+    """Returns the public access mode as text, with a note of any policy or public-read ACL."""
     permissions = (("has a policy", bucket.permissions.policy), ("ACL public-read", bucket.permissions.listable))
     return ", ".join((bucket.spec.public_access or "blocked", *(text for text, is_set in permissions if is_set)))
 
@@ -86,6 +89,7 @@ def _expiry(rule: bucket_pb2.ExpiryRule) -> str:
 
 
 def _audience(bucket: bucket_pb2.Bucket) -> str:
+    """Returns who can reach the bucket, as text."""
     from cloudless.exposure.audience import of_bucket
 
     access = bucket.spec.public_access

@@ -66,6 +66,7 @@ class Bundle:
 
     @cached_property
     def terms(self) -> Terms:
+        """Returns the earlier terms, or else new ones that assume Airflow 2 if the DAG files suggest it."""
         if self.earlier:
             return self.earlier
         return Terms(assumed="2" if changes.is_for_airflow_2(map(text_of, self.every_dag_file())) else "")
@@ -89,6 +90,7 @@ class Bundle:
 
     @cached_property
     def packages(self) -> Requirements:
+        """Returns the requirements from requirements.txt, the project's setup and the code in use."""
         places = (self.root, *((self.root.parent,) if self.root.name == DAGS else ()), self.setup.base)
         listed = [path for place in places if (path := place / "requirements.txt").is_file()]
         listed = listed or [path for name, path in self.code().items() if name == "requirements.txt"]

@@ -45,6 +45,7 @@ _LOCAL_MARKS: Final = ("pyvenv.cfg", "conda-meta", "PG_VERSION", "ibdata1", "Wir
 
 
 def _patterns(lines: Iterable[str]) -> list[Any]:
+    """Compiles gitignore lines to patterns, skipping comments and invalid lines."""
     found: list[Any] = []
     for line in lines:
         with suppress(ValueError, re.error):  # as git, which skips what it cannot read
@@ -131,6 +132,7 @@ class Exclusions:
         return False
 
     def _git_patterns(self, directory: Path) -> list[Any]:
+        """Returns the directory's git ignore patterns, except those that would hide the DAG directory."""
         files = [directory / ".gitignore"]
         if directory == self._top:
             usual = Path(os.environ.get("XDG_CONFIG_HOME") or Path.home() / ".config", "git/ignore")
@@ -192,6 +194,7 @@ def entries(directory: Path) -> Iterator[Path]:
 
 
 def _is_in(inner: Path, outer: Path) -> bool:
+    """Returns whether `inner` is at or below `outer` once symlinks are resolved."""
     return Path(os.path.realpath(inner)).is_relative_to(os.path.realpath(outer))
 
 

@@ -104,6 +104,7 @@ def _descriptors() -> bytes:
     found: dict[str, Any] = {}
 
     def add(file: Any) -> None:
+        """Adds a proto file's descriptor to `found`, after those of its dependencies."""
         if file.name not in found:
             for dependency in file.dependencies:
                 add(dependency)
@@ -174,6 +175,7 @@ def describe_in_job(
 
 
 def _decoded(data: bytes) -> Imported:
+    """Parses the import's JSON output, leaving the description empty if it reports leaked secrets."""
     try:
         found = msgspec.json.decode(data, type=_Reads)
         # What is left of a DAG without a secret's value may be no valid description.
@@ -229,6 +231,7 @@ def _locked(app: App, cache: Path) -> AbstractContextManager[object]:
 
 
 def _install(prefix: Path, requirements: Sequence[str], base: str) -> None:
+    """Builds a virtual environment with the requirements using uv, and renames it to `prefix`."""
     remedy = f"correct requirements.txt, or set {PYTHON_VARIABLE} to a Python that has these packages"
     with tempfile.TemporaryDirectory(prefix=".", dir=prefix.parent) as work:
         partial, listed = Path(work, "venv"), Path(work, "requirements.txt")

@@ -218,6 +218,7 @@ class _Project:
 
 
 def _is_small(path: Path) -> bool:
+    """Returns whether the file or directory holds less than an eighth of `CODE_BYTES_MAX`."""
     try:
         return sum(file.stat().st_size for file in ([path] if path.is_file() else walk(path))) < CODE_BYTES_MAX // 8
     except OSError:

@@ -168,6 +168,7 @@ def _local_python(app: App, image: DagImage, version: str, *, offline: bool) -> 
 
 
 def _digest(staged: Path, requirements: Iterable[str], base: str) -> str:
+    """Returns a short hash of the staged files, the requirements and the base."""
     files = {entry.relative_to(staged).as_posix(): entry for entry in sorted(staged.rglob("*")) if entry.is_file()}
     parts = [*requirements, *(() if os.path.isfile(base) else (base,))]
     for name, path in (files | ({"": Path(base)} if os.path.isfile(base) else {})).items():

@@ -39,6 +39,7 @@ def find(app: App, parsed: Parsed) -> list[Removed]:
 
 
 def _images(app: App, dag: airflow_pb2.Dag) -> set[str]:
+    """Returns the container images of the steps of the DAG's stored workflow."""
     request = workflow_pb2.GetWorkflowRequest(namespace=app.namespace, name=dag.name)
     steps = rpc.GetWorkflow(app.client, request).workflow.spec.steps
     return {container.image for step in steps for container in step.job.containers}

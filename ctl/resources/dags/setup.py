@@ -152,6 +152,7 @@ def _mapping(value: object) -> dict[str, object]:
 
 
 def _list(value: object) -> list[object]:
+    """Returns a list as it is, another truthy value in a list, and [] otherwise."""
     return value if isinstance(value, list) else [value] if value else []
 
 
@@ -263,6 +264,7 @@ def _service(setup: Setup, service: Mapping[str, object], path: Path, known: Map
 
 
 def _words(text: str) -> list[str]:
+    """Splits the text as a shell does, or at whitespace if its quoting is invalid."""
     try:
         return shlex.split(text)
     except ValueError:

@@ -65,6 +65,7 @@ def image_in(workflow: workflow_pb2.Workflow) -> PinnedImage | None:
 
 
 def workflows(app: App) -> list[workflow_pb2.Workflow]:
+    """Returns all workflows of the current namespace."""
     found: list[workflow_pb2.Workflow] = []
     request = workflow_pb2.ListWorkflowsRequest(options={"namespace": app.namespace, "page_size": 50})
     while True:

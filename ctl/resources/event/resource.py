@@ -32,6 +32,7 @@ def event_name(event: types_pb2.Event) -> str:
 
 
 def _get_event(app: App, name: str) -> object:
+    """Returns the event of any namespace whose name is or starts with `name`."""
     events, _ = _list_events(app, Query(all_namespaces=True))
     return by_prefix(events, event_name, name, "event")
 

@@ -14,6 +14,7 @@ if TYPE_CHECKING:
 
 
 def _access(grant: hostgrant_pb2.HostGrant) -> str:
+    """Returns each node of the grant with the flags for its rights, as one line."""
     from cloudless.api.v1.convert import from_proto
     from cloudless.core.model import NodeGrant
     from cloudless.resources.hostgrant.rights import flags_of

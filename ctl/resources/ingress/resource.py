@@ -58,12 +58,14 @@ def _backend(to: ingress_pb2.IngressBackend | ingress_pb2.IngressRule) -> str:
 
 
 def _next_step(certificate: certificate_pb2.CertificateStatus) -> str:
+    """Returns the time of the certificate's next attempt or renewal as text, or ""."""
     if certificate.next_attempt_at_ms:
         return f"attempt at {instant(certificate.next_attempt_at_ms)}"
     return f"renewal at {instant(certificate.renew_at_ms)}" if certificate.renew_at_ms else ""
 
 
 def _options(spec: ingress_pb2.IngressSpec) -> Iterator[str]:
+    """Yields a `describe` line for each option that the ingress sets."""
     from cloudless.core.syntax.quantity import format_bytes, format_timeout
 
     if spec.HasField("redirect_to_https"):

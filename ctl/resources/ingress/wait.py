@@ -93,6 +93,7 @@ def _judged(app: App, ingress: ingress_pb2.Ingress, end_ms: int) -> ingress_pb2.
 
 
 def report(app: App, ingress: ingress_pb2.Ingress, *, table: bool) -> None:
+    """Prints the ingress's problems and, if `table` is set and it serves, its hosts and addresses."""
     name, status = ingress.metadata.name, ingress.status
     for problem in status.problems:
         app.note(f"warning: ingress/{name}: {problem.message}")

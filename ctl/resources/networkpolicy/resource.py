@@ -42,6 +42,7 @@ def _enforced(policy: networkpolicy_pb2.NetworkPolicy) -> str:
 
 
 def _status(policy: networkpolicy_pb2.NetworkPolicy) -> dict[str, object]:
+    """Returns how many replicas are selected and enforced on, and the gaps in enforcement."""
     gaps = [{"replica": gap.replica_id, "node": gap.node_id, "reason": gap.reason} for gap in policy.unenforced]
     return {"selected": policy.selected, "enforced": policy.selected - policy.unenforced_count, "notEnforced": gaps}
 

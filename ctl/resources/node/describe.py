@@ -106,6 +106,7 @@ def _power(view: control_pb2.NodeView) -> str:
 
 
 def _resources(view: control_pb2.NodeView) -> list[str]:
+    """Returns table lines with the node's capacity, reservations and usage of each resource."""
     capacity, reserved, used = view.node.device.capacity, view.reserved, view.usage
     live = view.HasField("usage")
     cells = []

@@ -71,6 +71,7 @@ class NodeChange:
             self.error = error
 
     def _put(self, request: control_pb2.UpdateNodeRequest, *, dry_run: bool) -> None:
+        """Sends the update unless it is empty or a dry run, and marks the node updated unless it is empty."""
         if not (request.set_labels or request.set_taints):
             return
         if not dry_run:

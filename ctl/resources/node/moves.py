@@ -37,6 +37,7 @@ class VolumeMoves:
         self._noted: set[str] = set()
 
     def forecast(self, volume: HeldVolume) -> str:
+        """Returns text that says whether the volume will move, or why it stays."""
         why = self.obstacle(volume)
         return f"stays on {self._node.id}: {why}" if why else "moves to another node"
 
@@ -45,6 +46,7 @@ class VolumeMoves:
         return record is not None and record.status.node_id != self._node.id
 
     def data(self, volume: HeldVolume) -> dict[str, Any]:
+        """Returns a dict with whether the volume has moved, and its transfer if it has one."""
         record = self._seen.get((volume.namespace, volume.name))
         transfer = {"transfer": plain(record.status.transfer)} if record and record.status.transfer.id else {}
         return {"moved": self.has_moved(volume), **transfer}

@@ -29,6 +29,7 @@ def _get_node(app: App, name: str) -> control_pb2.NodeView:
 
 
 def _remove_node(app: App, _namespace: str, name: str, force: bool) -> None:
+    """Removes the node, unless it holds the last copy of any chunk."""
     from cloudless.ctl.resources.node import chunks
 
     with suppress(NotFound):  # the removal reports that
@@ -50,6 +51,7 @@ def exact_node(app: App, name: str) -> Any:
 
 
 def _reliability(view: control_pb2.NodeView) -> str:
+    """Returns the node's availability as a percentage, or "" if it is unknown."""
     node = view.node
     return device.percent(node.reliability.available_permille) if node.HasField("reliability") else ""
 

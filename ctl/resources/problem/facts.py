@@ -40,6 +40,7 @@ def is_expected(error: CloudlessError) -> bool:
 
 
 def _read(app: App, source: Source, namespace: str | None) -> Any:
+    """Calls the source's RPC, and returns the items of its pages, or the response if it is no list."""
     items: list[Any] = []
     token, pages = "", 0
     method: Unary[Any, Any] = getattr(rpc, source.method)

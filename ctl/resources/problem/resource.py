@@ -18,6 +18,7 @@ from cloudless.problems.messages import to_message
 
 
 def _list(app: App, query: Query) -> tuple[list[problem_pb2.Problem], int]:
+    """Returns the problems and revision 0, finding them locally during an unfinished upgrade."""
     request = problem_pb2.ListProblemsRequest(namespace=query.namespace, all_namespaces=query.all_namespaces)
     try:
         answer = rpc.ListProblems(app.client, request)

@@ -18,6 +18,7 @@ if TYPE_CHECKING:
 
 
 def _serves(spec: proxyconfig_pb2.ProxyConfigSpec) -> str:
+    """Returns text that says which services the proxy serves, or "" if it has no program."""
     if spec.removed:
         return f"nothing until {spec.removed} is deployed again"
     if not spec.program:

@@ -18,6 +18,7 @@ if TYPE_CHECKING:
 
 
 def _amounts(quota: quota_pb2.Quota) -> list[tuple[str, str, str]]:
+    """Returns the name, used amount and hard limit of each resource in the quota."""
     return [(name, quota.status.used.get(name, "0"), hard) for name, hard in sorted(quota.spec.hard.items())]
 
 

@@ -109,6 +109,7 @@ def _containers(
 
 
 def sources(container: spec_pb2.Container) -> Iterator[str]:
+    """Yields a line for each of the container's image, module and process that is set."""
     if container.image:
         yield pair("image", container.image, 2)
     if container.module:

@@ -121,6 +121,7 @@ def _is_workload(app: App, name: str) -> bool:
 
 
 def _of_workload(app: App, name: str) -> list[types_pb2.Replica]:
+    """Returns the replicas of the named workload in the current namespace."""
     return list_replicas(app, namespace=app.namespace, workload=name)
 
 

@@ -60,4 +60,5 @@ def _rough_quantity(text: str) -> str:
 
 
 def _term(term: types_pb2.ScoreTerm | None) -> str:
+    """Formats a score term as its value times its weight, or "-" for None."""
     return f"{term.value:.2f}x{term.weight:.2f}" if term is not None else "-"

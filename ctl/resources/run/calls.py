@@ -91,6 +91,7 @@ def data(message: Message) -> dict[str, Any]:
     """Converts a message for `-o json`: a field `xJson` becomes `x`, with its value inline."""
 
     def inline(values: dict[str, Any]) -> dict[str, object]:
+        """Returns a copy in which each `*Json` field is parsed and loses that suffix."""
         found = {}
         for key, value in values.items():
             if key.endswith("Json"):
@@ -113,6 +114,7 @@ def command(app: App, namespace: str, *words: object) -> str:
 
 
 def _fabric_flags(app: App) -> Iterator[tuple[str, object]]:
+    """Yields the names and values of the flags `config`, `context` and `token-file`."""
     flags = app.settings.flags
     yield from (("config", flags.get("config_file")), ("context", flags.get("context")))
     yield "token-file", flags.get("token_file")

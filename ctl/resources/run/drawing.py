@@ -49,6 +49,7 @@ def lines(graph: Graph) -> list[Line]:
 
 
 def of_workflow(graph: Graph) -> list[str]:
+    """Returns the lines of a table with each step's label, type and notes."""
     rows = [[line.label, line.node.element if line.node else "", line.notes] for line in lines(graph)]
     return table.layout(["STEP", "TYPE", "NOTES"], rows)
 
@@ -118,6 +119,7 @@ def _label(node: Node) -> str:
 
 
 def _text(value: Value | None) -> str:
+    """Returns the value's text, unquoted and truncated, or "" for None."""
     if value is None:
         return ""
     quoted = value.language in (Language.JSON, Language.TEMPLATE) and value.text.startswith('"')
@@ -170,6 +172,7 @@ def _doing(node: Node) -> Iterator[str]:
 
 
 def _wait(wait: Wait) -> str:
+    """Returns text that names the timer, signal or message that a step waits for."""
     return (
         f"{wait.timer} {_text(wait.time)}"
         if wait.timer

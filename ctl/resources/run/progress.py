@@ -46,6 +46,7 @@ class ProgressView:
             self._closed.set()
 
     def _tick(self) -> None:
+        """Redraws once a second until closed, and periodically refreshes the run's obstacles."""
         for second in itertools.count(1):
             if self._closed.wait(1):
                 return
@@ -59,6 +60,7 @@ class ProgressView:
                         self._draw(self._advice(run))
 
     def _advice(self, run: run_pb2.WorkflowRun) -> list[str]:
+        """Returns the run's undelivered notices, hints and known obstacles."""
         undelivered = (f"could not deliver {text}" for text in status.undelivered(run))
         return [*undelivered, *status.hints(self._app, run), *self._obstacles]
 
@@ -74,6 +76,7 @@ class LineView(ProgressView):
         super().__init__(app)
 
     def _draw(self, hints: list[str]) -> None:
+        """Prints a line for each step that has changed, and for each new hint."""
         run = self._run
         if run.phase == "Queued" and not self._queued and obstacles.is_behind_others(self._app, run):
             self._queued = True

@@ -24,6 +24,7 @@ _VALUE_CHARS: Final = 400
 
 
 def _items(app: App, query: Query) -> tuple[list[run_pb2.WorkflowRun], int]:
+    """Returns the newest runs and revision 0, printing a note if there are more."""
     request = run_pb2.ListWorkflowRunsRequest(namespace=query.namespace, all_namespaces=query.all_namespaces)
     runs, more = calls.newest(app, request, LISTED)
     if more and not app.completes:

@@ -33,6 +33,7 @@ def state(run: run_pb2.WorkflowRun, step: run_pb2.WorkflowRunStep) -> str:
 
 
 def _is_not_reached(run: run_pb2.WorkflowRun, step: run_pb2.WorkflowRunStep) -> bool:
+    """Returns whether the step is still pending although the run has finished."""
     return bool(step.state == "pending" and run.phase in calls.FINISHED)
 
 
@@ -139,6 +140,8 @@ def hints(app: App, run: run_pb2.WorkflowRun) -> list[str]:
 
 
 def _hints(app: App, run: run_pb2.WorkflowRun) -> Iterator[str]:
+    """Yields a hint with the command to run for each incident and each waiting human task."""
+
     def command(*words: object) -> str:
         return calls.command(app, run.namespace, *words)
 

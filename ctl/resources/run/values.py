@@ -66,6 +66,7 @@ def _set(value: dict[str, Any], assignment: str, schema: object) -> None:
 
 
 def _read(file: str) -> object:
+    """Returns the parsed value of a JSON or YAML file, or of stdin for "-"."""
     name = "stdin" if file == "-" else file
     data = read_input(file, FILE_BYTES_MAX + 1, "-f takes a JSON or YAML file, or - for stdin")
     if len(data) > FILE_BYTES_MAX:
@@ -113,6 +114,7 @@ def _json(text: str) -> object:
     """Parses JSON, and raises ValueError also for duplicate names, NaN and Infinity."""
 
     def unique(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
+        """Returns the pairs as a dict, and raises ValueError for a duplicate key."""
         found: dict[str, Any] = {}
         for key, value in pairs:
             if key in found:

@@ -94,6 +94,7 @@ def show(app: App, run: run_pb2.WorkflowRun, format: str) -> None:
 
 
 def _unsuccessful(app: App, run: run_pb2.WorkflowRun) -> FailedPrecondition:
+    """Returns the error that reports a cancelled or failed run."""
     if run.phase == "Cancelled":
         reason = f": {table.safe(run.error.message)}" if run.error.message else ""
         return FailedPrecondition(f"run/{run.id} was cancelled{reason}", reason="RunCancelled")

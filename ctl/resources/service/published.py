@@ -71,6 +71,7 @@ def require_open(app: App, services: Sequence[service_pb2.Service]) -> None:
 
 
 def _read(app: App, service: service_pb2.Service) -> service_pb2.Service:
+    """Fetches the service again from the coordinator."""
     request = discovery_pb2.GetServiceRequest(namespace=service.metadata.namespace, name=service.metadata.name)
     return rpc.GetService(app.client, request).service
 

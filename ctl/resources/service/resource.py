@@ -24,6 +24,7 @@ _STUB: Final = Stub(registered("Service"))
 
 
 def _status(service: service_pb2.Service) -> dict[str, Any]:
+    """Returns a dict of the service's virtual IP, endpoints, node ports and obstacles."""
     endpoints = [
         {
             "replica": endpoint.replica_id,
@@ -146,6 +147,7 @@ def _endpoint(endpoint: service_pb2.ServiceEndpoint) -> str:
 
 
 def _targets(service: service_pb2.Service, endpoint: service_pb2.ServiceEndpoint) -> str:
+    """Returns the endpoint's port numbers as text, naming the target ports that it lacks."""
     missing = [
         entry.target_port for entry, number in zip(service.spec.ports, endpoint.ports, strict=True) if not number
     ]

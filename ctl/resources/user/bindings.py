@@ -35,6 +35,7 @@ def _binding(text: str) -> types_pb2.RoleBinding:
 
 
 def role_bindings(app: App, texts: Sequence[str]) -> list[types_pb2.RoleBinding]:
+    """Parses --role values into bindings, and rejects a role for all namespaces if -n is given."""
     bindings = [_binding(text) for text in texts]
     namespace = app.explicit_namespace
     if namespace and any(binding.namespace == "*" for binding in bindings):

@@ -38,6 +38,7 @@ class Deletion:
             yield f"volume/{target[2]}: the files in {place} stay"
 
     def kept_notes(self) -> Iterator[str]:
+        """Yields per namespace a line that names the kept volumes, and the command that deletes them."""
         for namespace in sorted({volume.metadata.namespace for volume in self.kept}):
             names = [volume.metadata.name for volume in self.kept if volume.metadata.namespace == namespace]
             yield f"{listed([f'volume/{name}' for name in names])} {'is' if len(names) == 1 else 'are'} kept"

@@ -73,11 +73,13 @@ def _unreachable_nodes(app: App, volumes: Sequence[volume_pb2.PersistentVolume])
 
 
 def _node(volume: volume_pb2.PersistentVolume, away: Mapping[str, str]) -> str:
+    """Returns the ID of the volume's node, followed by its state if it is in `away`."""
     node = volume.status.node_id
     return f"{node} ({away[node]})" if node in away else str(node)
 
 
 def _size(volume: volume_pb2.PersistentVolume) -> str:
+    """Returns the size as text: with any pending growth, "auto" if thin, or a share's type."""
     status = volume.status
     if location(volume):
         return volume.spec.share.type or "directory"
@@ -120,6 +122,7 @@ def _status(volume: volume_pb2.PersistentVolume) -> dict[str, object]:
 
 
 def _shown_phase(volume: volume_pb2.PersistentVolume) -> str:
+    """Returns the phase with suffixes for a problem, damage or a running transfer."""
     transfer = volume.status.transfer
     if volume.status.message and location(volume):
         return f"{phase(volume)},Problem"

@@ -48,6 +48,7 @@ def protection_notes(app: App, keys: Collection[tuple[str, str]], shown_name: Ca
 
 
 def _line(app: App, namespace: str, workloads: Sequence[types_pb2.Workload], shown_name: Callable[[str], str]) -> str:
+    """Returns the summary of what protects the workloads' volumes and written host paths."""
     from cloudless.ctl.resources.volume.resource import STUB, uses
 
     nodes: Sequence[Any] = ()

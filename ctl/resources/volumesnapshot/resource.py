@@ -23,6 +23,7 @@ STUB: Final = Stub(registered("VolumeSnapshot"))
 
 
 def phase(snapshot: volumesnapshot_pb2.VolumeSnapshot) -> str:
+    """Returns Deleting, Lost or Damaged if that applies, and otherwise the snapshot's phase."""
     if snapshot.deleting:
         return "Deleting"
     flaw = snapshot.status.message.partition(":")[0]
@@ -55,6 +56,7 @@ def message(snapshot: volumesnapshot_pb2.VolumeSnapshot) -> str:
 
 
 def _if_ready(snapshot: volumesnapshot_pb2.VolumeSnapshot, text: str) -> str:
+    """Returns `text` if the snapshot has a stored root, and otherwise ""."""
     return text if snapshot.status.root else ""
 
 

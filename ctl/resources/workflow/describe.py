@@ -28,6 +28,7 @@ def _start(entry: workflow_pb2.WorkflowStart) -> str:
 
 
 def timing(schedule: workflow_pb2.WorkflowSchedule) -> str:
+    """Returns when the schedule is due as text: once, listed times, an interval or its cron line."""
     from cloudless.api.v1 import workflow_pb2
 
     if schedule.timetable == workflow_pb2.SCHEDULE_TIMETABLE_ONCE:

@@ -24,6 +24,7 @@ def _schedule(workflow: workflow_pb2.Workflow) -> str:
 
 
 def _steps(workflow: workflow_pb2.Workflow) -> str:
+    """Returns the number of steps or "BPMN", with notes of stale settings and lost images."""
     states = ["stale"] if workflow.source.stale_settings else []
     if any(not image.nodes for image in workflow.source.images):
         states.append("image lost")
@@ -32,6 +33,7 @@ def _steps(workflow: workflow_pb2.Workflow) -> str:
 
 
 def _status(workflow: workflow_pb2.Workflow) -> dict[str, object]:
+    """Returns a dict of the workflow's generation, version, paused flag and source."""
     source = {"source": formats.plain(workflow.source)} if workflow.HasField("source") else {}
     return {"generation": workflow.generation, "version": workflow.version, "paused": workflow.paused, **source}
 

@@ -33,6 +33,7 @@ def volumes(spec: spec_pb2.WorkloadSpec) -> Iterator[str]:
 
 
 def _named(reference: Any, key: str = "") -> str:
+    """Formats a reference as its name, with the key and "(optional)" where they apply."""
     return str(reference.name) + (f"/{key}" if key else "") + (" (optional)" if reference.optional else "")
 
 
@@ -45,6 +46,7 @@ def _env_source(source: spec_pb2.EnvSource) -> str:
 
 
 def _value(variable: spec_pb2.EnvVar) -> str:
+    """Returns the variable's literal value, or the source of its value in angle brackets."""
     source = variable.value_from
     if source.HasField("secret_key_ref"):
         return f"<secret {_named(source.secret_key_ref, source.secret_key_ref.key)}>"

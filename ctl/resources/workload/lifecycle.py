@@ -13,6 +13,7 @@ if TYPE_CHECKING:
 
 
 def of_workload(spec: spec_pb2.WorkloadSpec) -> Iterator[str]:
+    """Yields the lines "Runs as" and "Host paths", each only if the spec sets it."""
     if account := _account(spec.security_context):
         yield pair("Runs as", account)
     paths = [f"{volume.name}={volume.host_path.path}" for volume in spec.volumes if volume.HasField("host_path")]
@@ -45,6 +46,7 @@ def details(container: spec_pb2.Container) -> Iterator[str]:
 
 
 def _account(context: spec_pb2.SecurityContext) -> str:
+    """Returns the user, group and supplemental groups as text."""
     parts = [f"{key} {name}" for key, name in (("user", context.user), ("group", context.group)) if name]
     if context.supplemental_groups:
         parts.append(f"also in {' '.join(context.supplemental_groups)}")

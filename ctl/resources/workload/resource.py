@@ -25,6 +25,7 @@ def source(container: spec_pb2.Container) -> str:
 
 
 def _data(workload: types_pb2.Workload) -> dict[str, Any]:
+    """Returns the workload's manifest as a dict, with its generation, revision and status."""
     manifest = to_manifest(kinds.WORKLOAD, workload)
     manifest["metadata"]["generation"] = workload.generation
     manifest = with_revision(manifest, workload)
@@ -52,8 +53,10 @@ _ALL: Final = replace(
 
 
 def _of_type(type: str) -> Resource:
+    """Returns a resource type that lists only the workloads of this type, and has no watch."""
 
     def items(app: App, query: Query) -> tuple[list[Any], int]:
+        """Returns the workloads of this type, and the list's revision."""
         every, revision = _STUB.items(app, query)
         return [workload for workload in every if field_word(workload.spec, "type") == type], revision
 

@@ -31,6 +31,7 @@ def pending_command(workload: types_pb2.Workload) -> str:
 
 
 def problem(workload: Any, now_ms: int) -> Problem | None:
+    """Returns the first problem that the problem rules find in the workload, or None."""
     from cloudless.problems.find import find_problems  # its rules load the messages of every kind
     from cloudless.problems.model import Facts
 

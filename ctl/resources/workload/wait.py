@@ -46,6 +46,7 @@ def available(
     """
 
     def is_available(workload: Any) -> bool:
+        """Calls `check` on the workload, and returns whether it is available."""
         check(workload)
         return verdicts.is_available(workload)
 
@@ -219,6 +220,7 @@ def _workloads(
 
 
 def _summary(left: Collection[Key], latest: dict[Key, types_pb2.Workload]) -> str:
+    """Returns a progress line: the number of workloads awaited, or the status of the only one."""
     if len(left) > 1:
         return f"waiting for {len(left)} workloads"
     (key,) = left

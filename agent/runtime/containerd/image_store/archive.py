@@ -150,6 +150,7 @@ def valid_reference(reference: str) -> bool:
 
 
 def _images(file: BinaryIO, index: TarIndex, platform: Platform) -> Iterator[ArchivedImage]:
+    """Yields the images of an OCI layout or a `docker save` archive, or raises `BadArchive`."""
     if "index.json" in index:
         document = parse_document(read_bytes(file, index.find("index.json"), limit=DOCUMENT_BYTES_MAX))
         manifests = document.get("manifests")
@@ -329,6 +330,7 @@ def _manifest_of(config: Blob, layers: list[Blob]) -> bytes:
 
 
 def _hashed_layer(file: BinaryIO, member: Member) -> Blob:
+    """Returns the layer's blob with its computed SHA-256 digest and detected compression."""
     file.seek(member.offset)
     compressed = file.read(2) == b"\x1f\x8b"
     blob = Blob(f"{LAYER}+gzip" if compressed else LAYER, "", member.size, offset=member.offset)

@@ -55,6 +55,7 @@ class BlobExporter:
         return ImageBlob(found.info.size, read)
 
     async def _parts_of(self, target: str) -> frozenset[str]:
+        """Returns the digests of all blobs that belong to the target, from a cache if possible."""
         known = self._parts.get(target)
         if known is None:
             known = frozenset(await self._walk(target, depth=0))

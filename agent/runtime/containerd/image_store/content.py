@@ -202,6 +202,7 @@ def naming_full_disks() -> Iterator[None]:
 
 
 def _as_disk_full(error: CloudlessError) -> CloudlessError:
+    """Returns a `DiskFull` error if the error reports no space left, or else the error itself."""
     if "no space left on device" not in error.message:
         return error
     return ResourceExhausted(

@@ -80,4 +80,5 @@ class ImageService:
         return removed
 
     def _in_progress(self) -> frozenset[Reference]:
+        """Returns the references of the images that are being pulled."""
         return self._pulls.in_progress

@@ -103,6 +103,7 @@ class ImageStore:
         return imported
 
     async def _import(self, path: Path, images: Sequence[archive.ArchivedImage]) -> None:
+        """Stores the archive's images under a lease, and then creates their names."""
         async with self._importing, self._client.lease():
             with path.open("rb") as file:
                 for image in images:
@@ -358,6 +359,7 @@ class ImageStore:
                 await self._client.call(self._client.images.Create, images_pb2.CreateImageRequest(image=kept))
 
     async def _retarget(self, image: images_pb2.Image) -> None:
+        """Points an existing image name at its new target, and updates its use and origin labels."""
         request = images_pb2.UpdateImageRequest(image=image)
         request.update_mask.paths.extend(("target", f"labels.{USED_AT}", f"labels.{_ORIGIN}"))
         await self._client.call(self._client.images.Update, request)

@@ -219,14 +219,17 @@ class _AttemptProgress:
         self._progress.received(offset)
 
     def add(self, count: int) -> None:
+        """Counts fetched bytes for this attempt and in the pull's progress."""
         self._bytes += count
         self._progress.fetched(count, self._source)
 
     def undo(self) -> None:
+        """Subtracts this attempt's bytes from the pull's progress."""
         self._progress.received(-self._bytes)
         self._bytes = 0
 
     def complete(self, size: int) -> None:
+        """Sets this attempt's share of the pull's progress to the blob's full size."""
         self._progress.received(size - self._bytes)
         self._bytes = size
 

@@ -55,6 +55,7 @@ class TarIndex:
         return [name for name in self._members if name.endswith(suffix)]
 
     def _resolve(self, name: str) -> str:
+        """Follows the archive's links from the name, up to a limit, and returns the final name."""
         for _ in range(_LINKS_MAX):
             if name not in self._links:
                 break
@@ -163,6 +164,7 @@ def _header_name(header: bytes) -> str:
 
 
 def _normalise(name: str) -> str:
+    """Returns the normalized path, or raises `BadArchive` if it escapes the archive's root."""
     path = posixpath.normpath(name)
     if path == ".." or path.startswith(("/", "../")):
         raise BadArchive(f"the name {name!r} escapes the archive's root")

@@ -68,6 +68,7 @@ def remove(path: str, root: Path = ROOT) -> None:
 
 
 def _remove_tree(directory: Path) -> None:
+    """Removes the cgroup directory and its children where they are empty, ignoring errors."""
     for child in _directories(directory):
         _remove_tree(child)
     with contextlib.suppress(OSError):

@@ -97,6 +97,7 @@ def _node(path: str, target: str) -> dict[str, object]:
 
 
 def _add_node(spec: dict[str, Any], node: Mapping[str, Any], permissions: str) -> None:
+    """Adds or replaces a device node in the OCI spec, with a cgroup rule that allows access."""
     linux = spec["linux"]
     linux["devices"] = [*(other for other in linux.get("devices", ()) if other["path"] != node["path"]), dict(node)]
     if node["type"] in ("b", "c") and permissions != "none":

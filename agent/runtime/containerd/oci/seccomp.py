@@ -91,6 +91,7 @@ def compiled(
 
 
 def _included(of: Conditions, architecture: str, capabilities: Sequence[str], kernel: tuple[int, int]) -> bool:
+    """Returns whether a rule's `includes` match the architecture, a capability and the kernel."""
     if of.architectures and architecture not in of.architectures:
         return False
     if of.capabilities and not of.capabilities.intersection(capabilities):

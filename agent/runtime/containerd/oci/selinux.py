@@ -55,6 +55,7 @@ def label_trees(roots: Iterable[Path], label: str) -> None:
 
 
 def _label_entries(root: Path, value: bytes) -> None:
+    """Recursively sets the SELinux label on each entry of the directory that lacks it."""
     for entry in root.iterdir():
         with contextlib.suppress(FileNotFoundError):  # a running container has removed it
             if _read_label(entry) == value:

@@ -188,6 +188,7 @@ def _init_mount(host: Host) -> dict[str, Any]:
 
 
 def _check_ids(user: User) -> None:
+    """Raises an error if a user or group id lies outside a replica's user namespace."""
     if too_high := [number for number in (user.uid, user.gid, *user.groups) if number >= USERS_OF_A_NAMESPACE]:
         raise InvalidArgument(
             f"the image's user or group {too_high[0]} is outside the {USERS_OF_A_NAMESPACE} ids of a replica's user "
@@ -198,6 +199,7 @@ def _check_ids(user: User) -> None:
 
 
 def _check_rootless(user: User, provided: SandboxResources) -> None:
+    """Raises an error if the container needs the host's network or ids that a rootless node lacks."""
     if provided.network_namespace is None:
         raise FailedPrecondition("a rootless node cannot give a container the host's network", reason="FeatureMissing")
     if (highest := max(user.uid, user.gid, *user.groups)) > USERS_OF_A_NAMESPACE:

@@ -98,6 +98,7 @@ def _group_id(group: str, name: str) -> int:
 
 
 def _memberships(group: str, login: str) -> tuple[int, ...]:
+    """Returns the ids of the groups in the /etc/group text that list the login as a member."""
     found = []
     for line in group.splitlines():
         fields = line.split(":")

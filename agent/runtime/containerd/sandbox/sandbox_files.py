@@ -36,6 +36,7 @@ class Directories:
         self._replicas = self.root / "replicas"
 
     def prepare(self) -> None:
+        """Creates the parent directories for logs, replicas and FIFOs."""
         for directory in (self._logs, self._replicas, self.fifos):
             directory.mkdir(parents=True, exist_ok=True, mode=0o700)
 
@@ -147,5 +148,6 @@ def _is_loopback_server(line: str) -> bool:
 
 
 def _write(path: Path, text: str) -> None:
+    """Writes the text to the file, and makes it world-readable."""
     path.write_text(text)
     path.chmod(0o644)

@@ -217,6 +217,7 @@ class Sandboxes(Mapping[str, labels.SandboxRecord]):
         return self._users(self._records[replica_id])
 
     def _users(self, known: labels.SandboxRecord) -> UserNamespace | None:
+        """Returns the sandbox's user namespace, or `None` if it has none."""
         return self.folders.users(known.replica_id, known.first_user) if known.first_user else None
 
     def network_namespace(self, replica_id: str) -> Path | None:

@@ -123,6 +123,7 @@ def _link(root: Path, files: Files, owner: Ownership, mountpoints: Collection[Pa
 
 
 def _write(root: Path, files: Files, owner: Ownership) -> None:
+    """Writes the files and their directories below the root, with the given owner."""
     directories = {parts: owner.make_directories(root, parts) for parts in {(), *(parts[:-1] for parts in files)}}
     for parts, file in files.items():
         path = directories[parts[:-1]] / parts[-1]

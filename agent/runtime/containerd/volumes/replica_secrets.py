@@ -44,6 +44,7 @@ class ReplicaSecrets:
         return fetched
 
     async def keep(self, replica_id: str, fetched: Fetched) -> None:
+        """Stores the fetched secret values in the replica's storage."""
         for (kind, name), values in fetched.items():
             await asyncio.to_thread(self._storage.keep_secret, replica_id, name, values, kind=kind)
 

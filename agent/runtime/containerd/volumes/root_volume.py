@@ -97,4 +97,5 @@ def rooted(document: Mapping[str, Any], root: Path, layout: Layout, aliases: Map
 
 
 def _bind(destination: str, source: str, *options: str) -> dict[str, Any]:
+    """Returns the OCI spec entry of a private bind mount."""
     return {"destination": destination, "type": "bind", "source": source, "options": ["bind", "rprivate", *options]}

@@ -86,6 +86,7 @@ class RootFilesystem:
         return {name: entry for name in names if (entry := self._child(directory, name)) is not None}
 
     def _child(self, directory: Entry, name: str) -> Entry | None:
+        """Looks up a name across the directory's layers, honouring whiteouts and opaque directories."""
         merged: list[Path] = []
         for parent in directory.paths:
             path = parent / name

@@ -162,6 +162,7 @@ class Storage:
             self._redact_secrets(replica_id)
 
     def _redact_secrets(self, replica_id: str) -> None:
+        """Registers the values of the replica's stored secrets for redaction."""
         own = self._root / replica_id
         contents = [content for kind in (VOLUMES, VARIABLES) for content in own.glob(f"{kind}/*/{_CONTENT}*")]
         values = [value for content in contents for value in _read(content).values()]
@@ -265,6 +266,7 @@ def mark(marker: Path) -> None:
 
 
 def _unavailable(folder: Path, error: OSError) -> FailedPrecondition:
+    """Returns the `StorageUnavailable` error for the directory."""
     return FailedPrecondition(f"cannot allocate storage at {folder}: {error.strerror}", reason="StorageUnavailable")
 
 
@@ -273,6 +275,7 @@ def _find_content_directory(folder: Path) -> Path | None:
 
 
 def _read(content: Path) -> dict[str, bytes]:
+    """Returns the contents of all files below the directory by relative path."""
     return {file.relative_to(content).as_posix(): file.read_bytes() for file in content.rglob("*") if file.is_file()}
 
 

@@ -18,6 +18,7 @@ _VERSIONING: Final = {"Enabled": ENABLED, "Suspended": SUSPENDED}
 
 
 async def list_all(call: Call) -> None:
+    """Serves ListBuckets: replies with a page of the buckets that the access key can see."""
     query = call.request.query
     limit = number(query.get("max-buckets", "10000"), "max-buckets")
     if not 1 <= limit <= 10_000:

@@ -84,6 +84,7 @@ def range_applies(headers: Mapping[str, str], record: ObjectRecord) -> bool:
 
 
 def _matches(etags: str, etag: str) -> bool:
+    """Returns whether a comma-separated list of ETags contains `etag` or `*`."""
     return any(listed.strip().strip('"') in ("*", etag) for listed in etags.split(","))
 
 

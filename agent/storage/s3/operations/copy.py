@@ -120,6 +120,7 @@ def _replaces(headers: Mapping[str, str], subject: str) -> bool:
 
 
 async def _copy_range(source: read.Found, bucket: OpenBucket, start: int, stop: int, algorithm: str) -> write.Stored:
+    """Copies a byte range of the source into the bucket, sharing whole chunks where possible."""
     if stop - start > write.BODY_BYTES_MAX:
         raise S3Error("InvalidRequest", "one request copies at most 5 GiB; copy a larger object in parts")
     call, record, digests = source.call, source.record, checksums.Digests(algorithm)

@@ -17,6 +17,7 @@ _MESSAGES: Final = {"PreconditionFailed": "the object does not meet the conditio
 
 
 async def one(call: Call) -> None:
+    """Serves DeleteObject: deletes one object or version, subject to its conditions."""
     headers = call.request.headers
     if "if-none-match" in headers or "if-unmodified-since" in headers:
         raise not_implemented("If-None-Match or If-Unmodified-Since on a deletion")
@@ -34,6 +35,7 @@ async def one(call: Call) -> None:
 
 
 async def many(call: Call) -> None:
+    """Serves DeleteObjects: deletes the listed objects, and replies with a result for each."""
     deletions, quiet = await call.parse_body(parse_deletions)
     deleted: list[dict[str, Any]] = []
     errors: list[dict[str, Any]] = []

@@ -53,6 +53,7 @@ class _Listing:
         return [self.entry(record) | {"Owner": self.call.owner if with_owner else None} for record in records]
 
     def entry(self, record: pb.ObjectRecord) -> dict[str, Any]:
+        """Returns the XML fields of one object in a listing."""
         fields: dict[str, Any] = {
             "Key": self.encode(record.key),
             "LastModified": documents.timestamp(record.modified_at_ms),

@@ -40,6 +40,7 @@ async def delete(call: Call) -> None:
 
 
 async def get_status(call: Call) -> None:
+    """Serves GetBucketPolicyStatus: replies whether the bucket is effectively public."""
     record = (await call.bucket(fresh=True)).record
     granted = bool(record.permissions.policy) or record.permissions.listable or record.spec.public_access == READ
     await call.reply("PolicyStatus", {"IsPublic": granted and public.is_open(record.spec.public_access)})
@@ -71,4 +72,5 @@ async def _confirm(call: Call, wanted: set[bool]) -> None:
 
 
 async def _is_blocked(call: Call) -> bool:
+    """Returns whether the bucket's `spec.publicAccess` blocks public access."""
     return not public.is_open((await buckets.spec_of(call)).public_access)

@@ -49,6 +49,7 @@ def parse_tags(data: bytes, limit: int) -> list[BucketTag]:
 
 
 async def _tag_object(call: Call, tags: list[BucketTag], status: int) -> None:
+    """Replaces the object's tags, and responds with `status` and the version header."""
     access = (await call.bucket()).access
     request = TagObjectRequest(access=access, key=call.request.key, version_id=call.version_id, tags=tags)
     await call.exchange.send(status, attributes.version_header((await call.objects("TagObject", request)).version_id))

@@ -59,6 +59,7 @@ def parse(method: str, target: str, fields: Iterable[tuple[str, str]], *, bucket
 
 
 async def serve(call: Call) -> None:
+    """Responds with the site's object, index page, redirect, single-page fallback or error page."""
     request = call.request
     if request.method not in ("GET", "HEAD"):
         raise S3Error("MethodNotAllowed", "a static site can only be read", {"Allow": "GET, HEAD"})

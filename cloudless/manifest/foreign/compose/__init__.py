@@ -163,6 +163,7 @@ def _routes(
 
 
 def _labelled(project: Project, service: _Service) -> Labelled:
+    """Collects what proxy labels need of a service: its labels, ports, environment, names and networks."""
     variables = items_below(items_below(service.workload.node, "spec", "containers")[0], "env")
     return Labelled(
         service.labels,

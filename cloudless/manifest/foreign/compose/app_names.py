@@ -48,4 +48,5 @@ def in_app(
 
 
 def _listed(names: Mapping[str, At]) -> list[Node]:
+    """Returns the distinct names in lower case, as YAML nodes."""
     return [native(name, at) for name, at in {name.lower(): at for name, at in names.items()}.items()]

@@ -62,6 +62,7 @@ def program(source: Reader, target: Writer, container: Writer, project: Project)
 
 
 def _pull_policy(source: Reader, container: Writer) -> None:
+    """Converts a service's `pull_policy` into the container's `imagePullPolicy`, or refuses it."""
     at, policy = source.place("pull_policy"), source.word("pull_policy")
     if policy not in _PULL and not policy.startswith("every_"):
         source.refuse("pull_policy", f"{policy[:60]!r} is not a pull policy", "use always, missing, never or build")
@@ -103,6 +104,7 @@ def command_line(source: Reader, key: str) -> list[Scalar] | None:
 
 
 def labels_of(source: Reader, deploy: Reader, project: Project) -> Values:
+    """Returns a service's merged labels: from label files, `deploy`, `labels` and `annotations`."""
     labels = from_files(source, "label_file", project)
     for reader, key in ((deploy, "labels"), (source, "labels"), (source, "annotations")):
         labels |= {name: (value or "", place) for name, value, place in pairs(reader, key)}

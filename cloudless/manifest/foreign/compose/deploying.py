@@ -63,6 +63,7 @@ def _millis(source: Reader, key: str) -> int:
 
 
 def _resources(source: Reader, resources: Reader, container: Writer) -> None:
+    """Writes a service's limits, requests and devices into the container, with default requests."""
     limits, requests = resources.inner("limits"), resources.inner("reservations")
     storage = keyed(source, "storage_opt")
     quota, period = integer(source, "cpu_quota") or 0, integer(source, "cpu_period") or _CFS_PERIOD_US

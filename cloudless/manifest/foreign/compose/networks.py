@@ -134,6 +134,7 @@ def definitions(attachment: Attachment, networks: Networks) -> Networks:
 
 
 def _attachment(source: Reader, networks: Networks) -> Attachment:
+    """Reads the networks that a service joins, with its aliases and static addresses."""
     found, listed = Attachment(source.place("networks")), keyed(source, "networks")
     for name in listed.names():
         found.networks[name] = listed.place(name)
@@ -206,6 +207,8 @@ def isolate(project: Project, members: list[Member], networks: Networks) -> None
 
 
 def _policies(project: Project, member: Member, networks: Networks) -> Iterator[tuple[str, dict[str, object]]]:
+    """Yields the name and rules of each network policy that a service needs."""
+
     def named(text: str, kind: str) -> str:
         return dns_label(project.scoped(text), unique_by=f"{kind} {project.name} {text}")
 

@@ -87,6 +87,7 @@ def _hidden(text: str, substitution: Substitution, length_min: int) -> str:
     whole = f"{substitution.result} {substitution.result!r}".lower()
 
     def as_written(found: re.Match[str]) -> str:
+        """Replaces a quoted part of an interpolated value with the text as it was written."""
         is_part = (found[1] or found[2]).removesuffix("...").lower() in whole
         return repr(substitution.written[:80]) if is_part else found[0]
 

@@ -127,5 +127,6 @@ def service_of(source: Reader, name: str, ports: Ports, at: At, workload: str = 
 
 
 def _node_port(entry: Published) -> dict[str, object]:
+    """Returns the node port fields of a published port that are set."""
     stated = {"nodePort": entry.node_port, "autoNodePort": entry.automatic, "nodeAddress": entry.address}
     return {key: value for key, value in stated.items() if value}

@@ -84,6 +84,7 @@ class Project:
         return self.documents[kind, name]
 
     def label(self, target: Writer, at: At) -> None:
+        """Adds the Compose project's label to a resource, if the project has a name."""
         if self.name:
             self.translation.count(at, self.name)
             set_entry(target, "metadata.labels", COMPOSE_PROJECT, label_value(self.name), at)
@@ -126,6 +127,7 @@ class Project:
             return None
 
     def unreadable(self, path: Path, error: OSError, at: At) -> None:
+        """Reports a problem for a file that is missing or cannot be read."""
         if isinstance(error, FileNotFoundError):
             self.translation.report(at, "", f"{self.shown(path)} does not exist", "create it, or correct the path")
         else:

@@ -16,6 +16,7 @@ from cloudless.yamlfile.loader import Mapping, Node
 
 
 def add_pull_secrets(project: Project, section: Node | None, workloads: Sequence[Writer]) -> None:
+    """Creates a pull secret for each listed registry, for the workloads with an image from it."""
     registries = Reader(project.translation, section, "x-cloudless.registries")
     for key in registries.names():
         assert registries.node is not None

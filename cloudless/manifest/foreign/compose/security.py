@@ -114,6 +114,7 @@ def _devices(source: Reader, container: Writer) -> None:
 
 
 def add_device(source: Reader, container: Writer, device: dict[str, Any], at: At) -> None:
+    """Adds a device to the container unless its CDI name is there, and warns that it needs a grant."""
     name = device.get("cdi") or device.get("hostPath") or ""
     there = container.node.items.get("devices")
     for row in getattr(there, "items", ()):
@@ -146,6 +147,7 @@ def request_devices(request: Reader, container: Writer) -> None:
 
 
 def _count_devices(request: Reader, container: Writer, driver: str, count: int) -> None:
+    """Adds a request for a number of a vendor's GPUs to the container."""
     own = request.inner("x-cloudless")
     shared, memory = switch(own, "shared"), own.take("minMemory")
     if count and driver == "cdi":

@@ -97,6 +97,7 @@ def _push_down_security(workload: Writer) -> None:
 
 
 def _plain(node: Node) -> object:
+    """Converts a YAML node into plain lists, dicts and strings."""
     if isinstance(node, Scalar):
         return node.text
     if isinstance(node, Sequence):

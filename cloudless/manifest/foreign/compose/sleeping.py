@@ -19,5 +19,6 @@ def sleep_after(own: Reader) -> tuple[str, At] | None:
 
 
 def annotate(workload: Writer, setting: tuple[str, At] | None) -> None:
+    """Sets the workload's sleep annotation, if the setting is a duration other than zero."""
     if setting is not None and parse_after_ms(setting[0]):
         set_entry(workload, "metadata.annotations", SLEEP_AFTER, *setting)

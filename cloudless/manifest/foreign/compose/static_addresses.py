@@ -71,6 +71,7 @@ def _unassigned(project: Project, at: At, cause: str, *, is_used: bool) -> None:
 
 
 def _is_on_host(member: Member) -> bool:
+    """Returns whether a service uses the host's network."""
     return written(member.workload, "spec.securityContext.hostNetwork") is not None
 
 

@@ -61,6 +61,7 @@ def _absolute(path: str) -> str:
 
 
 def _port(source: Reader) -> Writer:
+    """Converts a container port into its native form."""
     written = text_fields(source, "name", "protocol")
     for key in ("containerPort", "hostPort"):
         put_number(written, key, source, key)

@@ -32,6 +32,7 @@ _TOKEN: Final = "kubernetes.io/service-account-token"  # noqa: S105 (a type)
 
 
 def config_map(source: Reader, target: Writer, _configs: ObjectIndex, _namespace: str) -> bool:
+    """Converts a Kubernetes ConfigMap into the native manifest, and returns True."""
     target.text("kind", "ConfigMap", source.at)
     target.put("spec", Writer(source.at).node, source.place("data"))
     put_texts(target, "spec.data", text_map(source, "data"), source.place("data"))
@@ -80,6 +81,7 @@ def _with_empty_texts(node: Node | None, at: tuple[int, int]) -> Node:
 
 
 def _has_key(values: Mapping[str, Node], key: str) -> bool:
+    """Returns whether any of the values is a mapping that has this key."""
     return any(isinstance(node, MappingNode) and key in node.items for node in values.values())
 
 

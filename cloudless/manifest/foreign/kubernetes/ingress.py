@@ -186,6 +186,7 @@ def _rewrites(spec: Reader, notes: Annotations) -> bool:
 
 
 def _count_groups(source: Reader, key: str, regex: str) -> int:
+    """Returns the highest capture group number of a path's regular expression."""
     try:
         return max(patterns.parse(regex).groups.values())
     except ValueError as error:

@@ -88,6 +88,7 @@ def _node_affinity(source: Reader, selector: Writer) -> list[Node]:
 
 
 def _is_equality(expression: Node) -> bool:
+    """Returns whether a selector expression is `In` with exactly one value."""
     return text_below(expression, "operator") == "In" and len(items_below(expression, "values")) == 1
 
 

@@ -28,6 +28,7 @@ _SCALABLE: Final = ("Deployment", "StatefulSet", "ReplicaSet", "ReplicationContr
 
 
 def network_policy(source: Reader, target: Writer, configs: ObjectIndex, _namespace: str) -> bool:
+    """Converts a Kubernetes NetworkPolicy into the native manifest, and returns True."""
     target.text("kind", "NetworkPolicy", source.at)
     spec = source.inner("spec")
     target.put("spec.selector", label_selector(spec.inner("podSelector")).node, spec.place("podSelector"))
@@ -97,6 +98,7 @@ def _namespaces(source: Reader, configs: ObjectIndex) -> Node:
 
 
 def disruption_budget(source: Reader, target: Writer, _configs: ObjectIndex, _namespace: str) -> bool:
+    """Converts a PodDisruptionBudget, and returns whether it has a selector and so is created."""
     target.text("kind", "DisruptionBudget", source.at)
     spec = source.inner("spec")
     selector = spec.inner("selector")

@@ -29,6 +29,7 @@ _EVERYWHERE: Final = "0.0.0.0/0"
 
 
 def service(source: Reader, target: Writer, configs: ObjectIndex, namespace: str) -> bool:
+    """Converts a Kubernetes Service into the native manifest, and returns True."""
     target.text("kind", "Service", source.at)
     spec = source.inner("spec")
     target.put("spec", Writer(spec.at).node, spec.at)
@@ -172,6 +173,7 @@ def endpoints(source: Reader, _target: Writer, configs: ObjectIndex, namespace: 
 
 
 def _take_endpoint_ports(source: Reader) -> None:
+    """Marks the names and numbers of an Endpoints object's ports as read, and discards them."""
     for port in source.items("ports"):
         port.word("name")
         port.number("port")

@@ -150,6 +150,7 @@ def replica_set(_source: Reader, _target: Writer) -> None:
 
 
 def deployment(source: Reader, target: Writer) -> None:
+    """Converts a Deployment's progress deadline and update strategy into the workload's rollout."""
     source.warn_of_zero("progressDeadlineSeconds")
     put_seconds(target, "spec.rollout.progressDeadline", source, "progressDeadlineSeconds")
     rolling = _strategy(source, "strategy", target)
@@ -164,6 +165,7 @@ def deployment(source: Reader, target: Writer) -> None:
 
 
 def stateful_set(source: Reader, target: Writer) -> None:
+    """Converts a StatefulSet's ordinals, update strategy and volume claim templates."""
     target.put("spec.ordinals", Writer(source.at).node, source.place("ordinals"))
     put_number(target, "spec.ordinals.start", source.inner("ordinals"), "start")
     put_word(target, "spec.subdomain", source, "serviceName")
@@ -209,6 +211,7 @@ def _claim_template(source: Reader) -> Node:
 
 
 def daemon_set(source: Reader, target: Writer) -> None:
+    """Converts a DaemonSet's update strategy into the workload's rollout bounds."""
     rolling = _strategy(source, "updateStrategy", target)
     bounds = {}
     for key in ("maxSurge", "maxUnavailable"):
@@ -261,6 +264,7 @@ def _put_bounds(source: Reader, target: Writer, *, surge: int, unavailable: int)
 
 
 def job(source: Reader, target: Writer, configs: ObjectIndex, namespace: str) -> bool:
+    """Converts a Kubernetes Job into a workload of the type job, and returns True."""
     _begin(source, target, "job")
     spec = source.inner("spec")
     if (kept_s := integer(spec, "ttlSecondsAfterFinished")) is not None:
@@ -315,6 +319,7 @@ def _indexes(spec: Reader, target: Writer, *, is_work_queue: bool) -> None:
 
 
 def cron_job(source: Reader, target: Writer, configs: ObjectIndex, namespace: str) -> bool:
+    """Converts a Kubernetes CronJob into a workload of the type cron, and returns True."""
     _begin(source, target, "cron")
     spec = source.inner("spec")
     target.text("spec.schedule.concurrency", spec.word("concurrencyPolicy") or "Allow", spec.place("concurrencyPolicy"))

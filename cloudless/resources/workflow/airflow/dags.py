@@ -58,6 +58,7 @@ def _import_problem(failure: ImportFailure) -> FileProblem:
 
 
 def _build_manifest(dag: Dag, tasks: TaskCompiler, catalog: Catalog, findings: Findings) -> dict[str, object]:
+    """Returns the Workflow manifest for the DAG, and reports its unsupported arguments."""
     _report_arguments(dag, findings)
     properties = {name: {key: schema[key] for key in KEYWORDS if key in schema} for name, schema in dag.params.items()}
     spec = {
@@ -96,6 +97,7 @@ def _report_arguments(dag: Dag, findings: Findings) -> None:
 
 
 def _report(item: Dag | Task, name: str, treatment: arguments.Treatment, findings: Findings) -> None:
+    """Records a refusal or a warning about an argument, as its treatment specifies."""
     report = findings.refuse if treatment.kind == arguments.REFUSED else findings.warn
     report(item, f"{name} {treatment.message}", treatment.remedy)
 

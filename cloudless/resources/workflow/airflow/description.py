@@ -39,6 +39,7 @@ class Assets(Struct, frozen=True):
     any: tuple[Assets, ...] = ()
 
     def leaves(self) -> Iterator[Assets]:
+        """Yields each single asset in this expression, recursively."""
         if self.name or self.uri:
             yield self
         for part in (*self.all, *self.any):

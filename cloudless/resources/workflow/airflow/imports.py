@@ -50,6 +50,7 @@ class Settings:
         }
 
     def _entries(self, name: str) -> Sequence[secret_pb2.SecretEntry | SecretEntry]:
+        """Returns the entries of the named secret, or () if there is no such secret."""
         return self.secrets[name].entries if name in self.secrets else ()
 
     @cached_property

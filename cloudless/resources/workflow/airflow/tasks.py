@@ -60,6 +60,7 @@ class TaskCompiler:
         return self._dag.max_active_tasks if most > self._dag.max_active_tasks else 0
 
     def _parallelism(self, task: Task) -> int:
+        """Returns the smallest of the task's and the DAG's concurrency limits, at most 256."""
         return min(filter(None, (task.parallelism, task.max_active, self._dag.max_active_tasks, 256)))
 
     def _needs_job(self, task: Task) -> bool:

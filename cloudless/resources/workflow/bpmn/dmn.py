@@ -121,6 +121,7 @@ class DecisionFile:
         return Table(inputs, outputs, tuple(rules), policy, aggregation)
 
     def _input(self, expression: Element) -> Input:
+        """Compiles a table's input expression, noting whether its type is temporal."""
         return Input(self._cell(expression), expression.reference("typeRef") in _TEMPORAL)
 
     def _output(self, output: Element, *, ranked: bool) -> Output:
@@ -145,6 +146,7 @@ class DecisionFile:
 
 
 def _id(element: Element) -> str:
+    """Returns the element's ID, or its name if it has none."""
     return element.id or element.get("name")
 
 

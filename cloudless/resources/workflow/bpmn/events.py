@@ -36,6 +36,7 @@ def trigger_of(source: Source, event: Element) -> tuple[str, Element]:
 
 
 def _find_trigger(source: Source, event: Element) -> tuple[str, Element]:
+    """Returns the type of the event's trigger and its definition, or else the event itself."""
     referenced = (
         source.root_element(reference.text.rpartition(":")[2]) for reference in event.all("eventDefinitionRef")
     )
@@ -69,6 +70,7 @@ def fields_of(source: Source, event: Element, *, in_event_subprocess: bool = Fal
 
 
 def _catch_fields(source: Source, event: Element, trigger: str, definition: Element) -> dict[str, object]:
+    """Returns the graph node's fields for an event that catches this trigger."""
     if trigger == "timer":
         return {"kind": Kind.WAIT, "wait": _timer(source, event, definition)}
     if trigger == "message":
@@ -82,6 +84,7 @@ def _catch_fields(source: Source, event: Element, trigger: str, definition: Elem
 
 
 def _throw_fields(source: Source, event: Element, trigger: str, definition: Element) -> dict[str, object]:
+    """Returns the graph node's fields for a throw or end event with this trigger."""
     if trigger == "message":
         return tasks.send(source, event, definition)
     if trigger == "signal":

@@ -67,6 +67,7 @@ def start_form(xml: str, process_id: str, forms: Mapping[str, str]) -> tuple[str
 
 
 def _embedded_form(definitions: Element, form_id: str) -> str | None:
+    """Returns the text of the Zeebe user task form with this ID, or None."""
     return next(
         (item.text for item in definitions.walk() if (item.tag, item.id) == ("zeebe:userTaskForm", form_id)), None
     )

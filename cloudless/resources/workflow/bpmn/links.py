@@ -84,6 +84,7 @@ def inherited(spec: WorkflowSpec, current: WorkflowSpec) -> dict[Link, Resource]
 
 
 def _resources(spec: WorkflowSpec) -> dict[Link, Resource]:
+    """Returns the forms and decisions that the spec already holds, by link."""
     assert spec.bpmn is not None
     forms = {Link("form", name): Resource("", text) for name, text in spec.bpmn.forms.items()}
     return forms | {Link("decision", name): Resource("", text) for name, text in spec.bpmn.decisions.items()}

@@ -42,6 +42,7 @@ def mappings(source: Source, owner: Element, direction: str) -> tuple[Assignment
 
 
 def assignment(source: Source, owner: Element, value: Value, target: Sequence[str]) -> Assignment:
+    """Returns the assignment of the value to a variable path, refusing a path that is too deep."""
     if len(target) > _TARGET_DEPTH_MAX:
         source.refuse(owner, f"the target of a mapping has more than {_TARGET_DEPTH_MAX} parts", "shorten it")
     return Assignment(value, tuple(variable(source, owner, name.strip("`")) for name in target[:_TARGET_DEPTH_MAX]))

@@ -101,6 +101,7 @@ class _Compiler:
         self._webhooks: list[Webhook] = []
 
     def process(self, process: Element) -> Definition:
+        """Compiles a process element to a definition with its nodes, start events and webhooks."""
         source = self._source
         if not _ID.fullmatch(process.id):
             source.refuse(process, "its id is missing or not valid", "use letters, digits, _ and -")

@@ -60,6 +60,7 @@ def work(source: Source, owner: Element, headers: Mapping[str, str]) -> Work:
 
 
 def backoff_ms(source: Source, owner: Element, headers: Mapping[str, str]) -> int:
+    """Returns the `retryBackoff` header in milliseconds, or 0 with a warning if it is invalid."""
     try:
         return timers.duration_ms(headers.get("retryBackoff") or "PT0S")
     except ExpressionError as error:

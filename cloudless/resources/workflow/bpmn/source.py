@@ -90,6 +90,7 @@ class Source:
         return found
 
     def check_extensions(self, owner: Element) -> None:
+        """Records a warning or refusal for each extension of the element that is not supported."""
         for name in (*filter(owner.get, owner.attributes), *(child.tag for child in owner.extensions())):
             if found := _OF_OTHER_ENGINES.fullmatch(name):
                 self.warn(owner, f"its {found[1][:60]} is for another engine, and is not applied")

@@ -66,6 +66,7 @@ def _target(source: Source, owner: Element, node: Node) -> dict[str, Any] | None
 
 
 def _ttl_ms(source: Source, owner: Element, given: Mapping[str, str]) -> int:
+    """Returns `messageTtl` in milliseconds (default 1 hour), or refuses it and returns 0."""
     try:
         return timers.duration_ms(given.get("messageTtl", "PT1H"))
     except ExpressionError as error:

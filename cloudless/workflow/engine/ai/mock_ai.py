@@ -53,6 +53,7 @@ class _Example:
         self._root, self._word, self._left = root, word, _SIZE_MAX
 
     def of(self, schema: object, depth: int) -> Any:
+        """Returns an example value that satisfies a JSON schema, within limits of depth and size."""
         self._left -= 1
         if not isinstance(schema, Mapping) or depth > _DEPTH_MAX or self._left < 0:
             return None
@@ -103,6 +104,7 @@ class _Example:
         return merged
 
     def _target(self, reference: str) -> object:
+        """Returns the part of the root schema that a `$ref` pointer names, or None."""
         found = self._root
         for name in reference.split("/")[1:]:
             found = found.get(name.replace("~1", "/").replace("~0", "~")) if isinstance(found, Mapping) else None

@@ -391,6 +391,7 @@ class Graph:
             self._index(node)
 
     def _index(self, node: Node) -> None:
+        """Adds a node to the graph's lookup tables of members, dependents, boundaries and incoming edges."""
         if node.id not in (ROOT, EXIT) and not node.hidden:
             self.members.setdefault(node.scope, []).append(node)
         for need in node.needs:

@@ -64,6 +64,7 @@ def _check_cel(text: str, budget: Budget) -> References:
     cost = _PARSE_COST + _CEL_CHAR_COST * min(len(text), syntax.CHARS_MAX)
 
     def parse() -> tuple[References, int]:
+        """Compiles the expression, and returns its references and the cost of checking it."""
         program = compiler.compiled(text)
         return program.references, cost + program.pattern_cost
 

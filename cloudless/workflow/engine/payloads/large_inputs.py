@@ -28,6 +28,7 @@ def expanded(text: str, run_uid: str, records: ItemRecords) -> str:
     lists, size_bytes = 0, len(text)
 
     def read(reference: large.Reference, depth: int) -> str:
+        """Returns the JSON text of a reference to this run's fan-out outputs, expanded recursively."""
         nonlocal lists, size_bytes
         if reference.url or reference.run != run_uid:
             return reference.text()

@@ -64,6 +64,7 @@ class Mask:
         return redaction.redact(text, self._redacted)
 
     def _without_copies(self, text: str) -> str:
+        """Masks every copy of a hidden value in a text."""
         if not self._copies or len(text) < COPY_CHARS_MIN:
             return text
         if self._copies_bytes > _COPIES_BYTES_MAX:
@@ -95,6 +96,7 @@ class Mask:
 
 
 def _any_of(values: Iterable[str]) -> object:
+    """Compiles a regular expression that matches any of the values, also in JSON-escaped form."""
     import re2  # its time does not grow with the number of values
 
     options = re2.Options()

@@ -34,10 +34,12 @@ _SSN: Final = re.compile(_ALONE.format(r"(?!000)[0-9]{3}([ -])(?!00)[0-9]{2}\1(?
 
 
 def _emails(text: str) -> list[tuple[int, int]]:
+    """Returns the start and end offset of each email address in a text."""
     return [found.span() for found in _EMAIL.finditer(text)] if "@" in text else []
 
 
 def _cards(text: str) -> list[tuple[int, int]]:
+    """Returns the start and end offsets of the card numbers that pass the Luhn check."""
     spans: list[tuple[int, int]] = []
     position = 0
     while found := _CARD.search(text, position):
@@ -81,6 +83,7 @@ class LogRedactor:
         self._patterns, self._held = tuple(patterns), b""
 
     def feed(self, chunk: bytes, *, last: bool = False) -> bytes:
+        """Returns the redacted complete lines so far, and holds back the unfinished last line."""
         if not self._patterns:
             return chunk
         data = self._held + chunk

@@ -37,6 +37,7 @@ def next_due(schedule: Schedule, after_ms: int) -> int | None:
 
 @lru_cache(256)
 def _match_before(expression: str, zone: str, at_ms: int) -> int:
+    """Returns the expression's latest due time up to `at_ms`, or `at_ms` if there is none."""
     return max(cron.due_between(Schedule(expression, zone), 0, at_ms, 1), default=at_ms)
 
 

@@ -130,6 +130,7 @@ def _joined(mapper: Mapper, key: str) -> str:
 
 
 def _text(time: datetime, form: str) -> str:
+    """Formats a time with `strftime`, and also fills in `{quarter}`."""
     return time.strftime(form.replace("{quarter}", str((time.month + 2) // 3)))
 
 

@@ -38,6 +38,7 @@ def in_words(schedule: Schedule, at_ms: int) -> str:
 
 
 def next_due(schedule: Schedule, after_ms: int) -> int | None:
+    """Returns the schedule's first due time after `after_ms`, or None if it has no more."""
     after_ms = max(after_ms, schedule.start_ms - 1)
     due_ms: int | None
     if schedule.timetable == ONCE:  # without a start, it has no time of its own

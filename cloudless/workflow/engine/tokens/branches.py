@@ -36,4 +36,5 @@ def take_stopped(draft: RunDraft) -> list[Branch]:
 
 
 def _visit(draft: RunDraft) -> int:
+    """Returns the visit count that is stored for the run's root scope."""
     return int(draft.values(ROOT_TOKEN).get(VISITS + ROOT, 0))

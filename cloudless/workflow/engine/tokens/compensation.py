@@ -18,6 +18,7 @@ COMPLETED: Final = "undo:"  # a value of a scope's token; followed by the id of 
 
 
 def note_completion(draft: RunDraft, token: Token) -> None:
+    """Adds a finished step's compensable completions to the counts of its parent scope."""
     node = draft.node(token)
     counts = _counts(draft, token.id) if node.kind is Kind.SCOPE else {}
     if node.undone_by and token.role is not Role.ITEM:
@@ -47,6 +48,7 @@ def throw(draft: RunDraft, token: Token) -> None:
 
 
 def _counts(draft: RunDraft, token_id: int) -> dict[str, int]:
+    """Returns the number of completions of each compensable activity in a token's scope."""
     values = draft.values(token_id)
     names = sorted(name for name in values if name.startswith(COMPLETED))
     return {name.removeprefix(COMPLETED): int(values[name]) for name in names}

@@ -102,6 +102,7 @@ class RunDraft:
         return all(self.tokens[child].role is Role.WATCH for child in self._children.get(token_id, ()))
 
     def spawn(self, node: str, parent: int, **fields: Any) -> Token:
+        """Creates a token with a new id at a node, below a parent, and returns it."""
         self._last_id += 1
         return self.add(Token(self._last_id, node, parent, since_ms=self.now_ms, **fields))
 
@@ -152,6 +153,7 @@ class RunDraft:
         return len(self.tokens) - len(self._children.get(0, ()))
 
     def require_tokens(self, more: int) -> None:
+        """Raises Blocked if `more` tokens would exceed the run's limit of live tokens."""
         if self.live_tokens + more > limits.TOKENS_MAX:
             message = f"the run would have more than {limits.TOKENS_MAX} live tokens; start fewer steps at a time"
             raise Blocked("TooManyTokens", message, incident=True)
@@ -176,6 +178,7 @@ class RunDraft:
             self._own_values[token_id][name] = text
 
     def _growth(self, token_id: int, name: str, text: str | None) -> int:
+        """Returns by how many bytes the run's values would grow if this one were set or deleted."""
         before = self.values(token_id).get(name)
         return sum(sign * (len(name) + json_values.size(value)) for sign, value in ((1, text), (-1, before)) if value)
 

@@ -44,6 +44,7 @@ def from_child(draft: RunDraft, event: events.Escalate) -> None:
 
 
 def _escalate(draft: RunDraft, token: Token, code: str) -> None:
+    """Passes an escalation to its nearest catch event, or else to a calling run that catches it."""
     for owner, event in catchers(draft.graph, draft.tokens, token.id):
         if event.caught_escalation in (code, ANY_CODE):
             _catch(draft, owner, event)
@@ -57,6 +58,7 @@ def _escalate(draft: RunDraft, token: Token, code: str) -> None:
 
 
 def _catch(draft: RunDraft, owner: Token, event: Node) -> None:
+    """Starts the event subprocess or boundary event that catches an escalation, interrupting if it must."""
     if not event.interrupting:
         draft.require_tokens(1)
     if event.opens_scope:

@@ -48,6 +48,7 @@ def failed(draft: RunDraft, token: Token, hook: Node, cause: Failure) -> None:
 
 
 def _start(draft: RunDraft, node: Node, scope: Scope) -> None:
+    """Spawns a hook's token with its evaluated task type and input, or raises Blocked at the limit."""
     assert node.work is not None
     # A cancellation fires the hooks of all steps at once, and must still fit into one log entry.
     if draft.hooks >= limits.HOOKS_MAX or draft.written_bytes > limits.CHANGE_BYTES_MAX // 2:

@@ -122,6 +122,7 @@ def reference(draft: RunDraft, body: Token) -> str:
 
 
 def _digest(draft: RunDraft, body: Token) -> str:
+    """Returns the SHA-256 digest of a fan-out's list of items."""
     return hashlib.sha256(draft.values(body.id)[ITEMS].encode()).hexdigest()
 
 

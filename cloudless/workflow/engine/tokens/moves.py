@@ -87,6 +87,7 @@ def move(draft: RunDraft, token_id: int) -> None:
 
 
 def _join(draft: RunDraft, token: Token) -> None:
+    """Marks a token as joining, and tries at once to pass a join that waits for all branches."""
     draft.update(token, status=Status.JOINING)
     if draft.node(token).join is Join.ALL:  # another join depends on all tokens, so it waits until none is ready
         pass_join(draft, token)
@@ -108,6 +109,7 @@ def pass_join(draft: RunDraft, token: Token) -> bool:
 
 
 def require_budget(draft: RunDraft) -> None:
+    """Raises Blocked if the run has reached its limit of steps or of history."""
     if draft.steps >= limits.STEPS_MAX or draft.history_bytes >= limits.HISTORY_BYTES_MAX:
         message = f"the run has taken {limits.STEPS_MAX} steps or written 64 MiB of history; it may loop without end"
         raise Blocked("TooManySteps", message, incident=True)
@@ -135,6 +137,7 @@ def arm_boundaries(draft: RunDraft, token: Token, *, every: bool = True) -> None
 
 
 def _enter(draft: RunDraft, token: Token) -> None:
+    """Enters a token's node: skips it if `when` is false, or arms its boundaries and begins it."""
     node = draft.node(token)
     require_budget(draft)
     draft.steps += 1
@@ -260,6 +263,7 @@ def _require_readable(draft: RunDraft, text: str, reader: Executor | None) -> No
 
 
 def _names(scope: Scope, values: Sequence[Value]) -> list[str]:
+    """Evaluates the assignee expressions into a list of names, or raises Blocked."""
     results = [scope.value(value, "assignees") for value in values]
     names = [
         as_name(name, "assignees") for result in results for name in (result if isinstance(result, list) else [result])
@@ -326,6 +330,7 @@ def _close(draft: RunDraft, token: Token) -> None:
 
 
 def _last_step_failed(draft: RunDraft, scope: Token) -> bool:
+    """Returns whether a scope has a cancelled step, or a failed one that no other step depends on."""
     for node in draft.graph.members[scope.node]:
         state = draft.values(scope.id).get(STEP_STATE + node.id)
         tolerated = node.on_error is OnError.CONTINUE and (

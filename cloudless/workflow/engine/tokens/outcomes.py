@@ -94,6 +94,7 @@ def keeps_result(draft: RunDraft, token: Token) -> bool:
 
 
 def keep_result(draft: RunDraft, token: Token, state: StepState, output: str | None, failure: Failure | None) -> None:
+    """Stores a step's state, output and error in its parent scope, if that scope keeps results."""
     if keeps_result(draft, token):
         draft.put(token.parent, STEP_STATE + token.node, state.value)
         draft.put(token.parent, STEP_OUTPUT + token.node, None if output == json_values.NULL else output)
@@ -121,6 +122,7 @@ def finish(draft: RunDraft, token: Token, state: StepState, failure: Failure | N
 
 
 def close_if_empty(draft: RunDraft, scope: Token) -> None:
+    """Makes an open scope without live steps ready to close, and disarms its event subprocesses."""
     if draft.tokens[scope.id].status is Status.OPEN and draft.is_empty(scope.id):
         event_subprocesses.disarm(draft, scope)
         draft.update(scope, status=Status.READY, stage=Stage.CLOSE)
@@ -229,7 +231,7 @@ def blocked(draft: RunDraft, token: Token, cause: Blocked) -> None:
 
 
 def give_up(draft: RunDraft, token: Token, failure: Failure, payload: str = json_values.NULL) -> None:
-    """Handles a failure that is not retried: skips, catches, tolerates or propagates it, or raises an incident."""
+    """Skips, catches, tolerates or propagates a failure that is not retried, or raises an incident."""
     failure, node = _located(failure, token), draft.node(token)
     if token.role is Role.HOOK:
         hooks.failed(draft, token, node, failure)

@@ -61,6 +61,7 @@ def _with_items(draft: RunDraft, body: Token, each: Each) -> Token:
 
 
 def _fan_out(draft: RunDraft, body: Token, each: Each) -> None:
+    """Starts as many of a fan-out's items as may run, or ends it with its outputs or its failure."""
     body, live = _with_items(draft, body, each), len(draft.steps_in(body.id))
     draft.cost += live // 8
     failure = body.failure if items.are_independent(draft, body) else None
@@ -118,6 +119,7 @@ def _queue_room(draft: RunDraft, body: Token) -> int:
 
 
 def _has_one_queue(work: Work) -> bool:
+    """Returns whether all items of the work go to one queue: a batch, or a constant task type."""
     typed = work.executor in (Executor.WORKER, Executor.BUILTIN)
     return work.executor is Executor.BATCH or (typed and work.type is not None and work.type.language is Language.JSON)
 
@@ -143,6 +145,7 @@ def _room(draft: RunDraft, body: Token) -> int:
 
 
 def _loop(draft: RunDraft, body: Token, loop: Loop) -> None:
+    """Starts a loop's next round if its condition and limit allow one, or else leaves the loop."""
     scope = Scope(draft, body, index=body.count)
     scope.extra = {loop.counter: body.count} if loop.counter else {}
     again = not loop.rounds_max or body.count < loop.rounds_max
@@ -156,6 +159,7 @@ def _loop(draft: RunDraft, body: Token, loop: Loop) -> None:
 
 
 def _start_item(draft: RunDraft, body: Token, variables: dict[str, object]) -> Token:
+    """Spawns the next item token with its variables, and returns the body with its count increased."""
     texts = {VARIABLE + name: json_values.encode(value) for name, value in variables.items() if name}
     draft.require_room([(0, name, text) for name, text in texts.items()])
     item = draft.spawn(body.node, body.id, role=Role.ITEM, index=body.count)

@@ -53,5 +53,6 @@ def wait(draft: RunDraft, token: Token, sensor: Sensor, failure: Failure, delay_
 
 
 def is_waiting(node: Node, token: Token) -> bool:
+    """Returns whether a sensor's token is waiting between attempts after a not-ready result."""
     not_ready = token.failure is not None and token.failure.code == NOT_READY
     return not_ready and node.sensor is not None and token.status is Status.BACKOFF

@@ -40,16 +40,19 @@ def began(draft: RunDraft, token: Token) -> Token:
 
 
 def suspend(draft: RunDraft, token: Token) -> None:
+    """Pauses a token's timeout, and stores the time that remains."""
     if token.deadline_ms:
         draft.update(token, deadline_ms=0, remaining_ms=max(1, token.deadline_ms - draft.now_ms))
 
 
 def resume(draft: RunDraft, token: Token) -> None:
+    """Restarts a paused timeout with the time that remained."""
     if token.remaining_ms:
         draft.update(token, deadline_ms=draft.now_ms + token.remaining_ms, remaining_ms=0)
 
 
 def failure_of(node: Node, token: Token) -> Failure:
+    """Returns the Timeout failure for an attempt that did not start or finish in time."""
     message = f"it did not finish within {node.timeout_ms / 1000:g} s"
     if token.pending and node.work is not None:
         waited_s = (token.deadline_ms - token.attempt_ms) / 1000

@@ -74,6 +74,7 @@ class Scope:
         return sorted({name.removeprefix(VARIABLE) for name in names} | set(self.extra))
 
     def _steps(self) -> Iterator[tuple[int, Node]]:
+        """Yields the steps that expressions can see, each with the id of its scope's token."""
         draft = self._draft
         for owner in self._chain:
             scope = draft.tokens[owner]
@@ -83,6 +84,7 @@ class Scope:
                 yield from ((owner, node) for node in members)
 
     def step(self, name: str) -> dict[str, Any]:
+        """Returns a visible step's state, output and error, or raises KeyError."""
         for owner, node in self._steps():
             if node.name == name:
                 values = self._draft.values(owner)
@@ -98,6 +100,7 @@ class Scope:
         return sorted({node.name for _, node in self._steps() if node.name})
 
     def fact(self, name: str) -> object:
+        """Returns a built-in value such as `input`, `step`, `run` or `item`, or raises KeyError."""
         draft, token = self._draft, self._token
         if name in self._facts:
             return self._facts[name]
@@ -121,6 +124,7 @@ class Scope:
         return self._of_item(name)
 
     def _of_item(self, name: str) -> object:
+        """Returns the `index` or `item` of the nearest enclosing item token, or raises KeyError."""
         draft = self._draft
         for item in (draft.tokens[owner] for owner in self._chain if draft.tokens[owner].role is Role.ITEM):
             if name == "index":
@@ -146,6 +150,7 @@ class Scope:
         return self._evaluate(evaluation.holds, value, what)
 
     def json(self, value: Value | None, what: str) -> str:
+        """Evaluates a value, and returns the result as JSON text."""
         text = json_values.NULL if value is None else stored(self.value(value, what), what)
         self.charge(len(text) // _BYTES_PER_COST)
         return text
@@ -191,6 +196,7 @@ class Scope:
         return found
 
     def _or_none(self, name: str) -> object:
+        """Returns a variable's value, or None if it is not defined."""
         try:
             return self.variable(name)
         except KeyError:
@@ -205,6 +211,7 @@ def item_at(items: str, index: int) -> object:
 
 
 def _with_field(base: object, path: Sequence[str], value: object) -> object:
+    """Returns a copy of an object with the nested field at `path` set to the value."""
     if not path:
         return value
     base = base if isinstance(base, dict) else {}

@@ -36,6 +36,7 @@ _ACTIVE = (Status.QUEUED, Status.RUNNING, Status.WAITING)
 
 
 def start(draft: RunDraft, event: events.Start) -> None:
+    """Validates a run's input, creates its root token, and queues or starts the run."""
     root, at = draft.graph.root, event.origin.at
     nodes = draft.graph.nodes
     if unknown := [
@@ -62,6 +63,7 @@ def start(draft: RunDraft, event: events.Start) -> None:
 
 
 def release(draft: RunDraft, event: events.Release) -> None:
+    """Starts a queued run by making its root token ready."""
     if draft.header.phase is Phase.QUEUED:
         for node, output in event.previous.items():
             draft.put(ROOT_TOKEN, PREVIOUS + node, output)
@@ -93,6 +95,7 @@ def _task(draft: RunDraft, token_id: int, attempt: int, *, any_attempt: bool = F
 
 
 def grant(draft: RunDraft, event: events.Grant) -> None:
+    """Starts the attempt of a step that was waiting for a slot of a pool."""
     token = token_of(draft, event.token)
     if token.status is not Status.POOLED:
         raise FailedPrecondition(f"step {token.node} is not waiting for a pool", reason="NotWaiting")
@@ -103,6 +106,7 @@ def grant(draft: RunDraft, event: events.Grant) -> None:
 
 
 def lease(draft: RunDraft, event: events.Lease) -> None:
+    """Gives a queued task to a worker, until the lease's due time."""
     token, _ = _task(draft, event.token, 0)
     if token.status is not Status.QUEUED:
         raise FailedPrecondition(f"step {token.node} is not waiting for a worker", reason="TaskTaken")
@@ -114,17 +118,20 @@ def lease(draft: RunDraft, event: events.Lease) -> None:
 
 
 def begin(draft: RunDraft, event: events.Begin) -> None:
+    """Starts the run timeout of an attempt that was waiting to begin."""
     token, _ = _task(draft, event.token, event.attempt)
     if token.pending:
         timeouts.began(draft, token)
 
 
 def suspend(draft: RunDraft, event: events.Suspend) -> None:
+    """Pauses or resumes the timeout of a task's attempt."""
     token, _ = _task(draft, event.token, event.attempt)
     (timeouts.suspend if event.suspended else timeouts.resume)(draft, token)
 
 
 def renew(draft: RunDraft, event: events.Renew) -> None:
+    """Extends a worker's lease on a running task."""
     token, _ = _task(draft, event.token, event.attempt)
     if token.status is not Status.RUNNING or not token.due_ms:
         raise FailedPrecondition(f"step {token.node} is not leased", reason="AttemptEnded")
@@ -132,6 +139,7 @@ def renew(draft: RunDraft, event: events.Renew) -> None:
 
 
 def complete(draft: RunDraft, event: events.Complete) -> None:
+    """Accepts a task's output and resumes its token, or fails the attempt if the output is invalid."""
     token, work = _task(draft, event.token, event.attempt, any_attempt=True)
     if (rejection := sensors.rejection(draft, token, event.output)) is not None:
         fail(draft, events.Fail(event.token, event.attempt, rejection, info=event.info))
@@ -179,6 +187,7 @@ def _disarm(draft: RunDraft, token: Token) -> None:
 
 
 def _holder(token: Token) -> str | None:
+    """Returns the token's holder as JSON text, or None."""
     return encode(token.holder) if token.holder else None
 
 
@@ -191,6 +200,7 @@ def _ends_survivor(draft: RunDraft, token_id: int, attempt: int) -> bool:
 
 
 def fail(draft: RunDraft, event: events.Fail) -> None:
+    """Records a failed attempt, and then waits as a sensor, raises an incident, retries or gives up."""
     if _ends_survivor(draft, event.token, event.attempt):
         return
     token, _ = _task(draft, event.token, event.attempt)
@@ -214,6 +224,7 @@ def fail(draft: RunDraft, event: events.Fail) -> None:
 
 
 def lose(draft: RunDraft, event: events.Lose) -> None:
+    """Records a lost attempt and makes the task ready again, or raises an incident at the limit."""
     if not event.survives and _ends_survivor(draft, event.token, event.attempt):
         return
     token, _ = _task(draft, event.token, event.attempt)
@@ -231,6 +242,7 @@ def lose(draft: RunDraft, event: events.Lose) -> None:
 
 
 def note(draft: RunDraft, event: events.Note) -> None:
+    """Stores a named note among a task token's values."""
     token, _ = _task(draft, event.token, 0, any_attempt=True)
     draft.put(token.id, NOTE + event.name, event.text)
 
@@ -243,6 +255,7 @@ def set_retries(draft: RunDraft, event: events.SetRetries) -> None:
 
 
 def assign(draft: RunDraft, event: events.Assign) -> None:
+    """Sets the assignee of a human task."""
     token, work = _task(draft, event.token, 0)
     if work.executor is not Executor.HUMAN:
         raise FailedPrecondition(f"step {token.node} is not a human task", reason="NotATask")
@@ -251,6 +264,7 @@ def assign(draft: RunDraft, event: events.Assign) -> None:
 
 
 def effect_done(draft: RunDraft, event: events.EffectDone) -> None:
+    """Removes a finished effect from the outbox, and records the child run that it started."""
     effect = draft.outbox.pop(event.effect, None)
     if event.child and isinstance(effect, StartChild):
         token = draft.update(draft.tokens[effect.token], child=event.child)
@@ -258,6 +272,7 @@ def effect_done(draft: RunDraft, event: events.EffectDone) -> None:
 
 
 def deliver(draft: RunDraft, event: events.Deliver) -> None:
+    """Delivers a message to a token that waits for it, and resumes that token."""
     token = token_of(draft, event.token)
     wait = draft.node(token).wait
     if token.status is not Status.WAITING or wait is None or wait.message is None:
@@ -294,7 +309,7 @@ def tick(draft: RunDraft, _: events.Tick) -> None:
 
 
 def _due(draft: RunDraft, token: Token) -> None:
-    """Handles a token whose time is due: ends its backoff, loses its lease, or fires its timer."""
+    """Ends a due token's backoff, marks its attempt as lost, or fires its timer."""
     if token.status is Status.BACKOFF:
         draft.update(token, status=Status.READY, due_ms=0)
     elif token.status is Status.RUNNING:
@@ -319,6 +334,7 @@ def _time_out(draft: RunDraft, token: Token) -> None:
 
 
 def _require_room_to_fire(draft: RunDraft, token: Token) -> None:
+    """Raises Blocked if a non-interrupting event would exceed the run's step or token limits."""
     if token.role is Role.WATCH and not draft.node(token).interrupting:
         moves.require_budget(draft)
         draft.require_tokens(1)

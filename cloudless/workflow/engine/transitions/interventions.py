@@ -57,6 +57,7 @@ def _require_unfinished(draft: RunDraft) -> None:
 
 
 def require_no_exit(draft: RunDraft) -> None:
+    """Raises FailedPrecondition if the run is executing its onExit steps."""
     if draft.header.ending is not None:
         raise FailedPrecondition(
             f"run {draft.origin.id} is running its onExit steps", reason="RunNotRunning", remedy="wait, or cancel them"
@@ -71,6 +72,7 @@ def _require_started(draft: RunDraft) -> None:
 
 
 def resolve(draft: RunDraft, event: events.Resolve) -> None:
+    """Resolves a token's incident by retrying, skipping or failing its step."""
     token = token_of(draft, event.token)
     if token.status is not Status.INCIDENT or token.failure is None:
         raise FailedPrecondition(f"step {token.node} has no incident", reason="NoIncident")
@@ -121,6 +123,7 @@ def _node(draft: RunDraft, node_id: str) -> Node:
 
 
 def move(draft: RunDraft, event: events.Move) -> None:
+    """Starts tokens at the given steps and cancels the given tokens, as an operator requested."""
     _require_unfinished(draft)
     _require_started(draft)
     cancelled = [token_of(draft, token_id) for token_id in event.cancel]
@@ -268,6 +271,7 @@ def _resumed(draft: RunDraft, branch: Branch) -> Branch:
 
 
 def _with_downstream(draft: RunDraft, nodes: Sequence[Node]) -> list[Node]:
+    """Returns the nodes with all that depend on them, and their surrounding setups and teardowns."""
     found, todo = {node.id: node for node in nodes}, list(nodes)
     while todo:
         new = [dependent for dependent in draft.graph.dependents.get(todo.pop().id, ()) if dependent.id not in found]

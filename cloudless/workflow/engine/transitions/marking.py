@@ -65,6 +65,7 @@ def _unfinished(draft: RunDraft) -> list[Node]:
 
 
 def _abandon(draft: RunDraft, nodes: Sequence[Node], if_running: StepState) -> None:
+    """Ends the given steps of a run that is marked from outside, with the states Airflow would give."""
     tokens = {token.node: token for token in draft.steps_in(ROOT_TOKEN)}
     values = draft.values(ROOT_TOKEN)
     before = {name: values.get(STEP_STATE + name) for name in draft.graph.nodes}

@@ -63,6 +63,7 @@ def migrate(draft: RunDraft, event: events.Migrate) -> None:
 
 
 def _misfit(why: str, remedy: str) -> FailedPrecondition:
+    """Returns the error that says why the run does not fit the new version."""
     return FailedPrecondition(f"the run does not fit the new version: {why}", reason="DoesNotFit", remedy=remedy)
 
 
@@ -97,6 +98,7 @@ def _check_token(draft: RunDraft, source: Graph, token: Token) -> None:
 
 
 def _update_input(draft: RunDraft, source: Graph) -> None:
+    """Adds the new version's defaults to the run's input, and checks it against a changed schema."""
     schema, defaults = draft.graph.root.schema, draft.graph.definition.input_defaults
     given = inputs.with_defaults(draft.values(ROOT_TOKEN)[INPUT], defaults=defaults)
     if schema not in ("", source.root.schema) and schemas.violation(schema, given):
@@ -113,6 +115,7 @@ def _scopes(draft: RunDraft) -> Iterator[tuple[int, str]]:
 
 
 def _forget_removed(draft: RunDraft, source: Graph, owner: int, scope: str) -> None:
+    """Drops the stored results of removed steps, and the item progress of changed ones."""
     for old in source.members.get(scope, ()):
         node = draft.graph.nodes.get(old.id)
         if node is None or node.scope != scope:
@@ -122,6 +125,7 @@ def _forget_removed(draft: RunDraft, source: Graph, owner: int, scope: str) -> N
 
 
 def _check_results(draft: RunDraft, source: Graph, owner: int, scope: str) -> None:
+    """Raises an error if a begun or succeeded step conflicts with its new needs, type or schema."""
     values = draft.values(owner)
     for node in draft.graph.members.get(scope, ()):
         old, state, why = source.nodes.get(node.id), values.get(STEP_STATE + node.id), ""

@@ -29,6 +29,7 @@ def decode(text: str) -> Any:
 
 @lru_cache(8)
 def _decode_large(text: str) -> object:
+    """Parses JSON text with the standard library's parser."""
     return json.loads(text)
 
 

@@ -48,6 +48,7 @@ class Reference(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_
 
 
 def reference_of(value: object) -> Reference | None:
+    """Returns the reference that a `{"$large": ...}` value holds, or None for any other value."""
     if not isinstance(value, dict) or len(value) != 1 or _KEY not in value:
         return None
     try:
@@ -57,6 +58,7 @@ def reference_of(value: object) -> Reference | None:
 
 
 def _parsed(text: str) -> Reference | None:
+    """Parses JSON text as a reference to a large output, or returns None."""
     try:
         return reference_of(msgspec.json.decode(text))
     except msgspec.DecodeError:

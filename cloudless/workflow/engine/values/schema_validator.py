@@ -109,14 +109,17 @@ def _multiple_of(validator: Any, factor: float, instance: Any, _schema: object) 
 
 
 def _entries(value: object) -> int:
+    """Returns the length of a list or dict, or 0 for any other value."""
     return len(value) if isinstance(value, list | dict) else 0
 
 
 def _metered(name: str, keyword: _Keyword) -> _Keyword:
+    """Wraps a keyword's validator so that it charges its cost and limits the nesting depth."""
     walks = name in ("additionalProperties", "contains")
     rescans = name.startswith("unevaluated")
 
     def run(validator: Any, rule: Any, instance: Any, schema: Any) -> _Errors:
+        """Charges the keyword's cost, checks the nesting depth, and yields the keyword's errors."""
         work = _WORK.get()
         cost = 2 + _entries(rule) // 8 + (_entries(instance) if walks else 0)
         if name.endswith(("$ref", "Ref")):
@@ -166,6 +169,7 @@ def _evolve(self: Any, *, schema: Any, _resolver: Any = None) -> object:
 
 
 def _descend(self: object, instance: object, schema: object, **where: object) -> object:
+    """Charges one unit of work, and validates against a subschema with the library's `descend`."""
     _WORK.get().meter.spend(1)
     return _library_descend(self, instance, _NOTHING if schema is False else schema, **where)
 

@@ -129,10 +129,12 @@ def _loaded(text: str) -> tuple[Any, frozenset[str]]:
 
 
 def _place(path: _Path) -> str:
+    """Formats a path in a schema as a shortened `#/...` pointer."""
     return "/".join(("#", *path))[:_SHOWN_CHARS_MAX]
 
 
 def _unsupported(path: _Path, part: dict[str, object], parts: dict[_Path, object]) -> str | None:
+    """Returns why a part of a schema is not supported, or None."""
     if keyword := next((name for name in _REFUSED if name in part), None):
         return f"{keyword} is not supported; {_REFUSED[keyword]}"
     if "$id" in part and path:

@@ -40,6 +40,7 @@ def split(text: str) -> tuple[str, ...]:
 
 
 def _split(text: str) -> tuple[str, ...]:
+    """Splits a template string into alternating literal texts and CEL expressions."""
     parts: list[str] = []
     literal: list[str] = []
     at = 0
@@ -77,6 +78,7 @@ def _end(text: str, at: int) -> int:
 
 
 def _string_end(text: str, at: int, opening: str) -> int:
+    """Returns the offset just after the closing quote of a CEL string literal."""
     quote = opening.lstrip("rR")
     while at < len(text) and not text.startswith(quote, at):
         at += 2 if text[at] == "\\" and quote == opening else 1

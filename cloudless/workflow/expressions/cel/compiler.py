@@ -46,6 +46,7 @@ class _Resolver:
         self.meter = Meter()
 
     def resolve(self, tree: Tree, local: frozenset[str]) -> Tree:
+        """Returns the tree with its names classified and its calls checked, and notes its references."""
         kind, value, parts = tree
         if kind == "name":
             return self._name(value, local)

@@ -85,6 +85,7 @@ def _binary(name: str, left: Any, right: Any, meter: Meter) -> object:
 
 
 def mismatch(name: str, arguments: Sequence[object]) -> ExpressionError:
+    """Returns the error for a function or operator that is not defined for these argument types."""
     types = [type_name(argument) for argument in arguments]
     if name[0] != "_":
         return ExpressionError(f"{name.strip('._').replace('@', '')} is not defined for ({', '.join(types)})")
@@ -97,6 +98,7 @@ def mismatch(name: str, arguments: Sequence[object]) -> ExpressionError:
 
 
 def _library_call(name: str, arguments: Sequence[Any], meter: Meter) -> Any:
+    """Evaluates a function with the CEL library, after checking its arguments and charging its cost."""
     takes_list = name in (".join", ".format", "math.@min", "math.@max")
     flat = [scalar for value in arguments for scalar in (value if takes_list and type(value) is list else (value,))]
     meter.spend(_LIBRARY_COST + 2 * len(flat))
@@ -236,6 +238,7 @@ def _base64_decode(meter: Meter, text: object) -> bytes:
 
 
 def _value(_meter: Meter, maybe: object) -> object:
+    """Returns the value of a CEL optional, or raises ExpressionError if it has none."""
     if type(maybe) is not Maybe or not maybe.present:
         raise ExpressionError("value() needs an optional that has a value")
     return maybe.value

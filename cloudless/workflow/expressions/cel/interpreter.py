@@ -35,6 +35,7 @@ class Interpreter:
         return self._value(compiled(text).tree)
 
     def _value(self, tree: Tree) -> Any:
+        """Evaluates a tree node, and charges one unit of cost."""
         self._meter.spend(1)
         return _KINDS[tree.kind](self, tree)
 
@@ -56,6 +57,7 @@ class Interpreter:
         return value
 
     def _lookup(self, table: str, name: object) -> Any:
+        """Returns a variable, step or fact from the context, cached, or `_ABSENT`."""
         if type(name) is not str:
             return _ABSENT
         if (table, name) not in self._read:
@@ -74,6 +76,7 @@ class Interpreter:
         return value
 
     def _table(self, tree: Tree) -> object:
+        """Returns all of `vars` or `steps` as a map."""
         if ("", tree.value) not in self._read:
             names = self._context.variable_names() if tree.value == "vars" else self._context.step_names()
             self._read["", tree.value] = {name: self._lookup(tree.value, name) for name in names}
@@ -109,6 +112,7 @@ class Interpreter:
         return found
 
     def _map(self, tree: Tree) -> object:
+        """Evaluates a map literal, and refuses duplicate keys and keys of type double."""
         result = {}
         for key_tree, value in zip(tree.parts[::2], tree.parts[1::2], strict=True):
             key = key_of(self._value(key_tree), self._meter)
@@ -123,6 +127,7 @@ class Interpreter:
         return functions.call(tree.value, [self._value(part) for part in tree.parts], self._meter)
 
     def _logic(self, tree: Tree) -> object:
+        """Evaluates `&&` or `||`, where a decisive operand overrides another operand's error."""
         decisive, problem = tree.value == "_||_", None
         for part in tree.parts:
             value = self._attempt(part)
@@ -135,6 +140,7 @@ class Interpreter:
         return not decisive
 
     def _choice(self, tree: Tree) -> object:
+        """Evaluates the conditional operator `?:`."""
         condition = self._value(tree.parts[0])
         if type(condition) is not bool:
             raise _not_bool(tree.parts[0], condition)
@@ -157,6 +163,7 @@ class Interpreter:
         return maybe.value if tree.value == ".orValue" else maybe
 
     def _fold(self, tree: Tree) -> object:
+        """Evaluates a comprehension macro over a list, or over a map's sorted keys."""
         (item, accumulator), (source, start, condition, step, result) = tree.value, tree.parts
         items = self._value(source)
         if type(items) is dict:
@@ -191,6 +198,7 @@ def _path(tree: Tree) -> str:
 
 
 def _part(tree: Tree) -> str:
+    """Returns the words for a missing field, key or index in an error message."""
     name = field_of(tree)
     return "such key or index" if name is None else f"field {name[:60]}"
 

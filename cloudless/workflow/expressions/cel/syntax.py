@@ -31,6 +31,7 @@ class Tree(NamedTuple):
 
 @cache
 def environment() -> Any:
+    """Creates the CEL library's environment with its string, math and optional extensions."""
     try:
         from cel_expr_python import cel
         from cel_expr_python.ext import ext_math, ext_optional, ext_strings

@@ -50,6 +50,7 @@ def type_name(value: object) -> str:
 
 
 def key_of(value: object, meter: Meter) -> Any:
+    """Returns a value in the form in which maps use it as a key, or raises ExpressionError."""
     if type(value) is bool:
         return BoolKey(value)
     if type(value) is str:

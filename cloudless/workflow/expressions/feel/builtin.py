@@ -43,6 +43,7 @@ def builtin(name: str, parameters: str = "") -> Callable[[_F], _F]:
     pairs = [parameter.split(":") for parameter in parameters.split(", ") if parameter]
 
     def declare(function: _F) -> _F:
+        """Registers the function as one signature of the built-in, and returns it unchanged."""
         names, types = tuple(pair[0] for pair in pairs), tuple(_TYPES[pair[1].rstrip("?.*")] for pair in pairs)
         spread = parameters[len(parameters.rstrip(".*")) :]
         signature = Signature(names, types, len(pairs) - parameters.count("?"), spread, function)
@@ -53,6 +54,7 @@ def builtin(name: str, parameters: str = "") -> Callable[[_F], _F]:
 
 
 def call(name: str, values: list[Any], names: Sequence[str], meter: Meter) -> Any:
+    """Calls the first signature of a built-in that fits the arguments, or returns None."""
     for signature in SIGNATURES[name]:
         meter.spend(_CALL_COST)
         if not signature.accepts(len(values), names):

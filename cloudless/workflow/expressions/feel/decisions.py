@@ -106,6 +106,7 @@ class _Evaluator:
         self._calls = 0
 
     def decide(self, decision: Decision, required: dict[str, object], trace: Trace | None) -> object:
+        """Returns a decision's result, or a callable function if the decision has parameters."""
         if (parameters := decision.parameters) is None:
             return self._logic(decision.logic, (required,), trace)
 
@@ -123,9 +124,11 @@ class _Evaluator:
         return Function(parameters, call)
 
     def _logic(self, logic: Table | str, scopes: Scopes, trace: Trace | None = None) -> object:
+        """Evaluates a decision's logic: a literal expression or a decision table."""
         return self._value(logic, scopes) if isinstance(logic, str) else self._table(logic, scopes, trace)
 
     def _tree(self, text: str, *, tests: bool) -> Tree:
+        """Parses a cell's text as an expression or as unary tests, with a cache."""
         if (text, tests) not in self._trees:
             self._trees[text, tests] = parse_cell(text, self._names, tests=tests)
         return self._trees[text, tests]
@@ -135,6 +138,7 @@ class _Evaluator:
         return self._feel.value(self._tree(text, tests=False), scopes) if text else None
 
     def _table(self, table: Table, scopes: Scopes, trace: Trace | None) -> object:
+        """Evaluates a decision table under its hit policy, and fills the trace if one is given."""
         hits = dict(islice(self._hits(table, scopes), 1 if table.hit_policy == "FIRST" else None))
         rows = [[self._value(result, scopes) for result in rule.results] for rule in hits.values()]
         if trace is not None:
@@ -155,6 +159,7 @@ class _Evaluator:
         return total
 
     def _hits(self, table: Table, scopes: Scopes) -> Iterator[tuple[int, Rule]]:
+        """Yields each rule whose tests all match the inputs, with its number."""
         columns = [({INPUT: self._input(column, scopes)}, *scopes) for column in table.inputs]
         for number, rule in enumerate(table.rules, 1):
             self._meter.spend(1 + len(columns) // 4)
@@ -168,6 +173,7 @@ class _Evaluator:
         return value if converted is None else converted
 
     def _check_overlap(self, hit_policy: str, numbers: list[int], rows: list[list[object]]) -> None:
+        """Raises ExpressionError if several matching rules violate the UNIQUE or ANY hit policy."""
         for number, row in zip(numbers[1:], rows[1:], strict=True):
             if hit_policy == "UNIQUE" or (hit_policy == "ANY" and not operators.equal(rows[0], row, self._meter)):
                 allowed = "only one" if hit_policy == "UNIQUE" else "only equal outputs"
@@ -176,10 +182,12 @@ class _Evaluator:
                 )
 
     def _rank(self, output: Output, value: object, scopes: Scopes) -> int:
+        """Returns the position of an output value in its column's list of priorities."""
         tests = self._tree(output.priorities, tests=True).parts if output.priorities else ()
         column = ({INPUT: value}, *scopes)
         return next((at for at, test in enumerate(tests) if self._feel.value(test, column) is True), len(tests))
 
 
 def _result(table: Table, row: list[object]) -> object:
+    """Returns a row's only value, or else its values by output name."""
     return row[0] if len(row) == 1 else {output.name: value for output, value in zip(table.outputs, row, strict=True)}

@@ -90,6 +90,7 @@ class Interpreter:
         return entries
 
     def _logic(self, tree: Tree, scopes: Scopes) -> object:
+        """Evaluates `and` or `or` in three-valued logic, with short-circuiting."""
         decisive = tree.value == "or"
         if (left := self.value(tree.parts[0], scopes)) is decisive:
             return decisive
@@ -133,6 +134,7 @@ class Interpreter:
         return self.value(tree.parts[1 if self.value(tree.parts[0], scopes) is True else 2], scopes)
 
     def _filter(self, tree: Tree, scopes: Scopes) -> object:
+        """Evaluates `list[x]`: the item at a numeric index, or the items that satisfy a condition."""
         source = self.value(tree.parts[0], scopes)
         if source is None:
             return None
@@ -149,6 +151,7 @@ class Interpreter:
         return kept
 
     def _items(self, source: Tree, scopes: Scopes) -> Iterable[Any]:
+        """Returns the values that a loop iterates over: a list, or a span of integers or dates."""
         if source.kind != "span":
             value = self.value(source, scopes)
             if value is None or type(value) is Range:
@@ -178,6 +181,7 @@ class Interpreter:
                 open_loops.append((iter(self._items(tree.parts[level], inner)), inner))
 
     def _loop(self, tree: Tree, scopes: Scopes) -> object:
+        """Evaluates a `for`, `some` or `every` expression."""
         results: list[Any] = []
         body, partial = tree.parts[-1], tree.kind == "for" and self._mentions_partial(tree.parts[-1])
         try:
@@ -225,6 +229,7 @@ class Interpreter:
 
 
 def _inclusive(first: int, last: int) -> range:
+    """Returns the integers from `first` to `last` inclusive, counting down if necessary."""
     return range(first, last + 1) if first <= last else range(first, last - 1, -1)
 
 

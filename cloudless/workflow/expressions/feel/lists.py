@@ -18,6 +18,7 @@ builtin("list contains", "list:list, element:any")(lambda meter, items, x: any(e
 
 
 def _index(items: list[object], position: Decimal) -> int:
+    """Converts a FEEL position, from 1 or negative from the end, into a Python index."""
     at = whole(position)
     require(0 < abs(at) <= len(items))
     return at - 1 if at > 0 else len(items) + at
@@ -78,6 +79,7 @@ def _concatenate(meter: Meter, lists: list[object]) -> list[object]:
 
 @builtin("index of", "list:list, match:any")
 def _index_of(meter: Meter, items: list[object], match: object) -> list[Decimal]:
+    """Returns all positions, counted from 1, at which the list has the value."""
     return [Decimal(at) for at, item in enumerate(items, 1) if equal(item, match, meter)]
 
 
@@ -152,6 +154,7 @@ def _get_entries(meter: Meter, context: dict[str, object]) -> list[object]:
 
 @builtin("context", "entries:list")
 def _context(meter: Meter, entries: list[Any]) -> dict[str, object]:
+    """Builds a context from a list of entries with `key` and `value`."""
     result = {}
     for entry in entries:
         require(type(entry) is dict and type(entry.get("key")) is str and "value" in entry)
@@ -163,6 +166,7 @@ def _context(meter: Meter, entries: list[Any]) -> dict[str, object]:
 
 @builtin("context put", "context:context, keys:list, value:any")
 def _put(meter: Meter, context: Any, keys: list[Any], value: Any, depth: int = 0) -> dict[str, object]:
+    """Returns a copy of a context with the value set at a nested path of keys."""
     require(keys and type(keys[0]) is str and type(context) is dict)
     meter.spend((len(context) + len(keys)) // 4 + len(keys[0]) // 64)
     if len(keys) > 1:

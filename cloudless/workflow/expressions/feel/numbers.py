@@ -66,6 +66,7 @@ builtin("even", "number:number")(lambda meter, number: _modulo(meter, number, De
 
 @builtin("number", "from:string, grouping separator:any?, decimal separator:any?")
 def _number(_meter: Meter, text: str, grouping: Any = None, point: Any = None) -> Decimal:
+    """Parses text as a number, with optional grouping and decimal separators."""
     require(grouping in (None, " ", ",", ".") and point in (None, ",", ".") and (point is None or point != grouping))
     text = text.replace(grouping or "", "").replace(point or ".", ".")
     require(_NUMBER.fullmatch(text))
@@ -73,6 +74,7 @@ def _number(_meter: Meter, text: str, grouping: Any = None, point: Any = None) -
 
 
 def _numbers(meter: Meter, items: list[Any]) -> list[Decimal]:
+    """Returns the list unchanged, after requiring that it is not empty and has only numbers."""
     meter.spend(len(items))
     require(items and all(type(item) is Decimal for item in items))
     return items
@@ -114,6 +116,7 @@ def _mode(meter: Meter, items: list[Any]) -> list[Decimal]:
 
 
 def _extreme(wanted: int, meter: Meter, items: list[object]) -> object:
+    """Returns the smallest or the largest item, as `wanted` selects."""
     require(items)
     best = items[0]
     for item in items:

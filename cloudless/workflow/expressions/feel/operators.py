@@ -128,10 +128,12 @@ def _length(duration: Any) -> int:
 
 
 def _duration(kind: type, length: int) -> object:
+    """Returns a duration of the given type from a length in months or microseconds."""
     return Months(length) if kind is Months else length * MICROSECOND
 
 
 def _sum(left: Any, right: Any) -> object:
+    """Adds a duration to a date, a time or another duration, or returns None."""
     if type(right) not in _DURATIONS:
         left, right = right, left
     kind = type(left)
@@ -149,6 +151,7 @@ def _sum(left: Any, right: Any) -> object:
 
 
 def _difference(left: object, right: object) -> object:
+    """Subtracts a duration from a temporal value, or one date or time from another, or returns None."""
     if type(right) in _DURATIONS:
         return _sum(left, _duration(type(right), -_length(right)))
     left, right = (datetime.combine(side, time(), UTC) if type(side) is date else side for side in (left, right))
@@ -156,6 +159,7 @@ def _difference(left: object, right: object) -> object:
 
 
 def _scaled(sign: str, left: object, right: object) -> object:
+    """Multiplies or divides a duration by a number, or divides two durations, or returns None."""
     if sign == "*" and type(left) is Decimal:
         left, right = right, left
     if type(left) not in _DURATIONS:

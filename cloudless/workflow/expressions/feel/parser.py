@@ -62,6 +62,7 @@ def parse_cell(text: str, names: frozenset[str], *, tests: bool) -> Tree:
 
 @lru_cache(1024)
 def _cell(text: str, names: frozenset[str], tests: bool) -> Tree:
+    """Parses a decision table's cell as an expression or as unary tests."""
     return _Parser(text, names).program(tests=tests).tree
 
 
@@ -73,6 +74,7 @@ class _Parser(Cursor):
         self._calls: list[Tree] = []
 
     def program(self, *, tests: bool = False) -> Program:
+        """Parses the whole text, checks its calls, and returns the tree with the variables that it reads."""
         result = self._unary_tests() if tests else self._expression()
         if self.peek().kind == "word":
             raise self.error(f"{self.peek().text[:40]} is not valid here; write a name with spaces in backticks")
@@ -215,6 +217,7 @@ class _Parser(Cursor):
         return None
 
     def _word(self) -> str:
+        """Consumes a name, plain or in backticks, and returns it."""
         if self.peek().kind not in ("word", "quoted"):
             raise self.unexpected("a name")
         return self.take().text.strip("`")
@@ -269,11 +272,13 @@ class _Parser(Cursor):
         return text.encode("utf-16", "surrogatepass").decode("utf-16", "replace")
 
     def _temporal(self, _opening: str) -> Tree:
+        """Parses an `@"..."` literal into a constant date, time or duration."""
         if (value := temporal_of(self._string())) is None:
             raise self.error("the text after @ is not a date, a time or a duration")
         return tree("constant", value)
 
     def _bracket(self, opening: str) -> Tree:
+        """Parses a list, a range or a parenthesized expression after its opening bracket."""
         if opening == "[" and self.accept("]"):
             return tree("list")
         items = [self._expression()]
@@ -309,6 +314,7 @@ class _Parser(Cursor):
         return tree("if", None, condition, chosen, self._expression())
 
     def _loop(self, opening: str) -> Tree:
+        """Parses a `for`, `some` or `every` expression."""
         names: list[str] = []
         sources = []
         closing = "return" if opening == "for" else "satisfies"

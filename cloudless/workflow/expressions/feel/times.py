@@ -22,10 +22,12 @@ _MONTHS: Final = (
 
 
 def _day(value: date) -> date:
+    """Returns the date part of a date or a datetime."""
     return date(value.year, value.month, value.day)
 
 
 def _clock(value: Any) -> Any:
+    """Returns the time of day of a datetime, midnight UTC for a date, or a time unchanged."""
     return value.timetz() if type(value) is datetime else time(tzinfo=UTC) if type(value) is date else value
 
 
@@ -74,4 +76,5 @@ builtin("cycle", "interval:duration")(lambda meter, period: f"R/{text_of(period,
 
 @builtin("cycle", "repetitions:number, interval:duration")
 def _cycle(meter: Meter, count: Decimal, period: object) -> str:
+    """Returns an ISO 8601 repeating interval, such as `R3/PT1H`."""
     return f"R{whole(count)}/{text_of(period, meter)}"

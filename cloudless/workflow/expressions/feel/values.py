@@ -121,6 +121,7 @@ def _temporal_text(value: Any) -> str:
 
 
 def _units(*amounts: tuple[object, str]) -> str:
+    """Concatenates each non-zero amount with its unit letter."""
     return "".join(f"{amount}{unit}" for amount, unit in amounts if amount)
 
 

@@ -102,6 +102,7 @@ def admit_exec(state: State, replica: Replica, container: str, user: str, *, act
 
 
 def _remedy(state: State, decision: Decision, workload: grants.Workload, beside: Iterable[grants.Workload]) -> str:
+    """Returns the advice for a denied workload, including the host grant that would help, if any."""
     if decision.denials == decision.firm or workload[1].step or workload[1].batch:  # a step's name is not known ahead
         return REMEDY
     firm = f"no grant lifts policy {decision.firm[0].policy}, so {REMEDY}. Besides, " if decision.firm else ""

@@ -111,6 +111,7 @@ def _environment() -> Any:
 
 
 def _first_line(error: object) -> str:
+    """Returns the first line of the error without its status code, cut to 200 characters."""
     text = str(error).partition("\n")[0]
     return re.sub(r"^[A-Z_]+: |\s*\[[A-Z_]+\]$", "", text)[:200]
 
@@ -178,6 +179,7 @@ class _Reader:
                 raise Unfit(f"it uses the + operator more than {ADDITIONS_MAX} times")
 
     def _opened(self, at: int, sign: str) -> None:
+        """Records an opening bracket, and raises Unfit for excessive nesting or message construction."""
         before = self._tokens[at - 1] if at else ("", "")
         follows = before[0] in ("name", "quoted") or before[1] in (")", "]")
         macro = sign == "(" and before[1] in _MACROS and self._word(at - 2) == "."
@@ -194,6 +196,7 @@ class _Reader:
             raise Unfit(f"brackets can be nested at most {DEPTH_MAX} levels deep")
 
     def _closed(self, sign: str) -> None:
+        """Pops the matching opening bracket, and raises Unfit if there is none."""
         if not self._open or self._open[-1][0] != sign:
             raise Unfit("its brackets do not match")
         _, macro = self._open.pop()
@@ -221,6 +224,7 @@ class _Reader:
             raise Unfit(f"{word} cannot be referenced within a macro of another variable")
 
     def _regex(self, at: int) -> None:
+        """Raises Unfit unless the `matches` call at this token has a short, simple literal pattern."""
         # Only receiver.matches('...') is accepted, not matches(text, '...').
         argument = self._tokens[at + 2] if at + 2 < len(self._tokens) else ("", "")
         if self._before(at) != "." or argument[0] != "text" or self._word(at + 3) != ")":

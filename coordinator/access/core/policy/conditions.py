@@ -90,11 +90,13 @@ _compile_cached: Final = lru_cache(maxsize=_SHARED_MAX)(_compile)
 
 
 def _images(condition: ImageCondition) -> Check:
+    """Returns a check that selects images by patterns, and may require them to have a digest."""
     references, registries = Patterns(condition.references), Patterns(condition.registries)
     repositories, tags, digests = map(Patterns, (condition.repositories, condition.tags, condition.digests))
     pinned = condition.require_digest
 
     def judge(item: Item) -> Sequence[Fault] | None:
+        """Returns None if the image is not selected, and otherwise a fault if it lacks a required digest."""
         image = item.value
         selected = (
             registries.match(image.registry)
@@ -127,6 +129,7 @@ def _signatures(condition: SignatureCondition) -> Check:
         public_key(key)
 
     def judge(item: Item) -> Sequence[Fault] | None:
+        """Returns None if the image is not selected, and otherwise a fault if no key is given."""
         if not references.match(str(item.value)):
             return None
         return _MET if condition.keys else ((item.path, f"{item.value} must be signed, and no key is given"),)
@@ -142,12 +145,14 @@ def _capabilities(condition: CapabilityCondition, *, accepts: bool) -> Check:
         return [] if "ALL" in dropped else [name for name in needed if name not in dropped]
 
     def of_added(item: Item) -> Sequence[Fault] | None:
+        """Returns a fault for each required drop that is missing, or None if the capability is unlisted."""
         name, dropped = item.value
         if not add.match(name):
             return None
         return tuple((item.path, f"{name} is added and {kept} is not dropped") for kept in missing(dropped))
 
     def of_container(item: Item) -> Sequence[Fault] | None:
+        """Returns a fault for each capability that the container must drop and does not."""
         asked = item.value.context.capabilities
         dropped = frozenset(name.upper().removeprefix("CAP_") for name in asked.drop) if asked else frozenset[str]()
         path = item.value.at("capabilities", "capabilities") + ".drop"
@@ -186,6 +191,7 @@ def _host_access(condition: HostAccessCondition) -> Check:
     patterns = {kind: Patterns(words) for kind, words in stated.items() if words or not any(stated.values())}
 
     def judge(item: Item) -> Sequence[Fault] | None:
+        """Returns None for an unselected path or device, and a fault if it is writable but must not be."""
         kind, name, is_writable = item.value
         if kind not in patterns or not patterns[kind].match(name):
             return None
@@ -198,6 +204,7 @@ def _host_ports(condition: HostPortCondition) -> Check:
     ports, protocols = Ranges(condition.ports), Patterns(condition.protocols)
 
     def judge(item: Item) -> Sequence[Fault] | None:
+        """Returns no faults if the host port and protocol match, and None otherwise."""
         selected = ports.match(item.value.host_port) and protocols.match(str(item.value.protocol or "TCP"))
         return _MET if selected else None
 
@@ -208,6 +215,7 @@ def _volumes(condition: VolumeCondition) -> Check:
     kinds, most = Patterns(condition.kinds), condition.max_size_bytes
 
     def judge(item: Item) -> Sequence[Fault] | None:
+        """Returns None for an unselected volume kind, and a fault for a missing or excessive size limit."""
         volume = item.value
         if not kinds.match(volume_kind(volume)):
             return None
@@ -225,6 +233,7 @@ def _node_selector(condition: NodeSelectorCondition) -> Check:
     forbidden = Patterns(condition.forbidden) if condition.forbidden else None
 
     def judge(item: Item) -> Sequence[Fault] | None:
+        """Returns a fault for each missing, mismatched or forbidden label of the node selector."""
         selector: Mapping[str, str] = item.value
         faults: list[Fault] = []
         for key in sorted(required):
@@ -258,6 +267,7 @@ def _sources(condition: SourceCondition) -> Check:
     kinds, programs = Patterns(condition.kinds), Patterns(condition.programs)
 
     def judge(item: Item) -> Sequence[Fault] | None:
+        """Returns no faults if the container's source kind and program match, and None otherwise."""
         kind, program = item.value
         return _MET if kinds.match(kind) and programs.match(program) else None
 

@@ -62,6 +62,7 @@ def _network(word: str) -> IPv4Network | IPv6Network | None:
 
 
 def _is_part(one: IPv4Network | IPv6Network, other: IPv4Network | IPv6Network) -> bool:
+    """Returns whether `one` is a subnet of `other`, of the same IP version."""
     if isinstance(one, IPv4Network):
         return isinstance(other, IPv4Network) and one.subnet_of(other)
     return isinstance(other, IPv6Network) and one.subnet_of(other)

@@ -131,6 +131,7 @@ class _Plan:
                 self.matching.append(policy)
 
     def add(self, compiled: _Compiled, *, for_ingress: bool = False) -> None:
+        """Files each of the policy's rules as broken, as an allow rule, or as a deny or audit rule."""
         for place, rule in enumerate(compiled.rules):
             if for_ingress and rule.rule.ingress_hosts is None:
                 continue
@@ -243,6 +244,7 @@ class PolicySet:
         return self._of_spec.get(namespace, self._of_spec[""])(spec)
 
     def _plans_for(self, namespace: str) -> list[_Plan]:
+        """Returns the fabric-wide plan and the namespace's plan, where they exist."""
         return [plan for scope in dict.fromkeys(("", namespace)) if (plan := self._plans.get(scope)) is not None]
 
 
@@ -271,6 +273,7 @@ class _Evaluation:
         self._scope: Any = None
 
     def add_plan(self, plan: _Plan) -> None:
+        """Evaluates the plan's rules against the workload, and records their denials and audit findings."""
         facts, allows = self.facts, plan.allows
         applying = [compiled for compiled in plan.matching if compiled.applies(facts)]
         self._hit_all(plan)
@@ -311,6 +314,7 @@ class _Evaluation:
         return Decision(_sorted(self._denials), _sorted(self._audits), _sorted(self._firm))
 
     def _items(self, name: str) -> tuple[Item, ...]:
+        """Returns the workload's items of this kind; for "cel", one item with the expression's scope."""
         if name != "cel":
             items: tuple[Item, ...] = getattr(self.facts, name)
             return items
@@ -356,6 +360,7 @@ class _Evaluation:
             self._add(first, place, rule, path, message)
 
     def _add(self, compiled: _Compiled, place: int, rule: _Rule, path: str, what: str) -> None:
+        """Records a finding of the rule as an audit or a denial, noting if no grant can lift it."""
         custom = rule.rule.message
         message = (f"{custom} ({what})" if custom else what)[:_MESSAGE_MAX]
         name = compiled.policy.metadata

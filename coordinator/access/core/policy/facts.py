@@ -219,10 +219,12 @@ def _kind(container: Container) -> str:
 
 
 def _bare(capability: str) -> str:
+    """Returns the capability's name in upper case, without `CAP_`."""
     return capability.upper().removeprefix("CAP_")
 
 
 def _in_context(path: str, container: Container, spec: WorkloadSpec) -> ContainerContext:
+    """Returns the container's security context merged over the workload's, with each field's path."""
     base, over = spec.security_context, container.security_context
     kind = _kind(container)
     if base is None and over is None:

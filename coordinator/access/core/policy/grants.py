@@ -76,6 +76,7 @@ def _likely_nodes(state: State, workloads: Sequence[Workload]) -> list[str]:
     selector = [pair for _, spec in workloads for pair in spec.placement.node_selector.items()]
 
     def rank(node: Node) -> tuple[bool | str, ...]:
+        """Returns a sort key that puts the node that most likely runs the workloads first."""
         return (
             any(topology.value_of(node, key) != value for key, value in selector),
             any(isinstance(allocate(spec, node.device.cdi_devices, ()), str) for _, spec in workloads),

@@ -35,6 +35,7 @@ class Patterns:
 
 
 def _fits(parts: tuple[str, ...], text: str) -> bool:
+    """Returns whether the text matches a wildcard pattern that was split at each `*`."""
     first, *middle, last = parts
     if not text.startswith(first):
         return False
@@ -60,6 +61,7 @@ class Ranges:
         self._ends = tuple(parse_range(word) for word in self.words)
 
     def match(self, number: int) -> bool:
+        """Returns whether the number is in any of the ranges, or there are no ranges."""
         for low, high in self._ends:
             if low <= number <= high:
                 return True

@@ -55,6 +55,7 @@ def why_not_placed(state: State, record: WorkloadRecord) -> str:
 
 
 def _decision(policies: PolicySet, metadata: Metadata, spec: WorkloadSpec) -> Decision:
+    """Evaluates the policies for the workload without an actor, caching the decision by identity."""
     key = (id(metadata), id(spec))
     known = _answers.get(key)
     if known is not None and known[0] is policies and known[1] is metadata and known[2] is spec:

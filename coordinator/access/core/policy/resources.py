@@ -45,6 +45,7 @@ def resources(condition: ResourceCondition) -> Callable[[Item], Sequence[_Fault]
     percent, replicas_max = condition.max_limit_percent_of_request, condition.max_replicas
 
     def judge(item: Item) -> Sequence[_Fault] | None:
+        """Returns the faults of a replica count or a container's resources, or None if not selected."""
         if isinstance(item.value, WorkloadSpec):
             return _replicas(item, replicas_max)
         name, stated = item.value

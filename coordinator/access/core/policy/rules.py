@@ -32,6 +32,7 @@ def policy_violations(metadata: Metadata, spec: PolicySpec) -> tuple[Violation, 
 
 
 def _signatures(rule: PolicyRule, path: str) -> Iterator[Violation]:
+    """Yields violations for a signature rule that audits, or whose keys are missing or invalid."""
     assert rule.signatures is not None
     if rule.effect is PolicyEffect.AUDIT:
         remedy = "use deny, and start with one namespace (spec.match.namespaces)"

@@ -148,6 +148,7 @@ def _se_linux_checks(condition: SELinuxCondition) -> list[_Part]:
 
 
 def _may_be_unsandboxed(container: ContainerContext) -> bool:
+    """Returns whether it is an image container with `allowUnsandboxed` and no runtime class."""
     context = container.context
     return bool(context.allow_unsandboxed) and container.kind == "image" and not context.runtime_class_name
 

@@ -42,6 +42,7 @@ def limits_of(state: State, namespace: str) -> Mapping[str, Limit]:
 
 @remembered  # called for each stored object and each started run
 def _limits_by_namespace(quotas: Map[Key, Quota]) -> dict[str, dict[str, Limit]]:
+    """Returns the lowest limit of each resource in each namespace, with the quota that sets it."""
     found: dict[str, dict[str, Limit]] = {}
     for key, quota in quotas.items():
         lowest = found.setdefault(key[0], {})

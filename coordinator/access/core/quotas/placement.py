@@ -63,6 +63,7 @@ class Headroom:
 
     @cached_property
     def _limits(self) -> dict[str, Limit]:
+        """Returns the namespace's quota limits on the resources that replicas use."""
         limits = limits_of(self._state, self._record.metadata.namespace)
         return {name: limit for name, limit in limits.items() if name in OF_REPLICAS}
 

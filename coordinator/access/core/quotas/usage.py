@@ -193,6 +193,7 @@ def footprint(spec: WorkloadSpec) -> Use:
 
 
 def _at_its_limits(container: Container) -> Container:
+    """Returns the container with its requests and limits swapped, so that the limits are counted."""
     # Swap requests and limits, because `fragment_of` prefers the requests where they are set.
     return replace(container, resources=Resources(container.resources.limits, container.resources.requests))
 

@@ -91,11 +91,13 @@ class _Adapter(requests.adapters.HTTPAdapter):
         self._ca_file, self._ca_pem = ca_file, ca_pem
 
     def cert_verify(self, conn: Any, url: str, verify: Any, cert: Any) -> None:
+        """Configures verification, and drops the public CAs if a custom CA is given."""
         super().cert_verify(conn, url, verify, cert)
         if self._ca_pem:  # `requests` has added the public CAs
             conn.ca_certs = conn.ca_cert_dir = None
 
     def build_connection_pool_key_attributes(self, *args: Any, **kwargs: Any) -> Any:
+        """Returns the pool's attributes with this adapter's TLS context added."""
         host, pool = super().build_connection_pool_key_attributes(*args, **kwargs)
         return host, {**pool, "ssl_context": self._tls}
 
@@ -316,6 +318,7 @@ def _renewal_url(acme: client.ClientV2) -> str:
 
 
 def _challenge(authorization: messages.Authorization, by_dns: bool) -> messages.ChallengeBody:
+    """Returns the authorization's DNS-01 or HTTP-01 challenge, or raises `AcmeFailure`."""
     found: messages.ChallengeBody
     for found in authorization.challenges:
         if isinstance(found.chall, challenges.DNS01 if by_dns else challenges.HTTP01):

@@ -84,6 +84,7 @@ class CertificateController(LeaderLoop):
         self._issuance: _Issuance | None = None
 
     async def lead(self, term: int) -> None:
+        """Runs one step of certificate issuance, once there are ingresses or certificates."""
         state = self._backend.state
         if self._issuance is None and len(state.table(Ingress)) + len(state.table(HostCertificate)):
             self._issuance = _Issuance(self._backend, self, term)
@@ -120,6 +121,7 @@ class _Issuance:
         self._wake_at_ms: float = 0
 
     async def step(self) -> None:
+        """Starts the certificate work that is due, after a read barrier."""
         if self._is_due():
             try:
                 await self._store.read_barrier()  # a new leader may not have applied its predecessor's orders
@@ -289,6 +291,7 @@ class _Issuance:
         return self._backend.authority.sign_host(key.public_key(), host, FABRIC_TTL_MS).chain_pem, key_pem(key)
 
     async def _issue_by_acme(self, step: Step) -> None:
+        """Runs the next step of a host's ACME order, and stores a backoff if it fails."""
         record, host = step.record, step.record.host
         try:
             try:
@@ -327,6 +330,7 @@ class _Issuance:
             self._hold(step, _DNS_POLL_MS)
 
     async def _ask_renewal(self, record: HostCertificate) -> None:
+        """Fetches the CA's renewal information, and stores the rescheduled renewal time."""
         assert record.stored is not None
         client, certificate_id = await self._client(record.stored.source), self._certificate_id(record)
         try:
@@ -351,6 +355,7 @@ class _Issuance:
             return ""
 
     def _acme(self) -> AcmeChoice:
+        """Returns the ACME CA in effect, from the settings or the replicated state."""
         return chosen(self._backend.config.acme, self._backend.state)
 
     async def _import(self, module: str) -> ModuleType:
@@ -376,6 +381,7 @@ class _Issuance:
             return self._account[1]
 
     async def _order(self, client: AcmeClient, step: Step) -> None:
+        """Creates a key and a new ACME order for the host, and stores both."""
         host, key = step.record.host, key_pem(new_private_key())
         self._polls.pop(host, None)
         by_dns, replaces = (
@@ -422,11 +428,13 @@ class _Issuance:
         log.info("certificate.issued", host=record.host, issuer=record.issuer, serial=pair.serial)
 
     async def _put(self, record: HostCertificate, secret: tuple[str, str, Mapping[str, bytes]] | None = None) -> None:
+        """Proposes the host's certificate record, together with an optional encrypted secret."""
         async with self._writes:
             command = PutHostCertificate(record, None if secret is None else self._seal(*secret))
             await self._store.propose(command, actor=ACTOR, term=self._term)
 
     def _seal(self, name: str, type: str, data: Mapping[str, bytes]) -> PutSecret:
+        """Returns the command that stores the data as an encrypted secret with minimal history."""
         command = proposals.put_secret(self._backend.state, self._envelope, Metadata(name, NAMESPACE), type, data)
         return replace(command, history_max=min(command.history_max, 1))
 

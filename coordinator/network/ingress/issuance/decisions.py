@@ -244,12 +244,14 @@ def _http01_step(record: HostCertificate, issuers: Issuers, now_ms: int) -> Step
 
 
 def _http_refusal(host: str) -> tuple[str, str] | None:
+    """Returns why HTTP-01 cannot validate the host and a remedy, or `None` if it can."""
     if host.startswith("*."):
         return "a wildcard name needs a DNS-01 challenge", "list its domain in acme.dns_domains, or use a secret"
     return None
 
 
 def _dns_refusal(secret: str, issuers: Issuers) -> tuple[str, str] | None:
+    """Returns why DNS-01 cannot be used and a remedy, or `None` if it can."""
     if not issuers.upgraded:
         return "a coordinator is too old for DNS-01 challenges", "finish the upgrade"
     if secret not in issuers.dns_secrets:  # not named: the setting may hold a token by mistake
@@ -261,6 +263,7 @@ def _dns_refusal(secret: str, issuers: Issuers) -> tuple[str, str] | None:
 
 
 def _acme_refusal(issuers: Issuers) -> tuple[str, str] | None:
+    """Returns why ACME cannot be used and a remedy, or `None` if it can."""
     if not issuers.directory_url:
         return (
             "ACME is not configured",

@@ -100,6 +100,7 @@ def jobs_of(data: bytes) -> dict[str, WorkloadSpec]:
 
 
 def _of_steps(steps: Sequence[WorkflowStep]) -> Iterator[tuple[str, WorkloadSpec]]:
+    """Yields each image of the job steps with its job's spec, including nested steps."""
     for step in steps:
         if step.job is not None:
             yield from ((image, step.job) for image in references_of(step.job))

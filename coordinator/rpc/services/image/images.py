@@ -104,6 +104,7 @@ class Images(BaseHandlers):
 
 
 async def _listed(backend: Backend, node_id: str) -> list[session_pb2.ImageInfo]:
+    """Asks the node over a channel for its images, and returns them."""
     opening = session_pb2.OpenChannel(list_images=session_pb2.ListImagesOpen())
     async with await backend.hub.open_channel(node_id, opening) as channel:
         return await _images(channel)
@@ -213,6 +214,7 @@ class _Upload:
         self.received_bytes = 0
 
     async def run(self, channel: Channel) -> None:
+        """Forwards the archive to the node, and closes the channel if that fails."""
         try:
             await self._forward(channel)
         except CloudlessError:

@@ -46,6 +46,7 @@ class ArchiveSummary:
         self._content: bytearray | None = None
 
     def feed(self, data: bytes) -> None:
+        """Decodes the next bytes of the tar archive, and inspects each small file in it."""
         try:
             for event in self._decoder.feed(data) if self._decoder else ():
                 if isinstance(event, tarstream.Entry):
@@ -58,6 +59,7 @@ class ArchiveSummary:
             self._decoder = None
 
     def _note(self, content: bytes) -> None:
+        """Records the image names, or the config digest and architecture, found in an archive file."""
         if self._path.removeprefix("./") in _NAMING and not self._reference and len(self._names) < _NAMES_MAX:
             words = list(dict.fromkeys(_WORD.findall(content.replace(b"\\/", b"/"))))[:_NAMES_MAX]
             self._names.update(image_name(word.decode()) for word in words)

@@ -119,6 +119,7 @@ class Admissions:
         await self._record(replace(event, type="security.policy_audit"))
 
     async def _record(self, event: RecordEvent) -> None:
+        """Proposes the event, and only logs a warning if that fails or times out."""
         try:
             async with asyncio.timeout(_EVENT_TIMEOUT_S):
                 await self._backend.store.propose(event, actor=current().caller.actor)

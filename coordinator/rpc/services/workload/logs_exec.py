@@ -114,6 +114,7 @@ class LogsAndExec(Replicas):
             await _to_client(channel, stream)
 
     async def _check_options(self, start: pb.ExecStart, replica: Replica) -> None:
+        """Validates the exec options, and checks the node's support and the policy for a chosen user."""
         state, options, caller = self._backend.state, start.options, current().caller
         if start.command or options.ByteSize() > COMMAND_BYTES_MAX or not 0 <= options.signal <= _SIGNAL_MAX:
             what = f"options need the command in them, at most {COMMAND_BYTES_MAX} bytes, and a valid signal"

@@ -100,6 +100,7 @@ class ReplicaAccess(LogsAndExec):
                     await stream.send(pb.CopyResponse(report=frame.copied))
 
     def _check_node_path(self, start: pb.CopyStart) -> None:
+        """Raises an error unless an admin of all namespaces reads an absolute path on a known node."""
         if not current().caller.may(Role.ADMIN, EVERYWHERE):
             raise PermissionDenied(
                 "reading a path on a node needs the role admin in every namespace (*)",
@@ -112,6 +113,7 @@ class ReplicaAccess(LogsAndExec):
             raise NotFound(f"node {start.node_id!r:.80} does not exist", reason="NodeUnknown", remedy=remedy)
 
     def _ready_volume(self, namespace: str, name: str) -> PersistentVolume:
+        """Returns the volume, or raises an error if it is missing, unplaced or not ready."""
         volume = self._backend.state.table(PersistentVolume).get((namespace, name))
         if volume is None or volume.deleting:
             raise NotFound(f"volume {name!r:.80} was not found in namespace {namespace}", reason="VolumeNotFound")

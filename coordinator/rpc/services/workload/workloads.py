@@ -250,6 +250,7 @@ def _not_found(namespace: str, name: str) -> NotFound:
 
 
 def _to_proto(state: State, record: WorkloadRecord) -> types_pb2.Workload:
+    """Converts the workload to its message, masking Compose values that the caller may not see."""
     message = to_proto(workload_view(state, record), types_pb2.Workload)
     if compose_values.are_hidden(record.metadata):
         compose_values.hide_workload(message)
@@ -376,6 +377,7 @@ async def _dry_run(backend: Backend, admissions: Admissions, puts: list[PutWorkl
     """Applies each put to the current state without storing it, and returns the outcomes."""
 
     async def outcome(put: PutWorkload) -> pb.ApplyOutcome:
+        """Runs admission and a dry run for one workload, and returns its accepted or refused outcome."""
         try:
             put = await admissions.decided(backend.state, put, put.metadata.namespace, puts)
             if not erase_data:

@@ -38,6 +38,7 @@ def next_step(state: State, members: Members, deadlines: Deadlines) -> TransferS
 
 
 def begin(t: Transition, members: Members) -> None:
+    """Starts an urgent repair of each damaged failover copy that has a source left to try."""
     for volume, copy in list(_damaged(t.state, members)):
         if source := _next_source(t.state, volume, copy):
             scrub = replace(copy.status.scrub or VolumeScrub(), id=t.index, action=ScrubAction.REPAIR, source=source)
@@ -46,6 +47,7 @@ def begin(t: Transition, members: Members) -> None:
 
 
 def _damaged(state: State, members: Members) -> Iterator[tuple[PersistentVolume, PersistentVolume]]:
+    """Yields each volume in failover with its damaged copy, if that copy's node can repair it."""
     for volume in members:
         copy = copy_of(state, volume) if transfer_of(volume).kind is FAILOVER else None
         if copy is not None and copy.status.damage is not None and is_scrubbable(copy):
@@ -55,6 +57,7 @@ def _damaged(state: State, members: Members) -> Iterator[tuple[PersistentVolume,
 
 
 def _own_repair(volume: PersistentVolume, copy: PersistentVolume) -> VolumeScrub | None:
+    """Returns the copy's repair if it began after the volume's current transfer, or None."""
     scrub = copy.status.scrub
     return scrub if scrub and scrub.action is ScrubAction.REPAIR and scrub.id > transfer_of(volume).id else None
 

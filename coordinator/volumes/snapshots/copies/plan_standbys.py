@@ -143,6 +143,7 @@ def _wanted_node(state: State, volume: PersistentVolume, group: Copies) -> str:
 
 
 def _may_keep(state: State, volume: PersistentVolume, copy: PersistentVolume) -> bool:
+    """Returns whether a standby may stay on its current node."""
     node = state.nodes.get(copy.status.node_id)
     if node is None or copy.status.phase is VolumePhase.LOST or node.id == volume.status.node_id:
         return False
@@ -175,6 +176,7 @@ def _flaw(state: State, volume: PersistentVolume, copy: PersistentVolume, wanted
 def _target(
     state: State, volume: PersistentVolume, group: Copies, wanted: str, present: PersistentVolume | None
 ) -> Target:
+    """Chooses the node for a volume's standby, or returns why there is none."""
     if len(state.table(PersistentVolume)) >= VOLUMES_MAX:
         return Target("", f"the limit of {VOLUMES_MAX} volumes is reached")
     if has_default_standby(state, volume) and (why := default_standbys.volume_obstacle(state, volume)):
@@ -216,6 +218,7 @@ def _rounds(state: State, volume: PersistentVolume, copy: PersistentVolume, dead
 
 
 def _due_ms(state: State, volume: PersistentVolume, copy: PersistentVolume, deadlines: Deadlines) -> int:
+    """Returns the time at which a standby's next round is due, with backoff after a failure."""
     sync, last = sync_of(copy), round_of(copy)
     if (
         last.snapshot_id
@@ -234,4 +237,5 @@ def _due_ms(state: State, volume: PersistentVolume, copy: PersistentVolume, dead
 
 
 def _step(copy: PersistentVolume, step: StandbyStep, message: str = "") -> Command:
+    """Builds the command that advances a standby's current round by one step."""
     return AdvanceVolumeStandby(*TABLE.key(copy), step, round=round_of(copy).id, message=message)

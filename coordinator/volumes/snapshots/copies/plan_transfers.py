@@ -102,6 +102,7 @@ def _advance(state: State, members: Members, deadlines: Deadlines) -> Iterator[C
 
 
 def _command(volume: PersistentVolume, step: TransferStep, message: str = "", to_node: str = "") -> Command:
+    """Builds the command that advances a volume's transfer by one step."""
     transfer, metadata = transfer_of(volume), volume.metadata
     return AdvanceVolumeTransfer(metadata.namespace, metadata.name, transfer.id, transfer.phase, step, to_node, message)
 
@@ -178,6 +179,7 @@ def _failure(state: State, members: Members, deadlines: Deadlines) -> str:
 
 
 def _source_failure(state: State, members: Members, deadlines: Deadlines) -> str:
+    """Returns why the transfer must fail because of its source node or volumes, or an empty string."""
     transfer = transfer_of(members[0])
     if transfer.kind is MOVE:
         if lost := [member.metadata.name for member in members if member.status.phase is not VolumePhase.READY]:
@@ -212,6 +214,7 @@ def _absence(state: State, node_id: str, members: Members, deadlines: Deadlines)
 
 
 def _copy_failure(state: State, volume: PersistentVolume, deadlines: Deadlines) -> str:
+    """Returns why a volume's new copy has failed or stalled, or an empty string."""
     transfer, copy, snapshot = transfer_of(volume), rules.copy_of(state, volume), _snapshot(state, volume)
     if copy is None or copy.status.fill is None or copy.status.phase is VolumePhase.LOST:
         return f"the new copy on {transfer.to_node} is gone"

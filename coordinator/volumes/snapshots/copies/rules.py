@@ -62,6 +62,7 @@ def growth_bytes(state: State, volume: PersistentVolume) -> int:
 
 
 def attached(state: State, members: Members) -> list[Replica]:
+    """Returns the replicas that hold any of the volumes, sorted by id."""
     found = {replica.id: replica for volume in members for replica in holders(state, volume)}
     return [found[replica_id] for replica_id in sorted(found)]
 
@@ -93,6 +94,7 @@ def stop_obstacle(state: State, members: Members) -> str:
 
 
 def _pauses(volume: PersistentVolume, workload: str) -> bool:
+    """Returns whether the volume's transfer currently pauses this workload."""
     transfer = volume.status.transfer
     return bool(transfer and transfer.phase in (*PAUSED, TransferPhase.STARTING) and workload in transfer.workloads)
 

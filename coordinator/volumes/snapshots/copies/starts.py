@@ -213,6 +213,7 @@ def failed_over_from(state: State, node_id: str) -> Sequence[PersistentVolume]:
 
 @remembered
 def _failed_over(volumes: Map[Key, PersistentVolume]) -> Mapping[str, tuple[PersistentVolume, ...]]:
+    """Groups the volumes that have failed over by the node that they left."""
     return grouped((transfer_of(volume).from_node, volume) for volume in volumes.values() if has_failed_over(volume))
 
 

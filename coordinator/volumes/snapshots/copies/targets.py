@@ -96,6 +96,7 @@ def choose_standby(
         return default_standbys.node_obstacle(state, volume, node) if has_default_standby(state, volume) else ""
 
     def rank(node: Node) -> tuple[bool, bool, bool, bool, int, int, str]:
+        """Returns a sort key that puts the preferred, healthy, roomy and stable nodes first."""
         failing = any(held.status.failed_at_ms for held in volumes_on(state, node.id))
         cramped = bool(together.space_obstacle(node, reusing=True) or together.replica_obstacle(node))
         room = room_bytes(state, volume, node)
@@ -179,6 +180,7 @@ class TargetRequirements:
         return ""
 
     def _moves_together(self, record: WorkloadRecord, term: Affinity) -> bool:
+        """Returns whether an affinity term selects another workload that uses the moving volumes."""
         return any(
             selects(term, owner=record.metadata.name, name=name, labels=replica_labels(other.metadata, other.spec))
             for name, other in self._everyone.items()

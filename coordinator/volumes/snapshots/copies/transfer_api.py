@@ -125,6 +125,7 @@ def _volume(state: State, namespace: str, name: str) -> PersistentVolume:
 
 
 def _cancellation(volume: PersistentVolume) -> AdvanceVolumeTransfer:
+    """Returns the command that cancels a volume's transfer, or raises if it is automatic or absent."""
     transfer, name = undecided(volume), volume.metadata.name
     if transfer is None:
         raise FailedPrecondition(f"volume {name} has no transfer that can be cancelled", reason="NoTransfer")

@@ -111,6 +111,7 @@ def start_transfer(t: Transition, command: StartVolumeTransfer) -> ApplyResult:
 
 
 def _startable(state: State, command: StartVolumeTransfer, name: str) -> PersistentVolume:
+    """Returns the named volume, or raises an error if the transfer cannot start for it."""
     volume = state.table(PersistentVolume).get((command.namespace, name))
     if volume is None or volume.deleting or volume.status.node_id != command.from_node:
         what = f"volume {command.namespace}/{name} does not exist on node {command.from_node}"
@@ -122,6 +123,7 @@ def _startable(state: State, command: StartVolumeTransfer, name: str) -> Persist
 
 
 def _snapshot_that_fits(state: State, volume: PersistentVolume, name: str) -> VolumeSnapshot:
+    """Returns the named ready snapshot, or raises FailedPrecondition if the volume is too small for it."""
     snapshot = ready_snapshot(state, volume.metadata.namespace, name)
     if (needed_bytes := capacity_for(state, snapshot)) > volume.status.size_bytes and not volume.status.thin:
         raise FailedPrecondition(
@@ -149,6 +151,7 @@ def _standby_to_use(state: State, volume: PersistentVolume, node_id: str) -> Per
 
 
 def _refuse(t: Transition, members: Members, transfer: VolumeTransfer, why: str) -> None:
+    """Records the transfer as failed for good on each volume, and emits a warning with the cause."""
     failures = max(transfer.failures, FAILURES_MAX)
     for member in members:
         _store(t, member, replace(transfer, phase=TransferPhase.FAILED, failures=failures, message=why))
@@ -256,6 +259,7 @@ def _capture(t: Transition, volume: PersistentVolume, *, stopped: bool) -> None:
 
 
 def _resize(t: Transition, members: Members) -> None:
+    """Grows each volume's new copy as far as its volume needs, if the target node has the space."""
     for volume in members:
         copy = _copy_record(t, volume)
         if more_bytes := growth_bytes(t.state, volume):
@@ -415,6 +419,7 @@ def _retire(t: Transition, volume: PersistentVolume, *, keep: bool, diverged: bo
 
 
 def keep_copy(t: Transition, command: KeepVolumeCopy) -> ApplyResult:
+    """Sets a ready copy of a volume aside as a kept volume, so that its data is not deleted."""
     copy = t.state.table(PersistentVolume).get((command.namespace, command.name))
     if copy is None or not copy.status.copy_of or copy.deleting or copy.status.phase is not VolumePhase.READY:
         return t.accepted("unchanged")
@@ -437,6 +442,7 @@ def _finish(t: Transition, members: Members, message: str) -> None:
 
 
 def _fail(t: Transition, members: Members, message: str) -> None:
+    """Ends a transfer as failed, discards its new copies or rounds, and emits warnings."""
     transfer = transfer_of(members[0])
     word = str(transfer.kind).lower()
     for volume in members:
@@ -475,14 +481,17 @@ def _reloaded(t: Transition, members: Members) -> Members:
 
 
 def _store(t: Transition, volume: PersistentVolume, transfer: VolumeTransfer) -> None:
+    """Stores the transfer in the volume's status."""
     t.put(TABLE, replace(volume, status=replace(volume.status, transfer=transfer)))
 
 
 def _change(t: Transition, members: Members, **fields: object) -> None:
+    """Sets the given fields on the transfer of each volume."""
     for volume in members:
         if (transfer := replace(transfer_of(volume), **fields)) != volume.status.transfer:
             _store(t, volume, transfer)
 
 
 def _enter(t: Transition, members: Members, phase: TransferPhase, **fields: object) -> None:
+    """Moves the transfer of each volume into a new phase, and clears its message."""
     _change(t, members, **{"phase": phase, "phase_since_ms": t.now_ms, "message": "", **fields})

@@ -74,6 +74,7 @@ class PasswordWatch(LeaderLoop):
         self._seen, self._tables = {}, ()
 
     async def lead(self, term: int) -> None:
+        """Proposes a record of each repository whose password has changed since the last check."""
         state, now_ms, seen = self._store.snapshot.state, self._store.now_ms(), dict(self._seen)
         tables = (state.table(SecretRecord), state.table(VolumeRepository))
         is_same = bool(self._tables) and all(old is new for old, new in zip(self._tables, tables, strict=True))

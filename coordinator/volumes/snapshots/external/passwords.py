@@ -38,6 +38,7 @@ def is_news(repository: VolumeRepository, key_check: str) -> bool:
 
 
 def record_password(t: Transition, command: RecordRepositoryPassword) -> ApplyResult:
+    """Marks a repository as stranded if its password has changed, and makes a new snapshot due."""
     repository = t.state.table(VolumeRepository).get((command.namespace, command.name))
     if repository is None or not is_news(repository, command.key_check):
         return t.accepted("unchanged")

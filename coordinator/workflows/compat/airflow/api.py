@@ -167,6 +167,7 @@ def _dag_id(version: WorkflowVersion) -> str:
 
 
 def _input(graph: Graph, run: Run) -> str:
+    """Returns the run's input as JSON, with secret values masked."""
     return mask_of(graph, run).json(run.value(ROOT_TOKEN, INPUT) or json_values.NULL)
 
 

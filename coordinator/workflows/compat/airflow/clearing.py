@@ -118,6 +118,7 @@ async def _version_to_run(exchange: Exchange, given: Mapping[str, object]) -> Gr
 
 
 async def _rerun(exchange: Exchange, plan: Cleared, selection: Selection, latest: Graph | None) -> None:
+    """Reruns the planned steps of the run, on the latest version if its graph is given."""
     if plan.instances:
         steps = [step for step in plan.steps if not latest or step in latest.nodes]
         if plan.steps and not steps and selection.task_ids is not None:
@@ -128,6 +129,7 @@ async def _rerun(exchange: Exchange, plan: Cleared, selection: Selection, latest
 
 
 async def clear_run(exchange: Exchange) -> Reply:
+    """Lists the task instances that a clear selects, or reruns them if `dry_run` is false."""
     types = {"dry_run": bool, "only_failed": bool, _LATEST: bool}
     given = await parameters.body(exchange, types, fixed={**_UNSUPPORTED, "only_new": False})
     selection = Selection(states=_FAILED if given.get("only_failed") else ())
@@ -140,6 +142,7 @@ async def clear_run(exchange: Exchange) -> Reply:
 
 
 async def clear_instances(exchange: Exchange) -> Reply:
+    """Lists the matching task instances of a DAG's runs, and reruns them if `dry_run` is false."""
     flags = ("dry_run", "only_failed", "only_running", "include_upstream", "include_downstream", _LATEST)
     types = dict.fromkeys(flags, bool) | dict.fromkeys(("dag_run_id", "start_date", "end_date"), str)
     fixed = dict.fromkeys(("include_past", "include_future", "prevent_running_task"), False) | {"reset_dag_runs": True}
@@ -174,6 +177,7 @@ def _selection(given: Mapping[str, Any]) -> Selection:
 
 
 async def _runs(exchange: Exchange, given: Mapping[str, Any]) -> list[Any]:
+    """Fetches the DAG runs that the body selects, by run id or by a range of logical dates."""
     if exchange.variables["dag_id"] == ALL:
         raise unsupported("path", "dag_id", "name one DAG")
     conditions = [

@@ -37,6 +37,7 @@ async def _ids(exchange: Exchange) -> list[str]:
 
 
 async def _store(exchange: Exchange, connections: Mapping[str, Mapping[str, Any]]) -> None:
+    """Writes the connections as JSON keys of the connections secret, creating it if necessary."""
     data = {
         name: json.dumps({key: fields[key] for key in fields if key != _ID}).encode()
         for name, fields in connections.items()
@@ -49,6 +50,7 @@ async def _store(exchange: Exchange, connections: Mapping[str, Mapping[str, Any]
 
 
 def _shown(name: str) -> dict[str, Any]:
+    """Returns a connection's body with only its id; the type is `secret` and all else is null."""
     return dict.fromkeys((*_TYPES, "team_name")) | {_ID: name, "conn_type": "secret"}
 
 
@@ -62,6 +64,7 @@ async def get_connection(exchange: Exchange) -> Reply:
 
 
 async def put_connection(exchange: Exchange) -> Reply:
+    """Creates a connection, or replaces the one in the path as a whole."""
     body = await exchange.json()
     given = parameters.fields_of(body, _TYPES, required=_REQUIRED, fixed={"team_name": None})
     name, is_new = given[_ID], "id" not in exchange.variables

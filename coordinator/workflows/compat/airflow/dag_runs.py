@@ -86,6 +86,7 @@ async def get_run(exchange: Exchange, run_id: str = "") -> Reply:
 
 
 async def trigger(exchange: Exchange) -> Reply:
+    """Starts a manual run of the DAG and replies with it, or with 409 if its run id exists."""
     fixed = dict.fromkeys(("note", "run_after", "data_interval_start", "data_interval_end"))
     types = {"dag_run_id": str, "logical_date": str, "conf": dict, "partition_key": str}
     given = await parameters.body(exchange, types, fixed=fixed)
@@ -118,6 +119,7 @@ async def trigger(exchange: Exchange) -> Reply:
 
 
 async def patch_run(exchange: Exchange) -> Reply:
+    """Ends the run in the requested state, `success` or `failed`, and replies with the run."""
     given = await parameters.body(exchange, {"state": str}, fixed={"note": None})
     if set(exchange.query.getall("update_mask", [])) - {"state"}:
         raise unsupported("query", "update_mask", "only the state can be changed")

@@ -76,6 +76,7 @@ async def get_dag(exchange: Exchange) -> Reply:
 
 
 async def patch_dag(exchange: Exchange) -> Reply:
+    """Pauses or resumes the DAG's triggers, and replies with the DAG."""
     given = await parameters.body(exchange, {"is_paused": bool}, required=("is_paused",))
     if set(exchange.query.getall("update_mask", [])) - {"is_paused"}:
         raise Refusal(400, "Only `is_paused` field can be updated through the REST API")

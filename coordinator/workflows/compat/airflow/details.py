@@ -74,6 +74,7 @@ async def list_tags(exchange: Exchange) -> Reply:
 
 
 async def get_stats(exchange: Exchange) -> Reply:
+    """Replies with the number of runs in each state for each requested DAG."""
     given = exchange.query.getall("dag_ids", [])
     if given and all(len(value) == 1 for value in given):  # airflowctl 0.1.5 sends each character as a value
         given = [*given, "".join(given)]
@@ -94,6 +95,7 @@ async def list_import_errors(exchange: Exchange) -> Reply:
 
 
 async def list_warnings(exchange: Exchange) -> Reply:
+    """Replies with a warning for each setting that changed after its DAG's file was imported."""
     found = [
         {
             **dict.fromkeys(("dag_id", "dag_display_name"), dag.dag_id),

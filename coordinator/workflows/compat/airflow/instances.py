@@ -73,6 +73,7 @@ class Instances(Progress):
         self._failures: dict[tuple[str, int], int] = {}
 
     def add(self, record: HistoryRecord) -> None:
+        """Folds one history record into the tries, items and results of the task instances."""
         super().add(record)
         if record.node not in self.graph.nodes:  # a step of an earlier version
             return
@@ -111,6 +112,7 @@ class Instances(Progress):
             self._marked.add(record.node)
 
     def of(self, run: Run) -> Iterator[Instance]:
+        """Yields the run's task instances, with the state of its live tokens applied."""
         for token in run.tokens.values():
             if token.role is Role.ITEM and (item := self._items.get(token.node, {}).get(token.index)) is not None:
                 item.state, item.holder = _LIVE.get(token.status, "running"), token.holder

@@ -44,6 +44,7 @@ def boolean(name: str, value: str) -> list[bool]:
 
 
 def seconds(name: str, value: str) -> list[int]:
+    """Parses a number of seconds, and returns it in milliseconds as a one-element list."""
     try:
         return [max(-(2**62), min(round(float(value) * 1000), 2**62))]
     except (ValueError, OverflowError):
@@ -168,6 +169,7 @@ class Listing:
         return ("limit", "offset", "order_by", *self.filters)
 
     def read(self, exchange: Exchange) -> Query:
+        """Parses the request's filters, order, limit and offset into a query."""
         conditions = []
         for name, (field, test, parse) in self.filters.items():
             given = exchange.query.getall(name, [])
@@ -180,6 +182,7 @@ class Listing:
         return Query(conditions, self.order(exchange), min(limit, LIMIT_MAX), offset)
 
     def order(self, exchange: Exchange) -> list[str]:
+        """Returns the validated `order_by` fields with aliases resolved; `-` marks descending order."""
         names, order = exchange.query.getall("order_by", [self.orders[0]]), []
         if len(names) > ORDERS_MAX:
             raise Refusal(400, f"Ordering with more than {ORDERS_MAX} parameters is not allowed.")

@@ -23,6 +23,7 @@ _BACKFILLS_MAX: Final = 10**6  # ours are numbered within their workflow, so Air
 
 
 async def _call(exchange: Exchange, method: str, **fields: Any) -> Any:
+    """Calls the named `TriggerService` method with a request built from the fields."""
     try:
         request = getattr(trigger_pb2, f"{method}Request")(namespace=exchange.namespace, **fields)
     except (ValueError, TypeError):
@@ -103,6 +104,7 @@ async def _assets(exchange: Exchange, datasets: Sequence[lineage_pb2.Dataset]) -
 
 
 def _task(step: Any, found: graph.Graph) -> views.Body:
+    """Returns the `dag_id` and `task_id` of a step that reads or writes a dataset."""
     node = found.nodes.get(step.step)
     dag_id = identity.stated(found.root, "dag") or step.workflow
     return {"dag_id": dag_id, "task_id": identity.task_id(node) if node else step.step}
@@ -145,6 +147,7 @@ async def get_asset(exchange: Exchange) -> Reply:
 
 
 async def _pools(exchange: Exchange) -> dict[str, views.Body]:
+    """Fetches the namespace's pools, and returns their Airflow bodies by name."""
     return {
         pool.name: {
             "name": pool.name,

@@ -73,6 +73,7 @@ class Found(NamedTuple):
 
 
 def check(request: airflow_pb2.SearchDagRunsRequest) -> None:
+    """Raises `InvalidArgument` if the search exceeds its limits or names unknown fields or operators."""
     if not 0 <= request.limit <= LIMIT_MAX or request.offset < 0:
         raise _bad(f"limit is 0 to {LIMIT_MAX}, and offset is not negative")
     texts = [text for condition in request.conditions for text in condition.texts]

@@ -34,6 +34,7 @@ async def _stored(exchange: Exchange) -> Any:
 
 
 async def _secret_keys(exchange: Exchange) -> set[str]:
+    """Returns the keys of the variables secret, or an empty set if it does not exist."""
     try:
         found = await call(exchange, "SecretService/GetSecret", secret_pb2.GetSecretRequest(name=VARIABLES))
     except NotFound:
@@ -63,6 +64,7 @@ async def _change(exchange: Exchange, decide: Callable[[set[str]], Mapping[str, 
 
 
 async def _store(exchange: Exchange, old: Any, changes: Mapping[str, str | None]) -> None:
+    """Writes the changes to the variables config map; a value of `None` removes its key."""
     data = {key: value for key, value in {**old.spec.data, **changes}.items() if value is not None}
     if data != dict(old.spec.data):
         request = configmap_pb2.PutConfigMapRequest(
@@ -101,6 +103,7 @@ async def put_variable(exchange: Exchange) -> Reply:
         raise Refusal(400, "The key in the body differs from the one in the path")
 
     def decide(existing: set[str]) -> dict[str, str]:
+        """Returns the variable to write, or refuses to create an existing or update a missing one."""
         if is_new and name in existing:
             raise Refusal(409, f"The Variable with key: `{name}` already exists")
         if not is_new and name not in existing:
@@ -115,6 +118,7 @@ async def delete_variable(exchange: Exchange) -> Reply:
     name = exchange.variables[_NAME]
 
     def decide(existing: set[str]) -> dict[str, None]:
+        """Returns the change that removes the variable, or raises a 404 refusal if it is missing."""
         if name not in existing:
             raise _missing(name)
         return {name: None}

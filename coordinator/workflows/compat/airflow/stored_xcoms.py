@@ -36,9 +36,11 @@ async def reply(exchange: Exchange, entry: dict[str, Any], value: Any, *, as_tex
 
 
 async def _archive(exchange: Exchange, path: str, bytes_max: int) -> bytes:
+    """Downloads a path of the workspace volume as a tar archive, and refuses one over the limit."""
     received, counts = bytearray(), asyncio.Queue[int]()
 
     async def requests() -> AsyncIterator[control_pb2.CopyRequest]:
+        """Yields the request that starts the copy, and then acknowledgements of the bytes received."""
         start = control_pb2.CopyStart(namespace=exchange.namespace, volume=layout.VOLUME, path=f"/{path}")
         yield control_pb2.CopyRequest(start=start)
         while True:

@@ -86,6 +86,7 @@ def _page(query: Query, instances: list[tuple[Any, list[Any]]]) -> Reply:
 
 
 def _row(found: airflow_pb2.DagRun, task: airflow_pb2.TaskInstance, position: int) -> dict[str, object]:
+    """Returns a task instance's fields for filtering and sorting, with its messages under `of`."""
     return {
         "of": (found, task),
         "id": position,
@@ -146,6 +147,7 @@ async def get_log(exchange: Exchange) -> Reply:
 
 
 async def _job_log(exchange: Exchange, found: airflow_pb2.DagRun, wanted: Any) -> list[str]:
+    """Returns the notes and the last lines of one attempt's log."""
     request = step_job_pb2.GetStepLogsRequest(
         namespace=exchange.namespace,
         run=found.run.id,

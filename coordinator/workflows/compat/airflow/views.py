@@ -147,6 +147,7 @@ def run_after_ms(found: airflow_pb2.DagRun) -> int:
 
 
 def _dates(found: Any) -> Body:
+    """Returns the `logical_date` and `run_after` fields of a DAG run."""
     return {"logical_date": time(logical_date_ms(found)), "run_after": time(run_after_ms(found))}
 
 

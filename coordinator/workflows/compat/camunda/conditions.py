@@ -47,6 +47,7 @@ def read(field: str, stated: Any, kind: type, path: str) -> Iterator[Condition]:
     """Yields the conditions that a filter states for one field. Raises InvalidArgument."""
 
     def value(given: Any) -> Any:
+        """Checks an operand's type and returns it in comparable form, or raises `InvalidArgument`."""
         checked = Fields({field: given}, path, **{field: kind}).get(field)
         try:
             if checked is not None:

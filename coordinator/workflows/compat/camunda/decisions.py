@@ -52,6 +52,7 @@ async def evaluate(exchange: Exchange) -> Reply:
 
 
 def _version(kept: dict[str, str] | None) -> int:
+    """Returns the version number of the stored decision, or the first version's if there is none."""
     return deployments.next_version(kept, kept["text"] if kept else "")
 
 
@@ -134,5 +135,6 @@ def _explained(table: Element | None, trace: decisions.Trace) -> Item:
 
 
 def _cell(kind: str, column: Element, value: object) -> Item:
+    """Returns the id, name and JSON value of an evaluated input or output of a decision table."""
     name = column.get("label") or column.get("name")
     return {f"{kind}Id": column.id, f"{kind}Name": name, f"{kind}Value": encode(value)}

@@ -31,6 +31,7 @@ class Definition:
 
     @property
     def fields(self) -> Item:
+        """Returns the Camunda fields that identify the process definition: id, key, version and tenant."""
         view = self.view
         return process_fields(view.spec.bpmn.process_id or view.name, version=view.version, generation=view.generation)
 
@@ -102,6 +103,7 @@ async def search(exchange: Exchange) -> Reply:
     latest, name, definitions = wanted.filter.get("isLatestVersion", False), workflow_in(wanted), Definitions(exchange)
 
     async def items() -> AsyncIterator[Item]:
+        """Yields the definition of every version of the matching workflows, or only of the latest."""
         listing = workflow_pb2.ListWorkflowsRequest(options=control_pb2.ListOptions(namespace=exchange.namespace))
         async for workflow in searching.listed(exchange, "WorkflowService/ListWorkflows", listing, "workflows"):
             if name not in ("", workflow.metadata.name):
@@ -155,5 +157,6 @@ async def start_form(exchange: Exchange) -> Reply:
 
 
 async def xml(exchange: Exchange) -> Reply:
+    """Replies with the definition's BPMN XML, or with 204 if it has none."""
     text = (await _named(exchange)).view.spec.bpmn.xml
     return Reply(text.encode(), content_type="text/xml; charset=utf-8") if text else Reply(status=204)

@@ -26,6 +26,7 @@ _SCOPE: Final = "elementInstanceScopeKey"  # a filter, but no field of a result
 
 
 def _process(run: visit_pb2.RunVisits) -> Item:
+    """Returns the Camunda fields that identify the run's process definition and instance."""
     return {
         "processDefinitionId": run.process.id,
         "processDefinitionKey": str(run.run.version),
@@ -87,6 +88,7 @@ async def search(exchange: Exchange) -> Reply:
     live = not any(wanted.admits("state", state) for state in ("COMPLETED", "TERMINATED"))
 
     async def items() -> AsyncIterator[Item]:
+        """Yields the root element and each element instance of the matching runs."""
         async for run, _ in visits.runs(exchange, wanted, live=live or wanted.filter.get("hasIncident", False)):
             yield _root(run)
             for visit in run.visits:
@@ -137,6 +139,7 @@ async def search_jobs(exchange: Exchange) -> Reply:
     live = not any(wanted.admits("state", state) for state in ("COMPLETED", "CANCELED", "FAILED", "ERROR_THROWN"))
 
     async def items() -> AsyncIterator[Item]:
+        """Yields a job for each worker task of the matching runs."""
         async for run, _ in visits.runs(exchange, wanted, executor="worker", live=live):
             for visit in (candidate for candidate in run.visits if candidate.task_type):
                 yield _job(run, visit)

@@ -46,6 +46,7 @@ class Fields:
         return self._tree.get(name, default)
 
     def need(self, name: str) -> Any:
+        """Returns the field's value, or raises `InvalidArgument` if it is missing or empty."""
         if self._tree.get(name, "") == "":
             raise InvalidArgument(f"{self._path}{name} is required", reason="FieldRequired")
         return self._tree[name]

@@ -41,6 +41,7 @@ async def _run(exchange: Exchange, run_id: int) -> Any:
 
 
 async def create(exchange: Exchange) -> Reply:
+    """Starts a process instance, optionally waits for its result, and replies with its key."""
     given = await body(
         exchange,
         processDefinitionId=str,
@@ -151,6 +152,7 @@ async def search(exchange: Exchange) -> Reply:
     )
 
     async def items() -> AsyncIterator[Item]:
+        """Yields the candidate process instances, found by variables, by key or from the run list."""
         if wanted.variable_names():
             live = not any(wanted.admits("state", state) for state in ("COMPLETED", "TERMINATED"))
             async for entry, scopes in visits.runs(exchange, wanted, executor=visits.NONE, live=live):
@@ -178,6 +180,7 @@ async def cancel(exchange: Exchange) -> Reply:
 
 
 async def modify(exchange: Exchange) -> Reply:
+    """Activates, moves and terminates elements of a process instance, as one move of its run."""
     given = await body(exchange, activateInstructions=list, moveInstructions=list, terminateInstructions=list)
     request = pb.MoveWorkflowRunRequest(namespace=exchange.namespace, id=_run_id(exchange))
     activated = given.each(
@@ -220,6 +223,7 @@ async def modify(exchange: Exchange) -> Reply:
 
 
 def _token_in(run_id: int, key: str) -> int:
+    """Returns the token of an element instance key, and rejects a key of another run."""
     owner, token = keys.split_element(key, "elementInstanceKey")
     if owner != run_id:
         raise InvalidArgument(f"element instance {key} is not part of process instance {run_id}", reason="BadKey")

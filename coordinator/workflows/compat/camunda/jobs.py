@@ -25,6 +25,7 @@ def _job(exchange: Exchange) -> dict[str, Any]:
 
 
 async def activate(exchange: Exchange) -> Reply:
+    """Leases jobs of a type to the worker, waiting for some if necessary, and replies with them."""
     given = await body(
         exchange, type=str, worker=str, timeout=int, maxJobsToActivate=int, fetchVariable=list, requestTimeout=int
     )
@@ -85,6 +86,7 @@ async def fail(exchange: Exchange) -> Reply:
 
 
 async def throw(exchange: Exchange) -> Reply:
+    """Fails the job with a BPMN business error."""
     given = await body(exchange, errorCode=str, errorMessage=str, variables=dict)
     request = pb.FailTaskRequest(
         **_job(exchange),
@@ -98,6 +100,7 @@ async def throw(exchange: Exchange) -> Reply:
 
 
 async def update(exchange: Exchange) -> Reply:
+    """Changes the job's remaining retries or renews its lease."""
     changes = Fields((await body(exchange, changeset=dict)).need("changeset"), "changeset.", retries=int, timeout=int)
     request = pb.RenewTaskRequest(**_job(exchange))
     if changes.get("retries") is not None:
@@ -109,6 +112,7 @@ async def update(exchange: Exchange) -> Reply:
 
 
 def _message(exchange: Exchange, given: Fields) -> dict[str, Any]:
+    """Returns the request fields of a message: namespace, name, correlation key and payload."""
     named = {"namespace": exchange.namespace, "name": given.need("name")}
     return {**named, "correlation_key": given.get("correlationKey"), "payload_json": given.json("variables") or "{}"}
 
@@ -125,6 +129,7 @@ async def publish(exchange: Exchange) -> Reply:
 
 
 async def correlate(exchange: Exchange) -> Reply:
+    """Correlates a message at once, and replies with the first process instance that received it."""
     given = await body(exchange, name=str, correlationKey=str, variables=dict)
     request = trigger_pb2.CorrelateMessageRequest(**_message(exchange, given))
     response = await exchange.call("TriggerService/CorrelateMessage", request)
@@ -133,6 +138,7 @@ async def correlate(exchange: Exchange) -> Reply:
 
 
 async def broadcast(exchange: Exchange) -> Reply:
+    """Publishes a signal in the namespace, and replies with its key."""
     given = await body(exchange, signalName=str, variables=dict)
     request = trigger_pb2.PublishMessageRequest(
         namespace=exchange.namespace, name=given.need("signalName"), payload_json=given.json("variables"), signal=True

@@ -97,6 +97,7 @@ def run_in(search: Search) -> int:
 
 
 def _rank(name: str, value: Any) -> tuple[bool, object]:
+    """Returns a sort key that puts `None` last and compares `...Key` fields as numbers."""
     return value is None, 0 if value is None else int(value) if name.endswith("Key") else value
 
 
@@ -124,6 +125,7 @@ async def read(exchange: Exchange, sortable: Sequence[str], /, **filters: type) 
 
 
 def _variable(stated: Any) -> tuple[str, list[Condition]]:
+    """Parses a variable filter into the variable's name and the conditions on its value."""
     operators = isinstance(stated, dict) and isinstance(stated.get("value"), dict)
     given = Fields(stated, "a filter of variables: ", name=str, value=dict if operators else str)
     return given.need("name"), list(conditions.read("value", given.need("value"), str, "a filter of variables: "))

@@ -127,6 +127,7 @@ async def search(exchange: Exchange) -> Reply:
             yield _task(task)
 
     async def from_history() -> AsyncIterator[Item]:
+        """Yields the user tasks in the runs' histories that match the variable filters."""
         async for run, scopes in visits.runs(exchange, wanted, executor="human", live=not with_ended):
             if not wanted.has_variables("processInstanceVariables", scopes.values()):
                 continue
@@ -162,6 +163,7 @@ async def get(exchange: Exchange) -> Reply:
 
 
 async def form(exchange: Exchange) -> Reply:
+    """Replies with the form of an open or ended user task, or with no content if it has none."""
     if (task := await _open(exchange)) is None:
         task = _visited(*await _ended(exchange))
         spec = from_proto((await Definitions(exchange).by_key(task.version)).view.spec, WorkflowSpec)
@@ -175,6 +177,7 @@ async def variables(exchange: Exchange) -> Reply:
     wanted = await searching.read(exchange, ("name", "value", "variableKey", "scopeKey"), name=str)
 
     async def items() -> AsyncIterator[Item]:
+        """Yields an open task's input variables, or the run's root variables if the task has ended."""
         if task := await _open(exchange, with_process=False):
             for name, value in variables_of(task.input_json, [], otherwise="input").items():
                 yield variable(name, value, run_id=task.run_id, token=task.token)

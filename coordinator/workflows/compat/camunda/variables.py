@@ -38,6 +38,7 @@ async def search(exchange: Exchange) -> Reply:
         raise unsupported("a search of variables without a name, processInstanceKey or scopeKey")
 
     async def runs() -> AsyncIterator[tuple[int, dict[str, dict[str, Any]]]]:
+        """Yields the id and the variables by scope of the given run, or of runs with the named variables."""
         if run_id:
             yield run_id, await scopes_of(exchange, run_id)
         elif named:

@@ -43,6 +43,7 @@ class Lineage:
         return [version for version in self._workflows(dataset) if dataset in declared(version).writers]
 
     def _steps(self, dataset: str, *, writing: bool) -> Iterator[tuple[pb.DatasetStep, Node]]:
+        """Yields the visible steps that write the dataset, or that read it, with their nodes."""
         for version in self._workflows(dataset):
             declarations = declared(version)
             for node in (declarations.writers if writing else declarations.readers).get(dataset, ()):
@@ -84,5 +85,6 @@ class Lineage:
 
 
 def _write(key: Key, write: records.Write) -> pb.DatasetWrite:
+    """Converts a recorded dataset write of a workflow to its message."""
     step = pb.DatasetStep(namespace=key[0], workflow=key[1], step=write.step)
     return pb.DatasetWrite(**{**asdict(write), "step": step})

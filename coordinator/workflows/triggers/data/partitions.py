@@ -67,6 +67,7 @@ def oldest_first(transaction: Transaction, catalog: Catalog, current: WorkflowVe
     """Returns the items of a workflow's records of that kind, least recently written first."""
 
     def revision(item: str) -> tuple[int, str]:
+        """Returns the sort key of a partition: its record's revision, then its name."""
         found = transaction.state.table(EngineRecord).get((current.namespace, record_name(current, kind, item)))
         return found.revision if found else 0, item
 
@@ -101,6 +102,7 @@ def _deliver(transaction: Transaction, catalog: Catalog, producer: WorkflowVersi
 
 
 def _deliver_to(transaction: Transaction, consumer: WorkflowVersion, outbox: Outbox) -> Iterator[Outbox]:
+    """Maps the outbox's keys to the consumer's partitions, and yields the position after each."""
     mapper, warned = partition_mappers.parse(declared(consumer).mappers[outbox.dataset]), False
     for position, source in enumerate(outbox.keys[outbox.key :], outbox.key):
         transaction.cost += _KEY_COST * mapper.size() ** 2
@@ -167,4 +169,5 @@ def input_of(key: str, partition: Partition) -> str:
 
 
 def _warn(transaction: Transaction, current: WorkflowVersion, what: str) -> None:
+    """Emits a `workflow.run_skipped` warning event."""
     transaction.emit(current, "workflow.run_skipped", f"no run for {what}", warning=True)

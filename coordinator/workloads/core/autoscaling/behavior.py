@@ -22,6 +22,7 @@ class History:
     changes: tuple[tuple[int, int], ...] = ()  # (time, replicas added, or removed if negative)
 
     def with_change(self, change: int, *, now_ms: int) -> History:
+        """Returns the history with the change in replicas added and expired changes dropped."""
         recent = (entry for entry in self.changes if entry[0] > now_ms - PERIOD_MS_MAX)
         return History(self.recommendations, (*recent, (now_ms, change)))
 

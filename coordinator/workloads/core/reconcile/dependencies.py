@@ -106,6 +106,7 @@ def _starts_with_update(state: State, record: WorkloadRecord, updated: WorkloadR
 
 
 def _unmet(state: State, record: WorkloadRecord) -> list[Dependency]:
+    """Returns the workload's dependencies whose condition is not met yet."""
     found = []
     for dependency in record.spec.depends_on:
         other = _target(state, record, dependency)

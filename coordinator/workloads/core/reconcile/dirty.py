@@ -78,6 +78,7 @@ def _depends_on(state: State, key: WorkloadKey, changed: set[WorkloadKey]) -> bo
 
 
 def _rebalances(state: State, key: WorkloadKey) -> bool:
+    """Returns whether the workload exists, and opts in to rebalancing or regains its spread."""
     record = state.workloads.get(key)
     return record is not None and (rebalances(record.metadata) or record.regains_spread)
 
@@ -99,6 +100,7 @@ def in_order(keys: Iterable[WorkloadKey], state: State) -> list[WorkloadKey]:
     """Sorts workloads for reconciling by descending priority, so freed capacity goes to the one that preempted."""
 
     def rank(key: WorkloadKey) -> tuple[int, WorkloadKey]:
+        """Returns a sort key that puts workloads of higher priority first."""
         record = state.workloads.get(key)
         return 0 if record is None else -record.spec.priority, key
 

@@ -57,6 +57,7 @@ def _waits(builder: PlanBuilder) -> bool:
 
 
 def _fits_without(builder: PlanBuilder, replicas: Iterable[Replica]) -> bool:
+    """Returns whether a new replica could be placed if the given replicas were gone."""
     state, old = builder.state, {outdated.id for outdated in builder.groups.outdated}
     for replica in replicas:
         state = state.without_replica(replica.id)

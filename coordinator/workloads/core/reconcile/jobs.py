@@ -89,6 +89,7 @@ class _Runs:
         self._planners: dict[int, Planner] = {}  # by generation
 
     def plan(self) -> None:
+        """Adds to the plan the runs to begin, supersede, advance and clear, with their changes."""
         self._sort()
         self._begin()
         self._supersede()
@@ -400,6 +401,7 @@ class _Runs:
         return evicts(node, self._state.spec_of(replica) or self._spec, frozen=frozen)
 
     def _is_leaving(self, replica: Replica) -> bool:
+        """Returns whether the replica's node is gone, lost or draining, or the replica must stop."""
         node = self._node_of(replica)
         return node is None or node.state is NodeState.LOST or node.draining or self._must_stop(replica)
 
@@ -421,6 +423,7 @@ class _Runs:
         keep_newest = self._spec.disruption.on_reconnect is ReconnectRule.KEEP_NEWEST
 
         def usefulness(replica: Replica) -> tuple[bool, bool, int, str]:
+            """Returns a sort key that is higher for the copies that are more worth keeping."""
             age = replica.assigned_at_ms if keep_newest else -replica.assigned_at_ms
             reachable = nodes[replica.node_id].state is NodeState.READY
             return replica.status.phase is not ReplicaPhase.FAILED, reachable, age, replica.id

@@ -81,6 +81,7 @@ def _near(times_ms: list[int], at_ms: int) -> slice:
 
 @remembered  # called for each replica of each unreachable node
 def _absences(nodes: Map[str, Node]) -> _Absences:
+    """Summarizes the nodes' ongoing and last ended absences, with their start and end times."""
     ready = [node for node in nodes.values() if node.state is NodeState.READY]
     ongoing = sorted(node.state_since_ms for node in nodes.values() if node.state is NodeState.UNREACHABLE)
     ended = sorted(

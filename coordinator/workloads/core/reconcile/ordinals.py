@@ -46,6 +46,7 @@ class _Ordinals:
         self._newest_planner: tuple[tuple[WorkloadRevision | None, VolumeDemand], Planner] | None = None
 
     def plan(self, deadlines: Deadlines) -> None:
+        """Adds to the plan the steps that scale down, update and start the numbered replicas."""
         position = self._position(deadlines)
         if position.rolls_back:
             return  # the next plan handles the generation that this plan creates
@@ -56,12 +57,14 @@ class _Ordinals:
         self._start(position)
 
     def _is_current(self, replica: Replica) -> bool:
+        """Returns whether the replica belongs to the workload's newest generation."""
         return replica.generation == self._record.generation
 
     def _is_reachable(self, replica: Replica) -> bool:
         return self._builder.state.nodes[replica.node_id].state is NodeState.READY
 
     def _stop(self, replica: Replica, reason: str) -> None:
+        """Plans the replica's stop, and tracks it as departing if it may still be running."""
         if not self._builder.stop(replica, reason):
             return
         self._stopped.add(replica.id)

@@ -194,6 +194,7 @@ class PlanBuilder:
         replaces: str = "",
         ordinal: int | None = None,
     ) -> None:
+        """Adds a replica and its compacted placement decision to the plan."""
         node = self.state.nodes.get(decision.node_id)
         spec = spec_of_generation(self.record, generation) or self.record.spec
         shares = (

@@ -97,6 +97,7 @@ def _progress(record: WorkloadRecord) -> RolloutProgress | None:
 
 
 def _retry_at_ms(progress: RolloutProgress, deadlines: Deadlines) -> int:
+    """Returns when a move may be tried again after failures, or 0 if none has failed."""
     if not progress.moves_failed:
         return 0
     pause_ms = exponential_delay(progress.moves_failed, first=LOOK_EVERY_MS, limit=_PAUSE_MS_MAX)
@@ -104,6 +105,7 @@ def _retry_at_ms(progress: RolloutProgress, deadlines: Deadlines) -> int:
 
 
 def _may_move(builder: PlanBuilder, progress: RolloutProgress) -> bool:
+    """Returns whether the service allows rebalancing and a surge replica, is unpaused and is settled."""
     record = builder.record
     if not (rebalances(record.metadata) or spread.regains(record)) or progress.paused:
         return False

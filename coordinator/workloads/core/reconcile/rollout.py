@@ -174,6 +174,7 @@ def _advanced(
 
 
 def _restamped(progress: RolloutProgress, deadlines: Deadlines) -> RolloutProgress:
+    """Returns the progress with its timestamps adjusted by `Deadlines.restamped`."""
     return replace(
         progress,
         progressed_at_ms=deadlines.restamped(progress.progressed_at_ms),

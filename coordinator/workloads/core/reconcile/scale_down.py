@@ -41,6 +41,7 @@ class AvailableReplicas:
 
     @cached_property
     def _ids(self) -> set[str]:
+        """Returns the ids of the available replicas; departing ones count only while they are ready."""
         going = self._going()
         return (self._groups.available - going) | (self._groups.ready & going)
 
@@ -95,6 +96,7 @@ def remove_surplus(
     keep_newest = bool(returned) and builder.record.spec.disruption.on_reconnect is ReconnectRule.KEEP_NEWEST
 
     def usefulness(replica: Replica) -> tuple[int, int, int, int, str]:
+        """Returns a sort key that is higher for the replicas that are more worth keeping."""
         if replica.finished and replica.status.phase is ReplicaPhase.SUCCEEDED:
             rank = 4  # a copy that still runs would only repeat its work
         elif replica.status.phase in (ReplicaPhase.FAILED, ReplicaPhase.SUCCEEDED):

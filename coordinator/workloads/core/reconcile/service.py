@@ -152,6 +152,7 @@ def _of_other_generations(replicas: Iterable[Replica], generation: int) -> list[
 
 
 def _still_runs(stopping: Replica) -> bool:
+    """Returns whether the stopping replica has neither failed nor succeeded yet."""
     return stopping.status.phase not in (ReplicaPhase.FAILED, ReplicaPhase.SUCCEEDED)
 
 

@@ -20,6 +20,7 @@ _POLL_MS: Final = 200  # changes of a dependent do not mark its dependencies dir
 
 
 def plan_stopped(builder: PlanBuilder, deadlines: Deadlines, *, ordered: bool) -> None:
+    """Plans the stop of a stopped workload's replicas, which may wait for its running dependents."""
     state, record = builder.state, builder.record
     replicas = state.replicas_of(record.metadata.namespace, record.metadata.name)
     live = [replica for replica in replicas if not replica.stopping and not is_result(replica)]
@@ -51,6 +52,7 @@ def _has_running_dependent(state: State, record: WorkloadRecord) -> bool:
 
 
 def _reachable(start: str, neighbours: Callable[[str], Iterable[str]]) -> set[str]:
+    """Returns every node of the graph that is reachable from the start, including the start."""
     found, unvisited = {start}, [start]
     while unvisited:
         new = set(neighbours(unvisited.pop())) - found

@@ -101,6 +101,7 @@ def _replace_outdated(builder: PlanBuilder, staying: list[Replica], eligible: li
 
 
 def _is_current(builder: PlanBuilder, replica: Replica) -> bool:
+    """Returns whether the replica belongs to the workload's newest generation."""
     return replica.generation == builder.record.generation
 
 

@@ -14,6 +14,7 @@ from cloudless.core.replacing import replace
 
 
 def parse(text: str) -> set[int]:
+    """Parses ranges such as `0-2,5` into a set of indexes."""
     found: set[int] = set()
     for first, _, last in (part.partition("-") for part in text.split(",") if part):
         found.update(range(int(first), int(last or first) + 1))

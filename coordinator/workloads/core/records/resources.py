@@ -101,6 +101,7 @@ def fragment_of(spec: WorkloadSpec) -> ResourceAmounts:
 
 
 def requested(container: Container) -> ResourceAmounts:
+    """Returns the container's requests, with its limits for those that are unset, except for pids."""
     requests, limits = container.resources.requests, container.resources.limits
     return ResourceAmounts(
         cpu_millis=requests.cpu_millis or limits.cpu_millis,

@@ -176,6 +176,7 @@ def _is_not_lost(replica: Replica) -> bool:
 
 
 def _stays(replica: Replica) -> bool:
+    """Returns whether the replica is neither stopping nor lost."""
     return not replica.stopping and replica.status.phase is not ReplicaPhase.LOST
 
 

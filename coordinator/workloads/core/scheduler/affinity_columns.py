@@ -33,6 +33,7 @@ class DomainCounts:
         self._lowest = self._count_lowest()
 
     def _count_lowest(self) -> int:
+        """Returns the lowest replica count among the measured domains, or 0 if there are none."""
         measured = self._measured
         return 0 if measured is None or not len(measured) else int(self._counts[measured].min())
 

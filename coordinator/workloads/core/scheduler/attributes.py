@@ -69,6 +69,7 @@ def reader(facet: str) -> Callable[[Node], Hashable]:
 
 
 def value(facet: str, node: Node, usage: NodeUsage | None) -> Hashable:
+    """Returns the value of the named facet for the node."""
     if facet == PRESSURE:
         return pressure(usage)
     return reader(facet)(node)

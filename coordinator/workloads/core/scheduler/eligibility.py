@@ -52,6 +52,7 @@ def _platforms(state: State, metadata: Metadata, spec: WorkloadSpec) -> tuple[fi
 
 
 def _passing(state: State, found: Iterable[filters.Filter]) -> list[str]:
+    """Returns the ids of the nodes that pass all the filters."""
     table = nodes_of(state)
     passing = np.ones(len(table), np.bool_)
     for verdict in judge(table, found):

@@ -152,6 +152,7 @@ def _ready(state: NodeState | None) -> str | None:
 
 
 def _cordoned(cordon: tuple[bool, bool]) -> str | None:
+    """Returns `draining` or `cordoned` as the reason to reject the node, or `None`."""
     draining, cordoned = cordon
     if draining:
         return "draining"
@@ -208,6 +209,8 @@ def _taints(tolerations: tuple[Toleration, ...]) -> Check:
 
 
 def _equals(key: str, wanted: str) -> Check:
+    """Returns a check that rejects the nodes whose label lacks the wanted value."""
+
     def check(value: str | None) -> str | None:
         return None if value == wanted else f"node selector asks for {key}={wanted}"
 
@@ -244,6 +247,7 @@ def _lent_gpus(spec: WorkloadSpec) -> Check:
     requests = gpus.requests_of(spec)
 
     def check(devices: tuple[CdiDevice, ...]) -> str | None:
+        """Returns why the node's lent GPUs cannot satisfy the spec, or `None` if they can."""
         if not isinstance(gpus.allocate(spec, devices, ()), str):
             return None
         kinds = {gpus.kind_of(device.name) for device in devices}
@@ -268,6 +272,7 @@ def _runtime(spec: WorkloadSpec, *, by_policy: bool) -> Check:
             needs[f"no runtime class {name}"] = _RUNTIME_OF_CLASS.get(name, (name,))
 
     def check(runtimes: Sequence[RuntimeInfo]) -> str | None:
+        """Returns why the node lacks a runtime that the spec needs, or `None` if it has all."""
         for reason, names in needs.items():
             found = [r for r in runtimes if r.name in names]
             if any(r.available for r in found):
@@ -315,6 +320,7 @@ def _features_of_runtime(spec: WorkloadSpec, needed: dict[str, set[str]]) -> Che
     preferred = (*(name for source in sources_for(spec) for name in _RUNTIMES_FOR[source]), unsandboxed.RUNTIME)
 
     def check(abilities: Any) -> str | None:
+        """Returns why the runtime that the node would use lacks a needed feature, or `None`."""
         runtimes, features = abilities
         available = {runtime.name for runtime in runtimes if runtime.available}
         chosen = next((name for name in preferred if name in available), "")

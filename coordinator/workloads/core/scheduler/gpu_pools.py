@@ -50,6 +50,7 @@ class GpuPools:
         return count
 
     def _devices(self, row: int) -> list[CdiDevice]:
+        """Returns the CDI devices of the node in this row that the spec may use."""
         return list(filter(self._allowed, self._table.nodes[row].device.cdi_devices))
 
     def _judge(self, row: int) -> None:

@@ -225,6 +225,7 @@ class Planner:
         return [DomainCounts(self.table, term, eligible=rows) for term in terms]
 
     def _judge_ports(self, state: State) -> Verdict | None:
+        """Returns the verdict that rejects the nodes with conflicting host ports, or `None` without ports."""
         if not self._ports:
             return None
         codes, reasons = np.zeros(len(self.table), np.int32), []
@@ -244,6 +245,7 @@ class Planner:
         return Verdict("host_ports", codes, reasons)
 
     def _judge_claims(self, claimed: Collection[str]) -> list[Verdict]:
+        """Returns a verdict that rejects the claimed nodes, or no verdict if there are none."""
         if not claimed:
             return []
         codes = np.zeros(len(self.table), np.int32)
@@ -251,6 +253,7 @@ class Planner:
         return [Verdict(nominations.CLAIMED, codes, [nominations.REASON])]
 
     def _set_scores(self, own: Mapping[str, int], failed_on: Collection[str]) -> None:
+        """Computes the score terms and the preference penalties of all nodes."""
         table, weights = self.table, self._weights
         self._own: Ints = np.zeros(len(table), np.int64)
         self._own[table.rows_of(own)] = list(own.values())
@@ -350,6 +353,7 @@ class Planner:
             self._reorder(row, fits=not self._blocked[row])
 
     def _rescore(self, row: int, used: ResourceAmounts) -> None:
+        """Recomputes one node's utilization and total score for its new usage."""
         capacity = self.table.nodes[row].device.capacity
         value = score.utilization(used, self._fragment, capacity, own=int(self._own[row]), wanted=self._spec.replicas)
         self._utilization[row] = value

@@ -178,6 +178,7 @@ class PreemptionSearch:
         return Preemption(node_id, tuple(replica.id for replica in chosen), summary, tuple(self._broken(chosen)))
 
     def _leaves(self, replica: Replica) -> bool:
+        """Returns whether the replica is stopping, or is already planned to stop."""
         return replica.stopping or replica.id in self._stopping
 
     def _nearest(self) -> Ints:
@@ -208,6 +209,7 @@ class PreemptionSearch:
         return [room.ask for room in self._rooms if room.always or capacity[room.row] > 0]
 
     def _fits(self, row: int, without: Sequence[Replica]) -> bool:
+        """Returns whether the replica, and those promised to the node, fit once the given ones are gone."""
         free, asked = self._free(row, without), self._asked(row)
         needed = 1 + self._promised[row]
         if (needed > 1 and self._one_at_most(row)) or not self._ports_free(row, without):
@@ -305,6 +307,7 @@ class PreemptionSearch:
         return self._available[key]
 
     def _serves(self, replica: Replica) -> bool:
+        """Returns whether the replica is ready on a ready node, and is not about to stop."""
         ready = replica.status.phase is ReplicaPhase.READY and not self._leaves(replica)
         return ready and self._state.is_ready(replica.node_id)
 

@@ -121,6 +121,7 @@ _NONE: Final[Ids] = Map()
 
 
 def _labels(key: WorkloadKey, record: WorkloadRecord | None) -> list[Label]:
+    """Returns the index keys of the workload's labels in its namespace, with a wildcard key."""
     if record is None:
         return []
     return [(key[0], *_ANY), *{(key[0], *label) for labels in label_sets(record) for label in labels.items()}]

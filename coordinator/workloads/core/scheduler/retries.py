@@ -36,6 +36,7 @@ class FailureHistory:
             self._read_runs()
 
     def _read_runs(self) -> None:
+        """Counts the failures per node in the workload's unfinished runs."""
         replicas = self._state.replicas_of(self._record.metadata.namespace, self._record.metadata.name)
         for run in filter(runs.is_unfinished, self._record.runs):
             own = [replica for replica in replicas if replica.run == run.number and not replica.stopping]
@@ -50,6 +51,7 @@ class FailureHistory:
                 self._strikes += failures
 
     def preferences(self) -> list[Preference]:
+        """Returns a preference that penalizes nodes by their failure count, or none without failures."""
         counts = self._failures | self._strikes
         return [Preference(attributes.DOMAIN + "node", lambda node_id: score.points(counts[node_id]))] if counts else []
 

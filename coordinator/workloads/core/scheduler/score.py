@@ -135,6 +135,7 @@ def week(presence: NodePresence | None) -> tuple[int, ...] | None:
 
 
 def _estimate_hour(hours: tuple[int, ...], hour: int) -> int:
+    """Returns the hour's presence in permille, or else that hour's mean on other days, or 1000."""
     alike = [hours[hour]] if hours[hour] >= 0 else [permille for permille in hours[hour % 24 :: 24] if permille >= 0]
     return sum(alike) // len(alike) if alike else 1000
 
@@ -200,6 +201,7 @@ def is_metered(node: Node, usage: NodeUsage | None) -> bool:
 def formula(
     *, locality: float, reliability: float, cost: float, utilization: float, network: float, weights: Weights
 ) -> float:
+    """Returns the node's score: the weighted sum of its terms, minus the network penalty."""
     return (
         weights.locality * locality
         + weights.reliability * reliability

@@ -65,6 +65,7 @@ def improved_by(state: State, record: WorkloadRecord, replica: Replica) -> Calla
     ]
 
     def improves(node: Node) -> bool:
+        """Returns whether a move to the node reduces an excessive skew without causing another."""
         gaps = [
             (counts[domain_of(here, key)] - counts[domain_of(node, key)], skew)
             for key, skew, counts in terms

@@ -81,6 +81,7 @@ class Facet:
         return np.array(codes, np.int32)
 
     def with_rows(self, rows: Ints, values: Iterable[Hashable]) -> Facet:
+        """Returns a copy of the facet with new values in the given rows."""
         codes = self.codes.copy()
         codes[rows] = self.encoded(values)
         return Facet(codes, self.values, self.lookup)
@@ -145,6 +146,7 @@ class NodeTable:
         }
 
     def is_of(self, state: State) -> bool:
+        """Returns whether the table was built from this state's nodes and reservations."""
         return (
             self._nodes_map is state.nodes
             and self._reserved_map is state.reserved
@@ -198,6 +200,7 @@ class NodeTable:
         self._renumber()
 
     def _insert(self, ids: list[str]) -> None:
+        """Inserts empty rows for the node ids, in sorted order."""
         at = [bisect_left(self.ids, i) for i in ids]
         self._move(lambda column: np.insert(column, at, 0, axis=-1))
         if len(ids) > 32:
@@ -227,6 +230,7 @@ class NodeTable:
             self._facets[name] = Facet(change(facet.codes), facet.values, facet.lookup)
 
     def _renumber(self) -> None:
+        """Rebuilds the map from node id to row, and drops the caches that depend on rows."""
         self._reporting_rows = self._usage = None
         self.index = {node_id: row for row, node_id in enumerate(self.ids)}
 
@@ -258,6 +262,7 @@ class NodeTable:
         self._judge(rows)
 
     def _remember_weeks(self, rows: Ints, nodes: Sequence[Node]) -> None:
+        """Stores the nodes' weekly presence in their columns, creating the array on first need."""
         if self.weeks is None and all(node.presence is None for node in nodes):
             return
         if self.weeks is None:
@@ -383,6 +388,7 @@ def _facts(node: Node) -> tuple[int, ...]:
 
 
 def _with_ports(ports: Map[str, frozenset[Port]], state: State, ids: Iterable[str]) -> Map[str, frozenset[Port]]:
+    """Returns the map of taken host ports per node, updated for the given nodes."""
     if not relations_of(state).with_host_ports:
         return Map()
     for node_id in ids:

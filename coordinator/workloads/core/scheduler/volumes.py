@@ -104,6 +104,7 @@ def _space(state: State, demand: VolumeDemand) -> filters.Check:
     """Returns the check that a node lends enough free disk space for the new volumes, and can restore any clones."""
 
     def check(node_id: str) -> str | None:
+        """Returns why the node cannot hold the replica's new volumes, or `None` if it can."""
         node = state.nodes[node_id]
         if not lent_bytes(node):
             return "it lends no disk space for volumes"
@@ -141,6 +142,7 @@ def _clone_rules(state: State, record: WorkloadRecord, ordinal: int | None) -> f
                 rules.append((holder, mounting(state, namespace, origin)))
 
     def check(node_id: str) -> str | None:
+        """Returns the first placement rule of a cloned volume that the node breaks, or `None`."""
         causes = (broken_rule(state.nodes[node_id], namespace, users) for exempt, users in rules if exempt != node_id)
         return next(filter(None, causes), None)
 
@@ -185,6 +187,7 @@ def _unsuitability(state: State, record: WorkloadRecord, others: list[WorkloadRe
     ports = {port for other in others for port in resources.host_ports_of(other.spec)}
 
     def points(node_id: str) -> float:
+        """Returns the node's penalty for not suiting or fitting the workloads that share the volume."""
         node = state.nodes[node_id]
         excluded = sum(any(part.check(attributes.value(part.facet, node, None)) for part in parts) for parts in kinds)
         used = resources.plus(state.reserved.get(node_id, resources.NOTHING), asked)

@@ -78,6 +78,7 @@ def _config(base: dict[str, Any], digests: Sequence[str]) -> dict[str, Any]:
 
 
 def _json(value: Any) -> io.BytesIO:
+    """Returns the value as compact JSON with sorted keys, in an in-memory file."""
     return io.BytesIO(json.dumps(value, sort_keys=True, separators=(",", ":")).encode())
 
 

@@ -58,6 +58,7 @@ def read_base(file: IO[bytes], name: str, architecture: str) -> BaseImage:
 
 
 def _check(image: BaseImage) -> None:
+    """Raises an error if the image's layers or environment are inconsistent or unreadable."""
     if len(image.config["rootfs"]["diff_ids"]) != len(image.layers):
         raise ValueError("its manifest and its config list different layers")
     if not all(isinstance(text, str) for text in (image.config.get("config") or {}).get("Env") or ()):
@@ -100,6 +101,7 @@ def _open(archive: tarfile.TarFile, name: str) -> IO[bytes]:
 
 
 def _document(archive: tarfile.TarFile, name: str) -> Any:
+    """Parses a JSON file in the archive, up to a size limit."""
     with _open(archive, name) as file:
         return json.loads(file.read(_DOCUMENT_BYTES_MAX))
 

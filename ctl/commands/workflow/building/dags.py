@@ -192,6 +192,7 @@ def _build(app: App, image: DagImage, work: Path) -> str:
 
 
 def _with_builder(builder: builders.Builder, image: DagImage, work: Path, architecture: str) -> str:
+    """Builds and saves the DAG image with the builder, and returns its architecture."""
     wanted = ImageBuild(
         "requirements.txt",
         "the DAG files",

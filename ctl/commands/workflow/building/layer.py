@@ -38,6 +38,7 @@ def write_layer(layer: Path, code: Path, packages: Path | None, *, left_out: fro
     """
 
     def is_code(path: Path) -> bool:
+        """Returns whether to pack the path: it is not hidden, a cache, a virtual environment or left out."""
         # Hidden files often hold credentials: .env, .git, .aws.
         hidden = path.name.startswith(".") or path.name == "__pycache__" or (path / "pyvenv.cfg").exists()
         return not hidden and path not in left_out

@@ -93,6 +93,7 @@ def _is_newer(app: App, workflow: workflow_pb2.Workflow | None, image: PinnedIma
 
 
 def _not_stored(name: str) -> FailedPrecondition:
+    """Returns the error that the workflow has no stored DAG project to import again."""
     remedy = f"apply its files again; `cloudlessctl workflow source {name} DIRECTORY` gets those of a DAG back"
     what = f"workflow/{name} is from no DAG file, or another release has imported it"
     return FailedPrecondition(what, reason="NoStoredProject", remedy=remedy)

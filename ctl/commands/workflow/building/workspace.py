@@ -63,6 +63,7 @@ def with_workspace(app: App, parsed: Parsed) -> Parsed:
     is_limited, keys = _needs_limits(app), {dag.key for dag in dags}
 
     def fitted(document: Document) -> Document:
+        """Returns a selected workflow with its jobs fitted and stamped, and other documents unchanged."""
         if not isinstance(document, WorkflowManifest) or document.key not in keys:
             return document
         document = _with_jobs(document, lambda job: _fitted(job, directories.get(document.key), is_limited=is_limited))
@@ -80,6 +81,7 @@ def for_older_image(parsed: Parsed) -> Parsed:
     """Returns the DAGs with the jobs that the runtime in an image of release 0.3 expects."""
 
     def older(job: WorkloadSpec) -> WorkloadSpec:
+        """Returns the job without the mounts and the variable that an older image does not support."""
         task, *others = job.containers
         mounts = tuple(mount for mount in task.volume_mounts if not _needs_root_volume(mount))
         env = tuple(var for var in task.env if var.name != EARLY_VARIABLE)
@@ -90,6 +92,7 @@ def for_older_image(parsed: Parsed) -> Parsed:
 
 
 def _needs_root_volume(mount: VolumeMount) -> bool:
+    """Returns whether the mount is the system or home directory of the workspace volume."""
     return mount.name == layout.VOLUME and mount.sub_path in (layout.SYSTEM, layout.HOME)
 
 

@@ -37,6 +37,7 @@ def parse_dotenv(
     found: dict[str, tuple[str, int]] = {}
 
     def known(name: str) -> str | None:
+        """Returns a variable's value from the environment, or else from the file's earlier lines."""
         value = lookup(name)
         return found[name][0] if value is None and name in found else value
 

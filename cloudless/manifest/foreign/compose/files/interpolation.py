@@ -35,6 +35,7 @@ class Interpolation:
         return copy
 
     def report_unset(self, name: str, at: At) -> None:
+        """Warns once that a variable is not set, or reports an error if no environment is read."""
         if name in self._unset:
             return
         self._unset.add(name)
@@ -48,6 +49,7 @@ class Interpolation:
             self._translation.report(at, "", what, "give it a default, or use `cloudlessctl apply`")
 
     def _copy(self, node: Node, line: Line) -> Node:
+        """Returns a deep copy of a node with its variables replaced and its origins recorded."""
         self._translation.count((line, node.column), values=1)
         if isinstance(node, Sequence):
             rows = [self._copy(item, Line(item.line, line.scope, line, f"[{n}]")) for n, item in enumerate(node.items)]
@@ -62,6 +64,7 @@ class Interpolation:
         return copy
 
     def _scalar(self, node: Scalar, line: Line) -> Scalar:
+        """Returns a scalar typed as Compose reads it, with its variables replaced."""
         kind, text = _typed(node) if node.plain else (node.kind, node.text)
         at = (line, node.column)
         if text != node.text and kind != "bool" and line.parent is not None and line.parent.step == ".environment":

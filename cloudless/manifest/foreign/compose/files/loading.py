@@ -132,6 +132,7 @@ class _Loader:
         self._variables: list[Variables[str, str]] = []  # keeps the ids in `_bases` unique
 
     def default_env_file(self, directory: Path) -> list[Path]:
+        """Returns the directory's `.env` in a list if it exists, or an empty list."""
         workstation = self._project.workstation
         return [directory / ".env"] if workstation is not None and workstation.is_file(directory / ".env") else []
 
@@ -161,6 +162,7 @@ class _Loader:
         return without_resets(result or Mapping(0, 0))
 
     def _documents(self, path: Path, scope: Scope, at: At) -> list[tuple[Scope, Mapping]]:
+        """Reads and parses a Compose file, and returns each of its documents with its scope."""
         self._loaded += 1
         if self._loaded > FILES_MAX:
             if self._loaded == FILES_MAX + 1:
@@ -185,6 +187,7 @@ class _Loader:
         return self._project.path(name, at)
 
     def _include(self, into: Mapping, entry: Node, including: tuple[Path, ...]) -> None:
+        """Loads the files of one `include` entry, and merges their sections into the project."""
         at = at_of(entry)
         long_form = native({"path": entry}, at) if isinstance(entry, Scalar) else entry
         source = Reader(self._translation, long_form, "", fields.INCLUDE)

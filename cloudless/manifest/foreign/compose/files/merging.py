@@ -44,6 +44,7 @@ def merged(base: Node | None, over: Node, path: tuple[str, ...] = ()) -> Node:
 
 
 def without_resets(node: Node) -> Node:
+    """Returns a copy of the tree without the values that are tagged `!reset`."""
     if isinstance(node, Sequence):
         return Sequence(node.line, node.column, [without_resets(item) for item in node.items if item.tag != RESET])
     if isinstance(node, Mapping):
@@ -65,6 +66,7 @@ def hosts_as_list(node: Node | None) -> list[Node]:
 
 
 def _long_form(node: Node, field: str) -> Node:
+    """Converts a field's short syntax into its long syntax, so that it can be merged."""
     at = at_of(node)
     if field in _LISTS | _HOSTS:
         return Sequence(*at, hosts_as_list(node) if field in _HOSTS else as_list(node))

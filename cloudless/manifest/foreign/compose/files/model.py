@@ -56,6 +56,7 @@ def model_of(project: Project, tree: loader.Node, documents: Sequence[tuple[str,
 
 
 def _plain(node: loader.Node) -> Any:
+    """Converts a YAML node into plain Python values."""
     if isinstance(node, loader.Mapping):
         return {key: _plain(value) for key, value in node.items.items()}
     if isinstance(node, loader.Sequence):

@@ -68,6 +68,7 @@ def _hash(text: str) -> str:
 
 
 def _headers(directive: Directive, kind: str, lines: list[list[str]], effects: Effects) -> None:
+    """Adds the header changes of a Caddy directive to the effects, or refuses them."""
     values, added = {}, {}
     for name, *rest in lines:
         if kind == "requestHeaders" and _SENT_ANYWAY.fullmatch(" ".join([name, *rest]).lower()):
@@ -118,6 +119,7 @@ def redirect(directive: Directive, words: list[str], router: Router) -> None:
 def reverse_proxy(
     translation: Translation, directive: Directive, words: list[str], router: Router, services: Mapping[str, Labelled]
 ) -> None:
+    """Sets the router's service, port, protocol and options from Caddy's `reverse_proxy`."""
     words = [*words, *(word for line in directive.block if line.name == "to" for word in line.words)]
     found = _upstream(directive, words[0]) if len(words) == 1 else None
     router.service = next((name for name, service in services.items() if found and found[1] in service.names), "")

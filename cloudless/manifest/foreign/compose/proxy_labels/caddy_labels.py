@@ -126,4 +126,5 @@ def _path(pattern: str) -> Match:
 
 
 def _glob(pattern: str) -> str:
+    """Converts a pattern with `*` wildcards into an anchored regular expression."""
     return f"^{'.*'.join(map(re.escape, pattern.split('*')))}$"

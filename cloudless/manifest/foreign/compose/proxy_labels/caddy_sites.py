@@ -156,6 +156,7 @@ class _Site:
             yield replace(self._start, matches=[match], effects=denial())
 
     def _matches(self, directive: Directive, effects: Effects) -> Iterator[Match]:
+        """Yields the request matches of a directive, and for a guard also a case-insensitive one."""
         for match in matches_of(split_matcher(directive)[0], self._named):
             if effects.has("rewrite") and (
                 match[1:3] != Match()[1:3] or any(test.type == "path" for test in match.when)

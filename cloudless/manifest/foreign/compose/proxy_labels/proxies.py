@@ -59,6 +59,7 @@ def program_of(image: str) -> str | None:
 
 
 def described(project: Project, name: str, program: str, source: Reader) -> Proxy:
+    """Builds the `Proxy` of a service from its labels, mounts and published ports."""
     mounts = mounts_of(source)
     for section, directory in (("configs", "/"), ("secrets", "/run/secrets")):
         for node in source.nodes(section):

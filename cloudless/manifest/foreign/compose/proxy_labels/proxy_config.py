@@ -44,6 +44,7 @@ class Context:
 def context_of(
     project: Project, proxy: Proxy | None, services: dict[str, Labelled], unselected: frozenset[str]
 ) -> tuple[Context, dict[str, Labelled]]:
+    """Returns the proxy's context with its settings, and the services that are behind that proxy."""
     if proxy is None:
         return Context(unselected=unselected), services
     services = behind(proxy, services)

@@ -41,6 +41,7 @@ def apply(router: Router, services: Mapping[str, Labelled]) -> None:
 
 
 def _check_privacy(translation: Translation, service: Labelled) -> None:
+    """Reports a misspelt privacy label, and warns if a private service publishes ports."""
     for key in filter(misspells_private, service.labels):
         translation.report(service.labels[key][1], "", *MISSPELT_PRIVATE)
     if service.is_private and service.is_published and not service.is_replaced:
@@ -49,6 +50,7 @@ def _check_privacy(translation: Translation, service: Labelled) -> None:
 
 
 def _check_devices(translation: Translation, routers: list[Router]) -> None:
+    """Warns about each router that is private but admits no device."""
     for router in (found for found in routers if lacks_devices(found.effects)):
         translation.warn(router.at, "", *NO_DEVICES)
 

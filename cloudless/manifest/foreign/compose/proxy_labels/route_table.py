@@ -144,6 +144,7 @@ def _skip(translation: Translation, router: Router, routes: list[Route]) -> None
 
 
 def _prioritise(routes: list[Route]) -> None:
+    """Raises the routes' priorities so that competing ones match in the other proxy's order."""
     ascending = sorted(routes, key=lambda route: _rank(route.match, route.router))
     for index, route in enumerate(ascending):
         rivals = [lower for lower in ascending[:index] if _compete(route, lower)]
@@ -155,6 +156,7 @@ def _prioritise(routes: list[Route]) -> None:
 
 
 def _compete(one: Route, other: Route) -> bool:
+    """Returns whether two routes can match the same request by scheme, host and path."""
     share_scheme = (one.plain and other.plain) or (one.secure and other.secure)
     return (
         share_scheme

@@ -67,6 +67,7 @@ class Router:
         return self.service, self.port, self.protocol, self.effects.users, self.effects.steps, self.effects.options
 
     def set_port(self, text: str) -> None:
+        """Sets the router's port from text, or records an obstacle if it is not a valid port."""
         if re.fullmatch("[0-9]{1,5}", text) and 0 < int(text) < 1 << 16:
             self.port = int(text)
         else:

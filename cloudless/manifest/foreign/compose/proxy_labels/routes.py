@@ -75,6 +75,7 @@ def routed(
 
 
 def _routes(translation: Translation, services: Mapping[str, Labelled], inherited: Collection[str]) -> list[Route]:
+    """Reads the routers of Traefik, Caddy and nginx-proxy from the services, and arranges their routes."""
     readers = (
         partial(traefik_routers.routers_of, inherited=inherited),
         caddy_sites.routers_of,
@@ -118,6 +119,7 @@ def _check(translation: Translation, router: Router, services: Mapping[str, Labe
 
 
 def _declare(project: Project, route: Route, service: str | None, secret: str) -> Writer:
+    """Declares the Ingress for a route, and a Secret for its users, and returns the Ingress's writer."""
     match, router, at = route.match, route.router, route.router.at
     effects = router.effects
     identity = f"{project.name} {match[:3]}{conditions_of(match) or ''}{HTTP if route.scheme == HTTP else ''}"

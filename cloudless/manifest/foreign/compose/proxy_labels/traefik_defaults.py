@@ -60,6 +60,7 @@ def configured(
 
 
 def _check(translation: Translation, settings: Settings) -> None:
+    """Reports Traefik settings that are ignored, or that would leave a route unprotected."""
     for part, subject, remedy in _ELSEWHERE:
         if at := next((at for key, (_, at) in settings.items() if part in key), None):
             translation.warn(at, "", f"ignored: Traefik's {subject}", remedy)

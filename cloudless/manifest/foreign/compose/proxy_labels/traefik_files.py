@@ -61,6 +61,7 @@ def dynamic_settings(project: Project, proxy: Proxy, static: Settings) -> Settin
 
 
 def environment(project: Project, source: Reader) -> Settings:
+    """Returns a service's variables from `env_file` and `environment`, each with its position."""
     found = from_files(source, "env_file", project)
     for name, value, at in pairs(source, "environment"):
         found[name] = (scope_of(at).variables.get(name) if value is None else value) or "", at
@@ -68,6 +69,7 @@ def environment(project: Project, source: Reader) -> Settings:
 
 
 def _variables(project: Project, proxy: Proxy) -> Settings:
+    """Returns the proxy's `TRAEFIK_*` variables as settings with dotted lower-case keys."""
     found = environment(project, proxy.source)
     ours = {name.removeprefix("TRAEFIK_"): entry for name, entry in found.items() if name.startswith("TRAEFIK_")}
     return {name.lower().replace("_", "."): entry for name, entry in ours.items()}
@@ -100,7 +102,10 @@ def _mounted(project: Project, proxy: Proxy, target: str, variables: Settings | 
 
 
 def _read(project: Project, name: str, path: Path, at: At, variables: Settings) -> Settings:
+    """Parses a Traefik YAML or TOML file into flat settings, or reports why it cannot."""
+
     def value_of(call: re.Match[str]) -> str:
+        """Returns the value for a template's `env` call, or the call unchanged if the value is empty."""
         value = variables.get(call[1], ("",))[0]
         project.translation.count(at, value)
         return value or call[0]  # an empty one could drop a restriction
@@ -123,6 +128,7 @@ def _read(project: Project, name: str, path: Path, at: At, variables: Settings) 
 
 
 def _flat(project: Project, node: loader.Node, key: str, at: At) -> Iterator[tuple[str, str]]:
+    """Yields the dotted lower-case key and the text of each leaf of a tree."""
     project.translation.count(at, key, values=1)
     if not isinstance(node, loader.Mapping):
         yield key, ",".join(item.text for item in as_list(node) if isinstance(item, loader.Scalar))

@@ -52,6 +52,7 @@ class Options:
         return self.left.pop(f"{self.prefix}.{key}".removesuffix("."), ("",))[0]
 
     def needed(self, key: str) -> str:
+        """Takes a required option's text, or raises Refused if it is missing."""
         if f"{self.prefix}.{key}" not in self.left:
             raise Refused(f"the middleware has no {key}", f"set {self.prefix}.{key}")
         return self.text(key)
@@ -62,6 +63,7 @@ class Options:
         return text in ("true", "t", "1")
 
     def entries(self, key: str) -> dict[str, str]:
+        """Removes the options below a key, and returns their values by the rest of their names."""
         start = f"{self.prefix}.{key}."
         return {name.removeprefix(start): self.left.pop(name)[0] for name in list(self.left) if name.startswith(start)}
 
@@ -72,6 +74,7 @@ def own_name(reference: str) -> str:
 
 
 def effects_of(translation: Translation, names: str, at: At, defined: Mapping[str, Settings]) -> Effects:
+    """Resolves a router's middlewares, including chains, and returns their combined effects."""
     effects, waiting = Effects(), list(listed(names))
     for _ in range(USES_MAX):
         if not waiting:
@@ -95,6 +98,7 @@ def effects_of(translation: Translation, names: str, at: At, defined: Mapping[st
 
 
 def _apply(translation: Translation, left: Settings, effects: Effects) -> None:
+    """Adds one middleware's settings to the effects, and reports those that are not supported."""
     for kind, at in {key.partition(".")[0]: at for key, (_, at) in reversed(left.items())}.items():
         try:
             if kind in _KINDS:
@@ -205,6 +209,7 @@ def _in_flight(options: Options, effects: Effects) -> None:
 
 
 def _counted_by(options: Options, default: str) -> str:
+    """Returns the key by which a limit counts requests: the client, the host or a header."""
     header, by_host = options.text("sourcecriterion.requestheadername"), options.is_on("sourcecriterion.requesthost")
     if any(".ipstrategy" in key for key in options.left):
         return "client"

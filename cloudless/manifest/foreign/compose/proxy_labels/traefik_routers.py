@@ -56,6 +56,7 @@ class _Labels:
         self.of_owner: dict[tuple[str, str], list[str]] = defaultdict(list)
 
     def add(self, owner: str, service: Labelled) -> None:
+        """Collects a service's Traefik labels by section and name, and reports unknown or duplicate ones."""
         labels = {key.lower(): value for key, value in service.labels.items() if key.lower().startswith("traefik.")}
         if owner != FILE_PROVIDER and not traefik_values.counts(self.translation, service.labels):
             return
@@ -243,6 +244,7 @@ def _connect(labels: _Labels, router: Router, section: str, wanted: str, service
 
 
 def _load_balancer(router: Router, left: Settings) -> None:
+    """Applies a Traefik service's port, scheme and sticky cookie to the router."""
     server, cookie = Options(left, "loadbalancer.server"), Options(left, "loadbalancer.sticky.cookie")
     if "loadbalancer.server.port" in left:
         router.set_port(server.text("port"))

@@ -46,6 +46,7 @@ def routers_of(translation: Translation, services: Mapping[str, Labelled]) -> It
 
 
 def _read_locations(translation: Translation, service: Labelled) -> Iterator[tuple[At, _Location]]:
+    """Yields the host, path and options of each location in a service's nginx-proxy variables."""
     variables = texts_of(service.environment)
     if not (key := next((name for name in (_MULTIPORTS, "VIRTUAL_HOST") if variables.get(name)), "")):
         return

@@ -50,6 +50,7 @@ def granted(mounter: Mounter, project: Project) -> None:
 
 
 def _mount(mounter: Mounter, mount: Mount, definition: Reader, project: Project) -> None:
+    """Mounts a Compose config or secret, and uploads its files unless it is external."""
     is_secret = mount.kind == "secrets"
     external = external_name(definition, mount.source)
     definition.take("name")

@@ -157,6 +157,7 @@ class Mounter:
         return name
 
     def mount(self, name: str, mount: Mount) -> None:
+        """Appends a volume mount to the container's `volumeMounts`."""
         row = {"name": name, "mountPath": mount.target, "readOnly": mount.read_only or None}
         self.source.translation.count(mount.at, mount.target, values=10)
         append(self.container, "volumeMounts", row | {"subPath": mount.sub_path or None}, mount.at)

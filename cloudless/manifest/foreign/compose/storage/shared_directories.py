@@ -167,6 +167,7 @@ def _title(home: _Home) -> str:
 
 
 def deployed(project: Project, kind: str) -> Sequence[Any]:
+    """Returns the fabric's resources of a kind that are not being deleted, if it can be asked."""
     ask = project.workstation and project.workstation.deployed
     return [resource for resource in ask(kind) if not resource.deleting] if ask else ()
 

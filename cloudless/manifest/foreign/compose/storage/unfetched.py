@@ -47,6 +47,7 @@ def check(project: Project, path: Path, at: At, *, is_needed: bool) -> frozenset
 
 
 def _pointers(workstation: Workstation, path: Path) -> Iterator[Path]:
+    """Yields the files at or below a path that are Git LFS pointers."""
     with suppress(OSError):  # whoever needs the files reports it
         if (top := workstation.status(path)) is None:
             return
@@ -61,6 +62,7 @@ def _pointers(workstation: Workstation, path: Path) -> Iterator[Path]:
 
 
 def _names_lfs(workstation: Workstation, attributes: Path) -> bool:
+    """Returns whether a `.gitattributes` file uses the LFS filter."""
     return b"filter=lfs" in _read(workstation, attributes)
 
 

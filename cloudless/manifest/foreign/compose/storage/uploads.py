@@ -43,11 +43,13 @@ def local_file(path: str, data: bytes, mode: int) -> File:
 
 
 def fits(files: list[File]) -> bool:
+    """Returns whether the files are within an upload's limits of count and size."""
     total_bytes = sum(len(file.data) for file in files)
     return len(files) <= FILES_MAX and total_bytes <= BYTES_MAX
 
 
 def runs_as_other_user(mounter: Mounter) -> bool:
+    """Returns whether the service is set to run as a user other than root."""
     context = written(mounter.target, "spec.securityContext")
     return context is not None and (word(context, "runAsUser") or word(context, "user")) not in ("", "0", "root")
 
@@ -92,6 +94,7 @@ def packed(
 
 
 def _declare(project: Project, kind: str, name: str, files: list[File], at: At) -> None:
+    """Declares a ConfigMap or Secret that holds the files."""
     target = project.declare(kind, name, at)
     for file in files:
         text = None if file.is_secret else _text(file.data)
@@ -110,6 +113,7 @@ def _text(data: bytes) -> str | None:
 
 
 def _key(path: str) -> str:
+    """Returns a file's path as a valid config map key, or a unique name derived from it."""
     return path if re.fullmatch(r"\.?[-\w][-.\w]{0,99}", path, re.ASCII) else dns_label(path, unique_by=path)
 
 

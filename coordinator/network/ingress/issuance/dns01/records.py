@@ -35,6 +35,7 @@ def current(certificate: HostCertificate) -> ChallengeRecord | None:
 
 
 def next_stale(certificate: HostCertificate) -> ChallengeRecord | None:
+    """Returns the outdated TXT record that is due for removal first, or `None`."""
     stale = (record for record in certificate.dns_records if record != current(certificate))
     return min(stale, key=lambda record: record.remove_at_ms, default=None)
 

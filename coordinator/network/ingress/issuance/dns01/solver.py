@@ -66,6 +66,7 @@ class DnsSolver:
         return True
 
     async def remove(self, certificate: HostCertificate) -> bool:
+        """Removes the next stale TXT record at the provider, stores the outcome, and returns true."""
         record = records.next_stale(certificate)
         assert record is not None
         try:
@@ -83,6 +84,7 @@ class DnsSolver:
         return any(record.secret == secret and record.validate_at_ms for host in hosts for record in host.dns_records)
 
     def _options(self, secret: str) -> dict[str, str]:
+        """Decrypts the secret and returns its entries as the DNS provider's options."""
         found = self._backend.state.table(SecretRecord).get((NAMESPACE, secret))
         if found is None or is_expired(found.secret, now_ms=self._backend.store.now_ms()):
             raise AcmeFailure(f"secret {NAMESPACE}/{secret} is missing or has expired", "write it again")

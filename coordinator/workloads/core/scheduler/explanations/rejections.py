@@ -83,6 +83,7 @@ def _judge_part(table: NodeTable, part: FacetCheck, reasons: list[str]) -> Codes
 
 
 def judge_capacity(table: NodeTable, room: CapacityFilter) -> Verdict:
+    """Returns the verdict that rejects each node with too little of the resource free."""
     capacity = table.facts[CAPACITY][room.row]
     free: Ints = capacity - table.used[room.row]
     lacking = room.ask > free

@@ -132,6 +132,7 @@ def _most_frequent(items: Iterator[T]) -> list[T]:
 
 
 def _try_uncordon(planner: Planner) -> Iterator[_Trial]:
+    """Yields trials that each uncordon one of the nodes rejected as cordoned."""
     for node in islice(_nodes(planner, "cordoned"), ALTERNATIVES_MAX):
         change = f"uncordon {node.id}" + (", which ends its drain" if node.draining else "")
         yield _Trial(change, node=replace(node, cordoned=False, draining=False))
@@ -173,6 +174,7 @@ def _unsandboxed(spec: WorkloadSpec, planner: Planner) -> Iterator[_Trial]:
 
 
 def _by_waiting(planner: Planner) -> Iterator[_Trial]:
+    """Yields trials that assume that a node returns, admits work again or has no pressure."""
     for node in islice(_nodes(planner, "ready"), ALTERNATIVES_MAX):
         if node.state in (NodeState.UNREACHABLE, NodeState.LOST):
             yield _Trial(f"wait until {node.id} is back", node=replace(node, state=NodeState.READY))
@@ -235,6 +237,7 @@ def _try_node_selectors(spec: WorkloadSpec, planner: Planner) -> Iterator[_Trial
 
 
 def _less_node_affinity(spec: WorkloadSpec, planner: Planner) -> Iterator[_Trial]:
+    """Yields a trial that makes the required node affinity a preference."""
     if len(planner.verdicts.only("node_affinity")):
         terms = tuple(replace(term, required=False) for term in spec.placement.node_affinity)
         relaxed = _placed(spec, node_affinity=terms)
@@ -270,6 +273,7 @@ def _at(items: tuple[T, ...], index: int, item: T) -> tuple[T, ...]:
 
 
 def _other_ports(state: State, spec: WorkloadSpec, planner: Planner) -> Iterator[_Trial]:
+    """Yields trials that replace a single conflicting host port with the next free one."""
     asked = amounts.host_ports_of(spec)
     for node in islice(_nodes(planner, "host_ports"), ALTERNATIVES_MAX):
         taken = state.host_ports_on(node.id, sharing=planner.me if planner.shares_ports(node.id) else None)
@@ -293,6 +297,7 @@ def _other_ports(state: State, spec: WorkloadSpec, planner: Planner) -> Iterator
 
 
 def _other_gpus(spec: WorkloadSpec, planner: Planner) -> Iterator[_Trial]:
+    """Yields trials that ask for one GPU, no minimum memory, or a shared GPU."""
     if not len(planner.verdicts.only(GPUS, LENT_GPUS)):
         return
     requests = (
