@@ -39,7 +39,8 @@ _ARGUMENT_KEYS: Final = {"index", "value", "valueTwo", "op"}
 
 @dataclass(frozen=True, slots=True)
 class Conditions:
-    """A rule's `includes` or `excludes`. `kernel` None: any version. Any one of the `capabilities` matches."""
+    """Holds a rule's `includes` or `excludes`. `kernel` is None for any version. As in Docker, a container must have all
+    `capabilities` to be included, and any one of them to be excluded."""
 
     architectures: frozenset[str] = frozenset()
     capabilities: frozenset[str] = frozenset()
@@ -94,7 +95,7 @@ def _included(of: Conditions, architecture: str, capabilities: Sequence[str], ke
     """Returns whether a rule's `includes` match the architecture, a capability and the kernel."""
     if of.architectures and architecture not in of.architectures:
         return False
-    if of.capabilities and not of.capabilities.intersection(capabilities):
+    if not of.capabilities.issubset(capabilities):
         return False
     return of.kernel is None or kernel >= of.kernel
 

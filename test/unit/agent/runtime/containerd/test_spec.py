@@ -208,6 +208,25 @@ def test_the_filter_knows_every_architecture(architecture, kind):
     assert ("arch_prctl" in names) == (architecture == "amd64")
 
 
+@pytest.mark.parametrize(("held", "rules"), [(["CAP_BPF"], 0), (["CAP_PERFMON"], 0), (["CAP_BPF", "CAP_PERFMON"], 1)])
+def test_a_rule_needs_all_the_capabilities_that_it_includes_as_in_docker(held, rules):
+    rule = {"names": ["bpf"], "action": "SCMP_ACT_ALLOW", "includes": {"caps": ["CAP_BPF", "CAP_PERFMON"]}}
+    profile = seccomp.parse(json.dumps({"defaultAction": "SCMP_ACT_ERRNO", "syscalls": [rule]}))
+    assert len(seccomp.compiled(profile, architecture="amd64", capabilities=held, kernel=(6, 1))["syscalls"]) == rules
+
+
+@pytest.mark.parametrize(
+    "added", [("AUDIT_WRITE",), ("AUDIT_READ",), ("AUDIT_CONTROL",), ("AUDIT_WRITE", "AUDIT_READ")]
+)
+def test_any_capability_for_audit_opens_its_socket_with_one_rule(added):
+    profile = seccomp.parse((Path(__file__).parents[5] / "cloudless/profiles/seccomp/default.json").read_text())
+    held = [f"CAP_{name}" for name in added]
+    rules = seccomp.compiled(profile, architecture="amd64", capabilities=held, kernel=(6, 1))["syscalls"]
+    audit = {"index": 2, "value": 9, "op": "SCMP_CMP_EQ"}
+    matching = [rule for rule in rules if any(audit.items() <= argument.items() for argument in rule.get("args", ()))]
+    assert [rule["action"] for rule in matching] == ["SCMP_ACT_ALLOW"]
+
+
 def test_ptrace_is_allowed_from_kernel_4_8():
     def debugs(kernel):
         return "ptrace" in calls(build(on=dataclasses.replace(HOST, kernel=kernel)))
