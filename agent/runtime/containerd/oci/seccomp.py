@@ -39,8 +39,8 @@ _ARGUMENT_KEYS: Final = {"index", "value", "valueTwo", "op"}
 
 @dataclass(frozen=True, slots=True)
 class Conditions:
-    """Holds a rule's `includes` or `excludes`. `kernel` is None for any version. As in Docker, a container must have all
-    `capabilities` to be included, and any one of them to be excluded."""
+    """Holds a rule's `includes` or `excludes`. `kernel` is None for any version. As in Docker, a container must have
+    all `capabilities` to be included, and any one of them to be excluded."""
 
     architectures: frozenset[str] = frozenset()
     capabilities: frozenset[str] = frozenset()
