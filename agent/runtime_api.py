@@ -98,7 +98,7 @@ class ContainerView:
 
 @dataclass(frozen=True, slots=True)
 class SandboxView:
-    """A replica's sandbox found on the node."""
+    """Describes a replica's sandbox found on the node."""
 
     replica_id: str
     namespace: str
@@ -145,8 +145,8 @@ class Image:
 
 @dataclass(frozen=True, slots=True)
 class ImageBlob:
-    """A locally stored manifest, config or layer. `read(offset)` yields its bytes from that offset, in chunks of at
-    most 1 MiB. They are not verified against the digest."""
+    """Describes a locally stored manifest, config or layer. `read(offset)` yields its bytes from that offset, in chunks
+    of at most 1 MiB. They are not verified against the digest."""
 
     size_bytes: int
     read: Callable[[int], AsyncGenerator[bytes, None]]
@@ -191,15 +191,15 @@ class FileAccess:
 
 @dataclass(frozen=True, slots=True)
 class StepDirectory:
-    """The directory for the input and output of a workflow step's replica. Its programs see `path` at `seen_at`. They
-    can change its contents, but not `path` itself."""
+    """Describes the directory for the input and output of a workflow step's replica. Its programs see `path` at
+    `seen_at`. They can change its contents, but not `path` itself."""
 
     path: Path
     seen_at: str
 
 
 class ExecSession(Protocol):
-    """A process inside a container. Runs under the same limits and restrictions as the container.
+    """Implements a process inside a container. Runs under the same limits and restrictions as the container.
 
     `output` yields (is_stderr, bytes) until both ends closed; with a TTY all is stdout. `close` is idempotent, kills a
     running process and frees everything. It raises Unavailable if the runtime lost track of the running process. The

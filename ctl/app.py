@@ -68,7 +68,7 @@ class Settings:
 
 
 class App:
-    """One run of the program. `open_channel` replaces the channel to a coordinator's address, for tests."""
+    """Represents one run of the program. `open_channel` replaces the channel to a coordinator's address, for tests."""
 
     def __init__(
         self,

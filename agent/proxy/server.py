@@ -1,4 +1,5 @@
-"""The proxy server: listens on the loopback, authenticates this node's replicas, and relays their connections."""
+"""Implements the proxy server: listens on the loopback, authenticates this node's replicas, and relays their
+connections."""
 
 from __future__ import annotations
 

@@ -50,7 +50,7 @@ def stay_behind(*, links: int, uid: int) -> None:
 
 
 def is_rootless() -> bool:
-    """Whether this process has entered the rootless namespaces."""
+    """Returns whether this process has entered the rootless namespaces."""
     return _outside is not None
 
 

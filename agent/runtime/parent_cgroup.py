@@ -21,7 +21,7 @@ _QUOTA_US_MIN: Final = 1_000  # the kernel rejects a lower quota
 
 @dataclass(frozen=True, slots=True)
 class Bounds:
-    """The limits of the parent cgroup; 0: none."""
+    """Holds the limits of the parent cgroup; 0: none."""
 
     memory_bytes: int = 0
     pids: int = 0

@@ -44,7 +44,7 @@ _HOOK_MARGIN_S: Final = 1.0
 
 @dataclass(slots=True)
 class LocalReplica:
-    """A replica on this node: its core state and the supervisor's bookkeeping."""
+    """Describes a replica on this node: its core state and the supervisor's bookkeeping."""
 
     # Written by the supervisor
     state: m.ReplicaState

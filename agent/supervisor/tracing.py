@@ -22,7 +22,7 @@ _ENDS: Final = (ReplicaPhase.READY, ReplicaPhase.SUCCEEDED, ReplicaPhase.FAILED)
 
 
 class ReplicaTrace:
-    """The trace span of one replica on this node. Event loop only."""
+    """Holds the trace span of one replica on this node. Event loop only."""
 
     def __init__(self) -> None:
         self.parent: str | None = None  # the traceparent of the replica's operations, for `tracing.span`

@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from cloudless.api.call import Call
 
     class Transport(Protocol):
-        """The blocking transport of `cloudless.client`, which documents these methods."""
+        """Defines the blocking transport of `cloudless.client`, which documents these methods."""
 
         def call(
             self,

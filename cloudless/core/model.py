@@ -119,7 +119,7 @@ class RuntimeInfo:
 
 @quick_frozen
 class OwnerTerms:
-    """The owner's terms for a device. A percentage of 0 and empty `hours` are unset.
+    """Holds the owner's terms for a device. A percentage of 0 and empty `hours` are unset.
 
     `accepting`: the device accepts work now; if not, `not_accepting_reason` gives a CamelCase reason. `evicting`: it
     must run nothing now, so its replicas are moved away.
@@ -180,7 +180,7 @@ class ReleaseStatus:
 
 @quick_frozen
 class CdiDevice:
-    """One GPU, or another device of the Container Device Interface."""
+    """Describes one GPU, or another device of the Container Device Interface."""
 
     name: str = ""
     aliases: tuple[str, ...] = ()  # the other CDI names that give access to it, also groups such as `all`
@@ -250,7 +250,7 @@ class NodeHeadroom:
 
 @quick_frozen
 class NodeReliability:
-    """A node's reliability as recorded in the log. The weight of an observation halves every week."""
+    """Holds a node's reliability as recorded in the log. The weight of an observation halves every week."""
 
     available_permille: int = 0
     losses_milli: int = 0
@@ -273,9 +273,9 @@ class NodePresence:
 
 @quick_frozen
 class NodeNetwork:
-    """A node's overlay network settings. New replicas get their addresses from the first of `subnets`. `endpoints` are
-    `address:port` (UDP) in the order to try; empty if the node is not in the overlay. `refused`: why the subnet that
-    its operator configured is not used. `relays`: it relays between nodes that have no direct path."""
+    """Holds a node's overlay network settings. New replicas get their addresses from the first of `subnets`.
+    `endpoints` are `address:port` (UDP) in the order to try; empty if the node is not in the overlay. `refused`: why
+    the subnet that its operator configured is not used. `relays`: it relays between nodes that have no direct path."""
 
     subnets: tuple[str, ...] = ()
     endpoints: tuple[str, ...] = ()
@@ -421,8 +421,8 @@ class Replica:
 
 @quick_frozen
 class RolloutProgress:
-    """The rollout progress of the newest generation. `stable_generation`: the newest completed one; 0: none. `step` is
-    the canary step, from 0; `step_since_ms` is 0 until the step's weight is reached."""
+    """Holds the rollout progress of the newest generation. `stable_generation`: the newest completed one; 0: none.
+    `step` is the canary step, from 0; `step_since_ms` is 0 until the step's weight is reached."""
 
     generation: int = 0
     stable_generation: int = 0
@@ -463,7 +463,7 @@ class IndexFailures:
 
 @quick_frozen
 class JobRun:
-    """One run of a workload of type job or cron. `reason` (CamelCase) is set unless it simply succeeded."""
+    """Describes one run of a workload of type job or cron. `reason` (CamelCase) is set unless it simply succeeded."""
 
     number: int = 0
     generation: int = 0
@@ -572,7 +572,7 @@ class WorkloadRecord:
 
 @quick_frozen
 class CredentialUse:
-    """One link in the lineage of a credential: the use of another one to make it, or to make its ancestor."""
+    """Describes one link in the lineage of a credential: the use of another one to make it, or to make its ancestor."""
 
     id: str = ""
     actor: str = ""
@@ -600,7 +600,7 @@ class JoinToken:
 
 @quick_frozen
 class Coordinator:
-    """The replicated record of a control plane member. The consensus engine decides which members vote."""
+    """Holds the replicated record of a control plane member. The consensus engine decides which members vote."""
 
     id: str = ""
     version: str = ""
@@ -660,7 +660,8 @@ class SignatureDemand:
 
 @quick_frozen
 class AssignedVolume:
-    """A persistent volume that a node holds. A volume that is not listed is kept: only `deleted` removes one."""
+    """Describes a persistent volume that a node holds. A volume that is not listed is kept: only `deleted` removes
+    one."""
 
     uid: str = ""
     namespace: str = ""
@@ -705,7 +706,7 @@ class VolumeObservation:
 
 @quick_frozen
 class ConfigMapData:
-    """The contents of a config map that an assigned replica uses. Values of `binary_data` are base64."""
+    """Holds the contents of a config map that an assigned replica uses. Values of `binary_data` are base64."""
 
     name: str = ""
     data: Mapping[str, str] = dataclasses.field(default_factory=dict)
@@ -715,7 +716,7 @@ class ConfigMapData:
 
 @quick_frozen
 class Assignment:
-    """One replica for a node to run, with everything needed to start it."""
+    """Describes one replica for a node to run, with everything needed to start it."""
 
     replica_id: str = ""
     workload: str = ""

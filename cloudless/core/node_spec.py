@@ -15,7 +15,7 @@ from cloudless.core.violations import Violation
 
 @quick_frozen
 class NodeSpec:
-    """The settable node fields, other than the labels in its metadata."""
+    """Holds the settable node fields, other than the labels in its metadata."""
 
     taints: tuple[Taint, ...] = ()
 

@@ -200,8 +200,8 @@ class SecurityContextCondition:
 
 @quick_frozen
 class SourceCondition:
-    """The containers' sources: `image`, `module` or `process`; `programs` are patterns over a process's program or a
-    module's reference."""
+    """Describes the containers' sources: `image`, `module` or `process`; `programs` are patterns over a process's
+    program or a module's reference."""
 
     kinds: tuple[str, ...] = ()
     programs: tuple[str, ...] = ()
@@ -246,7 +246,7 @@ class PolicySpec:
 
 @quick_frozen
 class Policy:
-    """A stored policy. It applies to its namespace, or to the whole fabric if it has none."""
+    """Describes a stored policy. It applies to its namespace, or to the whole fabric if it has none."""
 
     metadata: Metadata = Metadata()
     spec: PolicySpec = PolicySpec()
@@ -257,7 +257,8 @@ class Policy:
 
 @quick_frozen
 class PolicyFinding:
-    """A rule's finding. `field` is spelled as in the manifest; empty if the rule concerns the whole workload."""
+    """Describes a rule's finding. `field` is spelled as in the manifest; empty if the rule concerns the whole
+    workload."""
 
     policy_namespace: str = ""
     policy: str = ""
@@ -268,7 +269,7 @@ class PolicyFinding:
 
 @quick_frozen
 class Admission:
-    """The revisions against which a write was admitted. Apply rejects the write if either has changed since.
+    """Holds the revisions against which a write was admitted. Apply rejects the write if either has changed since.
 
     `policies_revision`: the latest change of any policy. `workload_revision`: the stored workload's revision if the
     decision depends on it, else 0. `audits` are emitted as events.

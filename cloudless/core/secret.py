@@ -27,7 +27,8 @@ class SecretEntry:
 
 @quick_frozen
 class Secret:
-    """The visible part of a secret. `version` is the version of its data, from 1; `entries` are ordered by key."""
+    """Holds the visible part of a secret. `version` is the version of its data, from 1; `entries` are ordered by
+    key."""
 
     metadata: Metadata = Metadata()
     type: str = ""
@@ -45,7 +46,8 @@ class Secret:
 
 @quick_frozen
 class SealedData:
-    """A secret's data encrypted with its own data key, and that key encrypted with the master key of this number."""
+    """Holds a secret's data encrypted with its own data key, and that key encrypted with the master key of this
+    number."""
 
     data: bytes = b""
     data_key: bytes = b""
@@ -54,7 +56,7 @@ class SealedData:
 
 @quick_frozen
 class SecretVersion:
-    """An earlier version, with its own data key. Its metadata has only the name and the namespace."""
+    """Holds an earlier version, with its own data key. Its metadata has only the name and the namespace."""
 
     secret: Secret = Secret()
     sealed: SealedData = SealedData()
@@ -69,7 +71,7 @@ class SecretRecord:
 
 @quick_frozen
 class AccessToken:
-    """The replicated record of an access token. The token itself is not stored."""
+    """Holds the replicated record of an access token. The token itself is not stored."""
 
     id: str = ""
     audience: str = ""
@@ -83,7 +85,7 @@ class AccessToken:
 
 @quick_frozen
 class SecretTokens:
-    """The access tokens of the secret that `metadata` names."""
+    """Holds the access tokens of the secret that `metadata` names."""
 
     metadata: Metadata = Metadata()
     tokens: tuple[AccessToken, ...] = ()  # ordered by id; never empty in the stored state

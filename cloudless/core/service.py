@@ -84,7 +84,7 @@ class ServiceBackend:
 
 @quick_frozen
 class AppNetwork:
-    """A network of a Compose app. `aliases`: the service's names for the other apps on it."""
+    """Describes a network of a Compose app. `aliases`: the service's names for the other apps on it."""
 
     name: str = ""
     aliases: tuple[str, ...] = ()
@@ -185,8 +185,8 @@ class ServiceEndpoint:
 
 @quick_frozen
 class CatalogueService:
-    """A service as nodes see it. `weights`: its backends' weights; empty for a single backend. `entrances`: the ids
-    of the nodes that open its node ports; empty: all nodes."""
+    """Describes a service as nodes see it. `weights`: its backends' weights; empty for a single backend. `entrances`:
+    the ids of the nodes that open its node ports; empty: all nodes."""
 
     namespace: str = ""
     name: str = ""
@@ -235,7 +235,8 @@ class CatalogueService:
 
 @quick_frozen
 class CatalogueReplica:
-    """A replica as policies and apps see it. It has only the labels and named ports that a policy refers to."""
+    """Describes a replica as policies and apps see it. It has only the labels and named ports that a policy refers
+    to."""
 
     id: str = ""
     namespace: str = ""
@@ -249,8 +250,8 @@ class CatalogueReplica:
 
 @quick_frozen
 class CatalogueNode:
-    """A node's location and addresses. `replicas` maps each address to its namespace. Empty `subnets` means that the
-    node was removed."""
+    """Describes a node's location and addresses. `replicas` maps each address to its namespace. Empty `subnets` means
+    that the node was removed."""
 
     node_id: str = ""
     subnets: tuple[str, ...] = ()

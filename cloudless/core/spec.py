@@ -86,7 +86,7 @@ class Resources:
 
 @quick_frozen
 class SecretKeyReference:
-    """One value of a secret of the workload's namespace."""
+    """Names one value of a secret of the workload's namespace."""
 
     name: str = ""
     key: str = ""
@@ -95,7 +95,7 @@ class SecretKeyReference:
 
 @quick_frozen
 class ConfigMapKeyReference:
-    """One value of a config map of the workload's namespace."""
+    """Names one value of a config map of the workload's namespace."""
 
     name: str = ""
     key: str = ""
@@ -104,14 +104,14 @@ class ConfigMapKeyReference:
 
 @quick_frozen
 class FieldReference:
-    """A fact about the replica, named as in Kubernetes' downward API."""
+    """Names a fact about the replica, named as in Kubernetes' downward API."""
 
     field_path: str = ""
 
 
 @quick_frozen
 class ResourceFieldReference:
-    """A request or limit of a container. An unset limit resolves to the amount that the node's owner lends."""
+    """Names a request or limit of a container. An unset limit resolves to the amount that the node's owner lends."""
 
     container_name: str = ""
     resource: str = ""
@@ -137,7 +137,7 @@ class EnvVar:
 
 @quick_frozen
 class EnvReference:
-    """A config map or secret of the workload's namespace."""
+    """Names a config map or secret of the workload's namespace."""
 
     name: str = ""
     optional: bool = False
@@ -145,7 +145,7 @@ class EnvReference:
 
 @quick_frozen
 class EnvSource:
-    """A variable for each key of one config map or secret."""
+    """Provides a variable for each key of one config map or secret."""
 
     prefix: str = ""
     config_map_ref: EnvReference | None = None
@@ -201,8 +201,8 @@ class Probe:
 
 @quick_frozen
 class HealthCheck:
-    """A Docker health check. It decides readiness and never restarts the container. Each unset field comes from the
-    image's HEALTHCHECK, then from Docker's default."""
+    """Describes a Docker health check. It decides readiness and never restarts the container. Each unset field comes
+    from the image's HEALTHCHECK, then from Docker's default."""
 
     command: tuple[str, ...] = ()
     interval_ms: int = quantity("duration", key="interval")
@@ -214,7 +214,7 @@ class HealthCheck:
 
 @quick_frozen
 class Hook:
-    """An action that runs for a container. Exactly one field is set."""
+    """Describes an action that runs for a container. Exactly one field is set."""
 
     exec: ExecProbe | None = None
     http: HttpProbe | None = None
@@ -320,7 +320,7 @@ class ConfigVolume:
 
 @quick_frozen
 class SecretVolume:
-    """A file for each key of a secret of the workload's namespace. Containers only read them."""
+    """Provides a file for each key of a secret of the workload's namespace. Containers only read them."""
 
     name: str = ""
     items: Annotated[tuple[FileItem, ...], Since(14)] = ()
@@ -330,7 +330,7 @@ class SecretVolume:
 
 @quick_frozen
 class ConfigMapVolume:
-    """A file for each key of a config map of the workload's namespace. Containers only read them."""
+    """Provides a file for each key of a config map of the workload's namespace. Containers only read them."""
 
     name: str = ""
     items: tuple[FileItem, ...] = ()
@@ -369,7 +369,7 @@ class VolumeTemplate:
 
 @quick_frozen
 class PersistentVolumeSource:
-    """A Volume resource of the workload's namespace. Exactly one of `name` and `per_replica` is set."""
+    """Names a Volume resource of the workload's namespace. Exactly one of `name` and `per_replica` is set."""
 
     name: str = ""
     per_replica: VolumeTemplate | None = None
@@ -379,7 +379,7 @@ class PersistentVolumeSource:
 
 @quick_frozen
 class HostPathVolume:
-    """A path on the node. The node's owner must list it, and policies must allow it."""
+    """Names a path on the node. The node's owner must list it, and policies must allow it."""
 
     path: str = ""
     type: str = ""
@@ -401,7 +401,7 @@ class Volume:
 
 @quick_frozen
 class Ulimit:
-    """A resource limit of a process, as setrlimit sets it."""
+    """Describes a resource limit of a process, as setrlimit sets it."""
 
     name: str = ""
     soft: int = 0
@@ -410,8 +410,8 @@ class Ulimit:
 
 @quick_frozen
 class Device:
-    """A device of the node. Its owner must list it, and policies must allow it. Exactly one of `host_path` and `cdi`
-    is set."""
+    """Describes a device of the node. Its owner must list it, and policies must allow it. Exactly one of `host_path`
+    and `cdi` is set."""
 
     host_path: str = ""
     container_path: str = ""
@@ -623,7 +623,7 @@ class Schedule:
 
 @quick_frozen
 class Completion:
-    """The settings of a job's or cron's run. An active deadline or TTL of 0 means none."""
+    """Holds the settings of a job's or cron's run. An active deadline or TTL of 0 means none."""
 
     parallelism: int = 0
     completions: int = 0
@@ -636,14 +636,14 @@ class Completion:
 
 @quick_frozen
 class SecretReference:
-    """A secret of the workload's namespace."""
+    """Names a secret of the workload's namespace."""
 
     name: str = ""
 
 
 @quick_frozen
 class EgressRule:
-    """A network (CIDR) or host name, and its ports. Without ports, all ports and protocols are allowed."""
+    """Describes a network (CIDR) or host name, and its ports. Without ports, all ports and protocols are allowed."""
 
     cidr: str = ""
     ports: tuple[int, ...] = ()
@@ -666,7 +666,7 @@ class DependencyCondition(StrEnum):
 
 @quick_frozen
 class Dependency:
-    """A workload of the same namespace that a new generation waits for before its first replica starts."""
+    """Names a workload of the same namespace that a new generation waits for before its first replica starts."""
 
     workload: str = ""
     condition: DependencyCondition | None = None
@@ -700,7 +700,7 @@ class DnsConfig:
 
 @quick_frozen
 class BucketUse:
-    """The bucket for which a workload's replicas get an endpoint and an access key."""
+    """Names the bucket for which a workload's replicas get an endpoint and an access key."""
 
     name: str = ""
     read_only: bool = False
@@ -708,7 +708,7 @@ class BucketUse:
 
 @quick_frozen
 class StepAttempt:
-    """The attempt of a workflow's step that a job runs. Only the workflow engine sets it."""
+    """Describes the attempt of a workflow's step that a job runs. Only the workflow engine sets it."""
 
     run: int = 0
     token: int = 0

@@ -31,7 +31,8 @@ class TokenBucket:
 
 
 class TokenBuckets:
-    """A bucket for each key, which regains one token in each `period`. Only the last `keys_max` charged are kept."""
+    """Implements a bucket for each key, which regains one token in each `period`. Only the last `keys_max` charged are
+    kept."""
 
     def __init__(self, *, burst: int, period: float, keys_max: int) -> None:
         self._burst, self._period, self._keys_max = burst, period, keys_max

@@ -45,7 +45,7 @@ _OPTIONS: Final = frozenset(
 
 
 class Cluster(DaskCluster):
-    """A Dask cluster on the nodes of a fabric. It is ready once its first workers are, and ends with this process.
+    """Runs a Dask cluster on the nodes of a fabric. It is ready once its first workers are, and ends with this process.
 
     Results are unpickled here, so each node with a worker can run code in this process. Choose them by `node_selector`.
 

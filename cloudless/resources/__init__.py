@@ -20,7 +20,7 @@ from typing import Final
 
 @dataclass(frozen=True, slots=True)
 class Kind:
-    """The names and scope of a resource kind."""
+    """Holds the names and scope of a resource kind."""
 
     name: str  # as in a manifest's `kind:`
     plural: str

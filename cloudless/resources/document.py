@@ -24,7 +24,7 @@ _FIELD_TYPES: dict[type, Mapping[str, Any]] = {}
 
 
 class Reader(Protocol):
-    """The parser's view of one YAML document. It records problems instead of raising them."""
+    """Defines the parser's view of one YAML document. It records problems instead of raising them."""
 
     file: str
     root: MappingNode
@@ -54,7 +54,7 @@ class Reader(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class Document:
-    """One manifest as written: only the namespace is defaulted. It starts at `line` (from 1) of `file`."""
+    """Describes one manifest as written: only the namespace is defaulted. It starts at `line` (from 1) of `file`."""
 
     file: str
     line: int

@@ -31,7 +31,7 @@ PATIENCE_S: Final = 10.0  # how long to wait for a leader, or for the outcome of
 
 
 class Batch(Protocol):
-    """A batch of proposals that another member forwarded."""
+    """Holds a batch of proposals that another member forwarded."""
 
     def settle(self, place: int, result: ForwardResult) -> None: ...
 

@@ -1,4 +1,4 @@
-"""The table file of one coordinator: its rows, and the log index that they have reached."""
+"""Implements the table file of one coordinator: its rows, and the log index that they have reached."""
 
 from __future__ import annotations
 

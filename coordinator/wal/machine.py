@@ -76,7 +76,8 @@ class Machine(Protocol[S]):
 
 @runtime_checkable
 class TableMachine(Protocol):
-    """A `Machine` with on-disk tables. The result of its `apply` also has `rows`, a sequence of `RowChange`."""
+    """Implements a `Machine` with on-disk tables. The result of its `apply` also has `rows`, a sequence of
+    `RowChange`."""
 
     def disk_tables(self) -> Sequence[DiskTable]: ...
 
@@ -86,9 +87,9 @@ class TableMachine(Protocol):
 
 
 class FabricMachine:
-    """The fabric's state machine. `trust_domain` applies to a new fabric; a stored fabric keeps its own. `member`: this
-    coordinator's id. `schema`: the newest log schema that it understands, writes and announces (`core.versions`).
-    `audited(command, request_id, actor)` returns the audit record that an entry carries.
+    """Implements the fabric's state machine. `trust_domain` applies to a new fabric; a stored fabric keeps its own.
+    `member`: this coordinator's id. `schema`: the newest log schema that it understands, writes and announces
+    (`core.versions`). `audited(command, request_id, actor)` returns the audit record that an entry carries.
 
     `apply` and `decode` raise FailedPrecondition (CoordinatorTooOld) as soon as the fabric uses a schema that this
     machine does not understand, as after a downgrade. Skipping an entry that other members applied would make the state

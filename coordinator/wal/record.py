@@ -70,7 +70,7 @@ _KINDS = {int(kind): kind for kind in Kind}
 
 @quick_frozen
 class LogEntry:
-    """One entry of the replicated log; `index` counts from 1 without a gap."""
+    """Describes one entry of the replicated log; `index` counts from 1 without a gap."""
 
     index: int
     term: int
@@ -87,7 +87,7 @@ class HardState:
 
 @dataclass(frozen=True, slots=True)
 class SegmentHead:
-    """The first record of a segment."""
+    """Holds the first record of a segment."""
 
     sequence: int
     previous_index: int
@@ -98,7 +98,7 @@ class SegmentHead:
 
 @dataclass(frozen=True, slots=True)
 class Record:
-    """A record that passed both checksums. `end` is the offset after it."""
+    """Describes a record that passed both checksums. `end` is the offset after it."""
 
     kind: Kind
     term: int

@@ -40,7 +40,7 @@ REMEDY = (
 
 @dataclass(frozen=True, slots=True)
 class TornTail:
-    """The part at the end of a segment that never became durable; `length` excludes trailing zeros."""
+    """Describes the part at the end of a segment that never became durable; `length` excludes trailing zeros."""
 
     offset: int
     length: int
@@ -61,8 +61,8 @@ class Entries:
 
 @dataclass(frozen=True, slots=True)
 class Segment:
-    """A parsed segment. `parts` is its content after the head, in order, where a Record is anything but an entry. `end`
-    is the offset after the last valid record."""
+    """Describes a parsed segment. `parts` is its content after the head, in order, where a Record is anything but an
+    entry. `end` is the offset after the last valid record."""
 
     path: Path
     head: SegmentHead

@@ -270,8 +270,9 @@ def _load(location: str) -> BaseCommand:
 
 
 class Group(TyperGroup):
-    """A group of commands. It imports those in `lazy` on first use, accepts the spellings in `aliases.ALIASES`, and
-    suggests a command for an unknown name. With `headings`, its help lists the commands under those, in their order."""
+    """Implements a group of commands. It imports those in `lazy` on first use, accepts the spellings in
+    `aliases.ALIASES`, and suggests a command for an unknown name. With `headings`, its help lists the commands under
+    those, in their order."""
 
     def __init__(
         self,

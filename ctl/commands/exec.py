@@ -141,7 +141,8 @@ def _output(messages: Iterator[control_pb2.ExecResponse]) -> int:
 
 
 class _Session:
-    """A bounded, ordered queue of messages to the program. If the program does not read, reading of stdin pauses."""
+    """Implements a bounded, ordered queue of messages to the program. If the program does not read, reading of stdin
+    pauses."""
 
     def __init__(self, start: control_pb2.ExecStart) -> None:
         self._queue: queue.Queue[Any] = queue.Queue(_QUEUE_MAX)

@@ -14,7 +14,7 @@ from cloudless.ctl.resources.stub import Stub
 
 @dataclass(frozen=True)
 class LiveObject:
-    """A stored record, its manifest, and the stub that writes it."""
+    """Holds a stored record, its manifest, and the stub that writes it."""
 
     item: Any
     manifest: dict[str, Any]

@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True)
 class TableContext:
-    """The context of a table: the current time, and the state of each node that is `Unreachable` or `Lost`."""
+    """Holds the context of a table: the current time, and the state of each node that is `Unreachable` or `Lost`."""
 
     now_ms: int
     away: Mapping[str, str] = field(default_factory=dict)
@@ -38,7 +38,7 @@ class Column(NamedTuple):
 
 @dataclass(frozen=True, eq=False, repr=False)
 class Resource:
-    """A resource type. An item is one of its protobuf records. `standard` builds this for a registered kind."""
+    """Defines a resource type. An item is one of its protobuf records. `standard` builds this for a registered kind."""
 
     kind: Kind
     columns: tuple[Column, ...]

@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True)
 class Query:
-    """The filter of a list. `namespace` is empty with `all_namespaces`."""
+    """Holds the filter of a list. `namespace` is empty with `all_namespaces`."""
 
     namespace: str = ""
     all_namespaces: bool = False
@@ -37,8 +37,8 @@ class Query:
 
 
 class Watch(NamedTuple):
-    """A watch RPC. `request` takes a query and the revision to start from. `item` is the response field with the
-    changed record, and `deleted` returns the name of a deleted one."""
+    """Defines a watch RPC. `request` takes a query and the revision to start from. `item` is the response field with
+    the changed record, and `deleted` returns the name of a deleted one."""
 
     method: Streaming[Any, Any]
     request: Callable[[Query, int], Any]

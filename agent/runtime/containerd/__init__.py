@@ -1,4 +1,4 @@
-"""The containerd runtime: runs a replica's containers as containerd tasks, over its gRPC socket.
+"""Implements the containerd runtime: runs a replica's containers as containerd tasks, over its gRPC socket.
 
 Start with `runtime`, which implements the Runtime protocol; `planner` prepares each container for it. `image_store`
 imports, pulls and prunes images. `oci` builds a container's runtime spec, `sandbox` holds the shared resources of a

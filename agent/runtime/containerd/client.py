@@ -1,4 +1,4 @@
-"""The containerd gRPC client: one channel, one namespace, and errors mapped to `cloudless.errors`.
+"""Implements the containerd gRPC client: one channel, one namespace, and errors mapped to `cloudless.errors`.
 
 Every call carries the namespace; calls inside `lease()` also carry the lease. The channel reconnects automatically.
 While the daemon is down, a call raises Unavailable and the caller retries.

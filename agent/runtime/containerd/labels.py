@@ -54,7 +54,7 @@ _REPLICA_ID = re.compile(r"[A-Za-z0-9]([A-Za-z0-9_.-]{0,126}[A-Za-z0-9])?")
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class SandboxRecord:
-    """A sandbox, as described by its containerd record."""
+    """Describes a sandbox, as described by its containerd record."""
 
     replica_id: str
     namespace: str

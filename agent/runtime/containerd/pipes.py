@@ -20,7 +20,7 @@ _READER_POLL_S = 0.005
 
 
 class FifoReader:
-    """The agent's end of a process's stdout or stderr."""
+    """Implements the agent's end of a process's stdout or stderr."""
 
     def __init__(self, path: Path) -> None:
         os.mkfifo(path, 0o600)
@@ -55,7 +55,7 @@ class FifoReader:
 
 
 class FifoWriter:
-    """The agent's end of a process's stdin.
+    """Implements the agent's end of a process's stdin.
 
     The shim opens its end in the background, sometimes after it has reported the start. Until then a write would fail,
     and a close would leave the shim waiting forever. Both therefore wait for the shim.

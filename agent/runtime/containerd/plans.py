@@ -29,8 +29,8 @@ _SIGTERM = 15
 
 @dataclass(frozen=True, slots=True)
 class ContainerStorage:
-    """A container's writable storage. `layer` None: its writable layer has no limit. `secrets`: the secrets in its
-    environment, by variable."""
+    """Describes a container's writable storage. `layer` None: its writable layer has no limit. `secrets`: the secrets
+    in its environment, by variable."""
 
     volumes: Mapping[str, Path] = field(default_factory=dict)
     layer: Path | None = None

@@ -97,7 +97,7 @@ _PULL_PROGRESS_S = 0.5  # the interval of a pull's progress messages
 
 @dataclass(frozen=True, slots=True)
 class _Connection:
-    """The objects that depend on one containerd client."""
+    """Holds the objects that depend on one containerd client."""
 
     client: Client
     tasks: Tasks

@@ -48,8 +48,8 @@ exec {runtime} "$@"
 
 @dataclass(frozen=True, slots=True)
 class Process:
-    """A container's process spec, as it was started. `memory`: the in-memory directory with each exec's full spec, by
-    id; containerd gets the spec without the environment. None if the container has no secrets."""
+    """Describes a container's process spec, as it was started. `memory`: the in-memory directory with each exec's full
+    spec, by id; containerd gets the spec without the environment. None if the container has no secrets."""
 
     spec: Mapping[str, Any]
     memory: Path | None = None

@@ -84,7 +84,7 @@ def descriptor_of(pid: int, number: int) -> int:
 
 
 class _Call:
-    """One intercepted call. Its methods raise OSError."""
+    """Describes one intercepted call. Its methods raise OSError."""
 
     def __init__(self, listener: int, notification: bytearray) -> None:
         self._listener = listener

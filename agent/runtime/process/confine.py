@@ -38,7 +38,7 @@ _PR_GET_NO_NEW_PRIVS = 39
 
 @dataclass(frozen=True, slots=True)
 class Confinement:
-    """The confinement features available to the agent on this device."""
+    """Holds the confinement features available to the agent on this device."""
 
     root: bool
     arch: str

@@ -34,7 +34,7 @@ _CHUNK = 64 * 1024
 
 
 class _Terminal:
-    """The agent's end of a pseudo terminal."""
+    """Implements the agent's end of a pseudo terminal."""
 
     def __init__(self, master: int) -> None:
         self.master = master

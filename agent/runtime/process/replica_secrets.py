@@ -39,7 +39,7 @@ class Fetched:
 
 
 def files_directory(in_memory: Path | str, container: str) -> Path:
-    """The root of a container's mount paths, given the replica's memory directory or its mount point."""
+    """Returns the root of a container's mount paths, given the replica's memory directory or its mount point."""
     return Path(in_memory, _FILES, container)
 
 

@@ -33,7 +33,7 @@ ADDRESS = "127.0.0.1"  # the device's own network: every container port is a por
 
 @dataclass(frozen=True, slots=True)
 class Attempt:
-    """One start of a container, as recorded in its files."""
+    """Describes one start of a container, as recorded in its files."""
 
     folder: Path
     number: int

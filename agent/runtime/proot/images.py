@@ -35,7 +35,7 @@ from cloudless.errors import FailedPrecondition
 
 @dataclass(frozen=True, slots=True)
 class Unpacked:
-    """A copy of an image, for one start. `digest` and `tag_digest` are as in `ContainerView`."""
+    """Describes a copy of an image, for one start. `digest` and `tag_digest` are as in `ContainerView`."""
 
     root: Path
     name: str

@@ -63,7 +63,7 @@ def _allowance(burst: int, per_s: float) -> TokenBucket:
 
 @dataclass(frozen=True, slots=True)
 class OpenBucket:
-    """A bucket, opened with one access key."""
+    """Represents a bucket, opened with one access key."""
 
     record: Bucket
     access: pb.BucketAccess

@@ -48,7 +48,7 @@ class MasterKeys:
 
 @quick_frozen
 class SealedKey:
-    """A key of another subsystem, encrypted with a master key."""
+    """Holds a key of another subsystem, encrypted with a master key."""
 
     name: str = ""  # unique in the fabric, such as bucket/photos
     namespace: str = ""  # the namespace of the resource that owns the key

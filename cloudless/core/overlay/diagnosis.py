@@ -34,8 +34,8 @@ class Server:
 
 @dataclass(frozen=True, slots=True)
 class PathProbe:
-    """The tested path to another node. `kind` is None if there is no path, and `why` gives the reason. `whole`:
-    full-size packets arrive. `line_bytes`: the link's MTU; 0 if unknown."""
+    """Describes the tested path to another node. `kind` is None if there is no path, and `why` gives the reason.
+    `whole`: full-size packets arrive. `line_bytes`: the link's MTU; 0 if unknown."""
 
     node_id: str
     kind: Kind | None
@@ -46,8 +46,8 @@ class PathProbe:
 
 @dataclass(frozen=True, slots=True)
 class FirewallBlock:
-    """The `rules` of another firewall that block `traffic` of replicas, and the shell `command` that allows it.
-    `certain`: no unevaluated rule could accept that traffic first."""
+    """Describes the `rules` of another firewall that block `traffic` of replicas, and the shell `command` that allows
+    it. `certain`: no unevaluated rule could accept that traffic first."""
 
     firewall: str
     traffic: tuple[str, ...]
@@ -58,7 +58,7 @@ class FirewallBlock:
 
 @dataclass(frozen=True, slots=True)
 class Facts:
-    """The observations that `examine` judges.
+    """Holds the observations that `examine` judges.
 
     `why_not`: why the node is not in the overlay; the fields up to `ways` are then unknown. `port_wanted`: the
     configured port; 0: none. `away`: nodes that the coordinators cannot reach either. `nftables`: why nftables is

@@ -15,7 +15,7 @@ IPV6_MTU_MIN: Final = 1280  # the minimum link MTU (RFC 8200, 5)
 
 
 class Embedding:
-    """A fabric's IPv6 prefix. `network` contains all its embedded addresses."""
+    """Describes a fabric's IPv6 prefix. `network` contains all its embedded addresses."""
 
     def __init__(self, trust_domain: str) -> None:
         digits = hashlib.sha256(trust_domain.encode()).hexdigest()

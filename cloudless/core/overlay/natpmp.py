@@ -14,7 +14,7 @@ ASKS_ADDRESS: Final = bytes((0, _ADDRESS))
 
 @dataclass(frozen=True, slots=True)
 class PortMapping:
-    """A port mapping: the external `port` forwards to this device for `lifetime_s`."""
+    """Describes a port mapping: the external `port` forwards to this device for `lifetime_s`."""
 
     port: int
     lifetime_s: int

@@ -34,7 +34,7 @@ Endpoint = tuple[str, int]
 
 
 class Path(NamedTuple):
-    """The destination of a peer's datagrams: the peer's own address and port, or a relay's."""
+    """Describes the destination of a peer's datagrams: the peer's own address and port, or a relay's."""
 
     host: str
     port: int
@@ -62,7 +62,7 @@ def kind(path: Path, *, nat_addresses: Collection[str]) -> Kind:
 
 
 class Nat(Enum):
-    """The type of NAT between a node and its STUN servers (RFC 4787, 4.1)."""
+    """Names the type of NAT between a node and its STUN servers (RFC 4787, 4.1)."""
 
     NONE = "none"
     CONE = "cone"  # one external port for all destinations
@@ -129,7 +129,7 @@ def retry_s(failures: int, *, relayed: bool = False) -> float:
 
 @dataclass(frozen=True, slots=True)
 class Condition:
-    """A session's state. `asked_at`: when the oldest unanswered packet was sent; None if there is none."""
+    """Names a session's state. `asked_at`: when the oldest unanswered packet was sent; None if there is none."""
 
     begun_by: str  # node id
     since: float

@@ -64,7 +64,7 @@ class _Member:
 
 
 class Relay:
-    """The relay's state. Times are monotonic seconds, and `secret` keys the cookies.
+    """Implements the relay's state. Times are monotonic seconds, and `secret` keys the cookies.
 
     `is_key(node_id, key)`: whether the node owns this key (DER). `is_proof(key, proof, cookie)`: whether the key signed
     the cookie. `is_member(node_id)`: whether the node is still in the fabric. `bytes_per_s`: the total rate limit, of

@@ -14,9 +14,9 @@ RELAYS_MAX: Final = 4  # a node uses the first relay nodes, by id
 
 @dataclass(frozen=True, slots=True)
 class Peer:
-    """An overlay node, as described by the coordinators. `key_sha256` (hex) is the hash of its certificate's key.
-    `endpoints` are UDP addresses and ports in the order to try; `nat_addresses` are the addresses that belong
-    to a NAT. `relays`: it relays datagrams between other nodes."""
+    """Describes an overlay node, as described by the coordinators. `key_sha256` (hex) is the hash of its certificate's
+    key. `endpoints` are UDP addresses and ports in the order to try; `nat_addresses` are the addresses that belong to a
+    NAT. `relays`: it relays datagrams between other nodes."""
 
     node_id: str
     key_sha256: str = ""

@@ -18,7 +18,7 @@ _UNSTABLE_WEIGHT: Final = 0.25
 
 @quick_frozen
 class Holder:
-    """A node that lends disk space for chunks. `StorageHolder` in storage.proto describes the fields."""
+    """Describes a node that lends disk space for chunks. `StorageHolder` in storage.proto describes the fields."""
 
     node_id: str = ""
     zone: str = ""

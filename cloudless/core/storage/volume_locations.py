@@ -21,7 +21,7 @@ DISK_DIRECTORY: Final = "cloudless-volumes"  # below `spec.disk`
 
 @quick_frozen
 class VolumeDirectory:
-    """An existing directory of a node."""
+    """Names an existing directory of a node."""
 
     path: str = ""
     read_only: bool = False
@@ -32,7 +32,7 @@ class VolumeDirectory:
 
 @quick_frozen
 class VolumeShare:
-    """An NFS export or an SMB share."""
+    """Names an NFS export or an SMB share."""
 
     type: str = ""
     server: str = ""

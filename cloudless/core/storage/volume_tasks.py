@@ -27,7 +27,7 @@ class SnapshotRef:
 
 @quick_frozen
 class SnapshotHook:
-    """A command that runs in a replica before each snapshot."""
+    """Describes a command that runs in a replica before each snapshot."""
 
     container: str = ""
     command: tuple[str, ...] = ()
@@ -140,7 +140,7 @@ class VolumeTask:
 
 @quick_frozen
 class RestoreTest:
-    """A restore into scratch space that matched the snapshot's record."""
+    """Describes a restore into scratch space that matched the snapshot's record."""
 
     at_ms: int = 0
     percent: int = 0  # of the snapshot's data; 100: all of it
@@ -157,7 +157,7 @@ class RepositoryKeeper:
 
 @quick_frozen
 class SnapshotCheck:
-    """The latest restore check of a repository, and the latest result."""
+    """Holds the latest restore check of a repository, and the latest result."""
 
     id: int = 0  # the log index at which it began
     snapshot: str = ""

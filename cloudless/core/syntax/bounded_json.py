@@ -43,7 +43,7 @@ def dumps(encoder: json.JSONEncoder, value: object) -> str:
 
 
 class _CountingDecoder(json.JSONDecoder):
-    """The standard library's pure-Python scanner, with its array and object parsers overridden."""
+    """Implements the standard library's pure-Python scanner, with its array and object parsers overridden."""
 
     def __init__(self, object_pairs_hook: Any) -> None:
         super().__init__(object_pairs_hook=object_pairs_hook)

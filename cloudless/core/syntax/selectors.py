@@ -32,7 +32,7 @@ _EXPECTED: Final = "write terms such as app=web, zone in (a,b), gpu or !battery,
 
 @dataclass(frozen=True, slots=True)
 class Requirement:
-    """One term. `values` is empty for `exists` and `absent`."""
+    """Describes one term. `values` is empty for `exists` and `absent`."""
 
     key: str
     operator: Operator

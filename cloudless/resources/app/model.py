@@ -28,7 +28,7 @@ MEMBER_KINDS: Final = (
 
 @quick_frozen
 class AppSpec:
-    """The settings of an app. Its resources are in its revisions."""
+    """Holds the settings of an app. Its resources are in its revisions."""
 
     updates: AppUpdatePolicy | None = None
     git: AppGitSource | None = None
@@ -79,7 +79,7 @@ class AppStatus:
 
 @quick_frozen
 class AppRoute:
-    """A deleted ingress: its rules, and the restrictions that were set on it by hand."""
+    """Describes a deleted ingress: its rules, and the restrictions that were set on it by hand."""
 
     name: str = ""
     spec: IngressSpec = IngressSpec()

@@ -30,7 +30,7 @@ _PERCENT_MAX: Final = 100_000
 
 @quick_frozen
 class AutoscalerMetric:
-    """A target for the average use of the replicas. Exactly one of `utilization` and `average` is set."""
+    """Describes a target for the average use of the replicas. Exactly one of `utilization` and `average` is set."""
 
     resource: str = ""
     container: str = ""
@@ -72,7 +72,7 @@ class AutoscalerSpec:
 
 @quick_frozen
 class AutoscalerStatus:
-    """The leader's latest evaluation."""
+    """Holds the leader's latest evaluation."""
 
     replicas: int = 0  # the workload's count after the decision
     current: tuple[int, ...] = ()  # for each metric, in the unit of its target; UNKNOWN if it was not measured

@@ -120,7 +120,7 @@ class Bucket:
 
 @quick_frozen
 class BucketKey:
-    """An S3 access key, without its secret."""
+    """Describes an S3 access key, without its secret."""
 
     id: str = ""
     namespace: str = ""

@@ -33,10 +33,10 @@ class Member:
 
 @dataclass(frozen=True, slots=True)
 class Configuration:
-    """The cluster's membership (§4). `cluster_id` distinguishes clusters that share a CA, such as a cluster and its
-    restored backup. `index`: the entry that holds this configuration; 0 if it was supplied instead of replicated.
-    `removed`: the ids of former members, which cannot be reused. `successor`: the learner that is to replace the only
-    voter, or that has replaced it in the last change of members."""
+    """Describes the cluster's membership (§4). `cluster_id` distinguishes clusters that share a CA, such as a cluster
+    and its restored backup. `index`: the entry that holds this configuration; 0 if it was supplied instead of
+    replicated. `removed`: the ids of former members, which cannot be reused. `successor`: the learner that is to
+    replace the only voter, or that has replaced it in the last change of members."""
 
     cluster_id: str = ""
     members: tuple[Member, ...] = ()  # sorted by id
@@ -161,9 +161,9 @@ class Timing:
 
 
 class Mode(enum.Enum):
-    """How a leader sends to a peer (§10.2.1). PROBE: one batch at a time, because the match point is unknown or
-    messages may have been lost. REPLICATE: pipelined batches. SNAPSHOT: the entries that the peer needs were compacted.
-    """
+    """Names how a leader sends to a peer (§10.2.1). PROBE: one batch at a time, because the match point is unknown or
+    messages may have been lost. REPLICATE: pipelined batches. SNAPSHOT: the entries that the peer needs were
+    compacted."""
 
     PROBE = enum.auto()
     REPLICATE = enum.auto()
@@ -230,8 +230,8 @@ class Progress:
 
 @dataclass(frozen=True, slots=True)
 class PendingRead:
-    """A read on the leader. `origin`: the follower that asked, or "" for a local read. It is answered with `index` once
-    a majority has responded to `round` (0: waiting for a round to begin), and refused at `deadline_ms`."""
+    """Describes a read on the leader. `origin`: the follower that asked, or "" for a local read. It is answered with
+    `index` once a majority has responded to `round` (0: waiting for a round to begin), and refused at `deadline_ms`."""
 
     origin: str
     id: int
@@ -242,8 +242,8 @@ class PendingRead:
 
 @dataclass(frozen=True, slots=True)
 class ReadQueue:
-    """A leader's reads (§6.4). `asked` is ordered by round, and `round` is its oldest round (0 if it is empty). The
-    reads in `waiting` join the next round."""
+    """Holds a leader's reads (§6.4). `asked` is ordered by round, and `round` is its oldest round (0 if it is empty).
+    The reads in `waiting` join the next round."""
 
     round: int = 0
     asked: tuple[PendingRead, ...] = ()
@@ -252,7 +252,7 @@ class ReadQueue:
 
 @dataclass(frozen=True, slots=True)
 class ForwardedRead:
-    """A read that this follower forwarded to its leader, with the request id `serial`."""
+    """Describes a read that this follower forwarded to its leader, with the request id `serial`."""
 
     serial: int
     id: int
@@ -269,7 +269,8 @@ class PendingChange:
 
 @dataclass(frozen=True, slots=True)
 class LeadershipTransfer:
-    """A leadership transfer in progress (§3.10). `any`: the caller named no target, so this member chose one."""
+    """Describes a leadership transfer in progress (§3.10). `any`: the caller named no target, so this member chose
+    one."""
 
     id: int
     target: str
@@ -279,8 +280,9 @@ class LeadershipTransfer:
 
 @dataclass(frozen=True, slots=True)
 class IncomingSnapshot:
-    """An incoming snapshot. `end`: bytes passed to the shell. `stored`: bytes that the shell has stored. `installing`:
-    the shell has every chunk; unless `keep_log` is set, the log must not change until the shell responds."""
+    """Describes an incoming snapshot. `end`: bytes passed to the shell. `stored`: bytes that the shell has stored.
+    `installing`: the shell has every chunk; unless `keep_log` is set, the log must not change until the shell
+    responds."""
 
     leader: str
     term: int

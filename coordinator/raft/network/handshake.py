@@ -28,9 +28,9 @@ _EXPIRY_CHECK_S: Final = 30.0  # the wall clock may jump
 
 @dataclass(frozen=True, slots=True)
 class Refusal:
-    """A rejected connection. `reason` is CamelCase and from a fixed set; `detail` is human-readable. `peer`: host:port.
-    `claimed`: the member id that the peer claimed, or that was dialled. `certificate`: its verified SPIFFE id. Both are
-    "" if the handshake did not get that far. `dialled`: the connection was outbound."""
+    """Describes a rejected connection. `reason` is CamelCase and from a fixed set; `detail` is human-readable. `peer`:
+    host:port. `claimed`: the member id that the peer claimed, or that was dialled. `certificate`: its verified SPIFFE
+    id. Both are "" if the handshake did not get that far. `dialled`: the connection was outbound."""
 
     reason: str
     detail: str

@@ -1,4 +1,4 @@
-"""The time limit for receiving a request message. Deadlines apply only after the message is complete."""
+"""Enforces the time limit for receiving a request message. Deadlines apply only after the message is complete."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The log commands of workflow runs. Each class has the fields of its message in run_log.proto."""
+"""Defines the log commands of workflow runs. Each class has the fields of its message in run_log.proto."""
 
 from __future__ import annotations
 

@@ -18,7 +18,7 @@ LINE_BYTES_MAX: Final = 128 * 1024
 
 @quick_frozen
 class Header:
-    """The unsigned first line of an export. `coordinator` names the coordinator that the log was read from."""
+    """Holds the unsigned first line of an export. `coordinator` names the coordinator that the log was read from."""
 
     format: int = FORMAT
     trust_domain: str = ""

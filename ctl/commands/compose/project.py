@@ -29,7 +29,8 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True, slots=True)
 class Service:
-    """A deployed service. One with `network_mode: service:OTHER` is a container in the workload of the other."""
+    """Describes a deployed service. One with `network_mode: service:OTHER` is a container in the workload of the
+    other."""
 
     name: str
     workload: Any  # the API's record

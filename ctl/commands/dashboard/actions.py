@@ -37,7 +37,8 @@ _FOR: Final = {
 
 
 class ActionScreen(Screen[None]):
-    """A base screen whose keys act on the resource `target`. The dashboard calls `tick` on the frontmost screen."""
+    """Implements a base screen whose keys act on the resource `target`. The dashboard calls `tick` on the frontmost
+    screen."""
 
     app: Dashboard
     BINDINGS: ClassVar[list[BindingType]] = [

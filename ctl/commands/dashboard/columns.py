@@ -15,8 +15,8 @@ NARROWEST: Final = 6  # minimum width of a truncated column
 
 @dataclass(frozen=True)
 class Field:
-    """A dashboard column. Columns of `rank` 0 are always shown; if space is short, the highest rank is dropped first.
-    Before any is dropped, columns with `width_min` are truncated to that width."""
+    """Defines a dashboard column. Columns of `rank` 0 are always shown; if space is short, the highest rank is dropped
+    first. Before any is dropped, columns with `width_min` are truncated to that width."""
 
     header: str
     cell: Cell

@@ -27,7 +27,7 @@ QUIT: Final = ("q", "q!", "quit", "exit")
 
 
 class Overview(ActionScreen):
-    """The first screen. A filter entered with `/` stays active and visible until it is cleared."""
+    """Implements the first screen. A filter entered with `/` stays active and visible until it is cleared."""
 
     BINDINGS: ClassVar[list[BindingType]] = [
         Binding("slash", "find", "Filter", key_display="/"),

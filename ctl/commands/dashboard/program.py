@@ -49,7 +49,7 @@ Nodes
 
 
 class Dashboard(Terminal[None]):
-    """The dashboard's Textual application. `first` is the initial list; an empty `namespace` shows all."""
+    """Implements the dashboard's Textual application. `first` is the initial list; an empty `namespace` shows all."""
 
     ENABLE_COMMAND_PALETTE = False
     TITLE = "cloudlessctl dashboard"

@@ -37,7 +37,7 @@ _INGRESS_CHOICES: Final = (
 
 @dataclass(frozen=True, slots=True)
 class Port:
-    """A TCP port that others connect to. The fabric works without one that is not `needed`."""
+    """Describes a TCP port that others connect to. The fabric works without one that is not `needed`."""
 
     number: int
     use: str

@@ -183,7 +183,7 @@ class Remote:
 
 
 class Running(subprocess.Popen[bytes]):
-    """A process that ends with its block."""
+    """Represents a process that ends with its block."""
 
     def __init__(self, command: Sequence[str], **streams: object) -> None:
         try:

@@ -26,7 +26,8 @@ _POLL_S: Final = 0.05
 
 @dataclass(frozen=True, slots=True)
 class PublishedPort:
-    """A node port on one node. If no node is known, `node` is empty, as is `address` unless the port sets one."""
+    """Describes a node port on one node. If no node is known, `node` is empty, as is `address` unless the port sets
+    one."""
 
     namespace: str
     service: str

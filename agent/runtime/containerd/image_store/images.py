@@ -57,7 +57,7 @@ _TOUCH_INTERVAL_MS = 5 * 60_000
 
 @dataclass(frozen=True, slots=True)
 class ResolvedImage:
-    """An unpacked image, with everything needed to start a container from it."""
+    """Describes an unpacked image, with everything needed to start a container from it."""
 
     name: str  # the image's name in containerd
     target: str  # the digest that the name points to; the index's digest, if the image has an index

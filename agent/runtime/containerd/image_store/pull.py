@@ -40,7 +40,7 @@ _REF = "containerd.io/gc.ref.content"
 
 @dataclass(frozen=True, slots=True)
 class _Found:
-    """A resolved image. `chain` runs from the index, if there is one, to the manifest."""
+    """Describes a resolved image. `chain` runs from the index, if there is one, to the manifest."""
 
     chain: tuple[Document, ...]
     config: Document
@@ -204,7 +204,7 @@ class Puller:
 
 
 class _AttemptProgress:
-    """The contribution of one attempt at a layer to the pull's progress."""
+    """Holds the contribution of one attempt at a layer to the pull's progress."""
 
     def __init__(self, progress: Progress, source: str) -> None:
         self._progress = progress

@@ -34,7 +34,7 @@ class Member:
 
 
 class TarIndex:
-    """The regular files of an archive by normalised name (`blobs/sha256/...`), links resolved."""
+    """Holds the regular files of an archive by normalised name (`blobs/sha256/...`), links resolved."""
 
     def __init__(self, members: Mapping[str, Member], links: Mapping[str, str]) -> None:
         self._members = members

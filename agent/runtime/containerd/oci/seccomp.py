@@ -105,7 +105,7 @@ def _excluded(of: Conditions, architecture: str, capabilities: Sequence[str]) ->
 
 
 class _Bad(ValueError):
-    """A defect of the profile."""
+    """Reports a defect of the profile."""
 
 
 def _load_json(text: str | bytes) -> object:

@@ -58,7 +58,7 @@ _READONLY_PATHS = ("/proc/bus", "/proc/fs", "/proc/irq", "/proc/sys", "/proc/sys
 
 @dataclass(frozen=True, slots=True)
 class Host:
-    """The node's capabilities, detected once."""
+    """Holds the node's capabilities, detected once."""
 
     architecture: str
     capabilities: tuple[str, ...]
@@ -78,7 +78,7 @@ class Host:
 
 @dataclass(frozen=True, slots=True)
 class SandboxResources:
-    """The resources that the sandbox provides to its containers."""
+    """Holds the resources that the sandbox provides to its containers."""
 
     network_namespace: Path | None  # None: the host's network namespace
     hostname: str

@@ -22,7 +22,7 @@ _SYMLINKS_MAX: Final = 40  # the most links in one path, as in the kernel
 
 @dataclass(frozen=True, slots=True)
 class Entry:
-    """A file of the image. `paths`: its host paths, highest layer first; only a directory has several."""
+    """Describes a file of the image. `paths`: its host paths, highest layer first; only a directory has several."""
 
     paths: tuple[Path, ...]
     status: os.stat_result  # the status of the first path; a symbolic link is not followed

@@ -98,7 +98,7 @@ class CertificateController(LeaderLoop):
 
 
 class _Issuance:
-    """The work of one term. The log rejects its proposals after the term."""
+    """Holds the work of one term. The log rejects its proposals after the term."""
 
     def __init__(self, backend: Backend, loop: LeaderLoop, term: int) -> None:
         self._backend, self._store, self._loop, self._term = backend, backend.store, loop, term
