@@ -40,9 +40,22 @@ def ready(fabric: LocalFabric) -> list[str]:
     return [r.node_id for r in found if r.status.phase == types_pb2.REPLICA_PHASE_READY and not r.stopping]
 
 
+def await_mid_interval(fabric: LocalFabric, node: str) -> None:
+    """Returns half way between two heartbeats. The timeout counts from the last one, so a freeze at any other moment
+    would move the result by up to half an interval, which three turns do not average out."""
+
+    def is_mid_interval() -> bool:
+        views = fabric.call("NodeService", "ListNodes", control_pb2.ListNodesRequest()).nodes
+        view = next(view for view in views if view.node.id == node)
+        return 0.5 <= view.heartbeat_age_ms / view.heartbeat_interval_ms < 0.55
+
+    fabric.wait_for(is_mid_interval, what="the middle of a heartbeat interval", timeout_s=30, poll_s=0.01)
+
+
 def replacement_s(fabric: LocalFabric, node: str, replicas: int) -> float:
     assert node in ready(fabric)
     pid = fabric.pid(f"agent-{node}")
+    await_mid_interval(fabric, node)
     began = time.monotonic()
     with frozen(pid):
         fabric.wait_for(
