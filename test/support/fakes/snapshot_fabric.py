@@ -116,10 +116,11 @@ class SnapshotFabric(VolumeFabric):
             plans += bool(plan.commands)
         return plans + self._run_tasks() + len(self._subjects)
 
-    def advance(self, ms: int) -> None:
+    def advance(self, ms: int, *, step_ms: int = 0) -> None:
+        """Runs the timers that are due within `ms`. With `step_ms`, they run at most that often, and so may be late."""
         until_ms = self.now_ms + ms
         while self._due_ms and (next_ms := min(self._due_ms.values())) <= until_ms:
-            super().advance(max(0, next_ms - self.now_ms))
+            super().advance(min(max(step_ms, next_ms - self.now_ms), until_ms - self.now_ms))
             self._subjects.update(each for each, at_ms in self._due_ms.items() if at_ms <= self.now_ms)
             self.settle()
         super().advance(until_ms - self.now_ms)

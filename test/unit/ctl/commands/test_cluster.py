@@ -324,25 +324,19 @@ def test_doctor_passes_three_healthy_coordinators(ctl: Ctl, control: Control) ->
     assert "problem" not in out
 
 
-@pytest.mark.parametrize(
-    ("change", "level", "words"),
-    [
+@coordinators(2)
+def test_doctor_reports_differences_between_coordinators(ctl: Ctl, control: Control) -> None:
+    reports(control, "c1", applied_index=5, state_hash="00")
+    for change, level, words in (
         ({"leader_id": ""}, "warning", "c2 reports none"),
         ({"state_hash": "ff"}, "problem", "different states"),
         ({"applied_index": -20_000}, "warning", "entries behind"),
         ({"wall_clock_ms": NOW_MS + 60_000}, "warning", "clocks differ by 1m"),
-    ],
-)
-@coordinators(2)
-def test_doctor_reports_differences_between_coordinators(
-    ctl: Ctl, control: Control, change: dict, level: str, words: str
-) -> None:
-    reports(control, "c1", applied_index=5, state_hash="00")
-    reports(control, "c2", **{"applied_index": 5, "state_hash": "00", **change})
-    code, out = doctor(ctl)
-    line = next(line for line in out.splitlines() if words in line)
-    assert line.startswith(level)
-    assert code == int(level == "problem")
+    ):
+        reports(control, "c2", **{"applied_index": 5, "state_hash": "00", **change})
+        code, out = doctor(ctl)
+        assert [line.partition(":")[0] for line in out.splitlines() if words in line] == [level], out
+        assert code == int(level == "problem"), out
 
 
 @coordinators(3)

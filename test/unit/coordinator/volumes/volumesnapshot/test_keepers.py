@@ -130,7 +130,7 @@ def test_the_newest_snapshot_on_the_laptop_stays_and_is_the_one_that_a_failover_
     there = max(fabric.snapshots())
     fabric.set_state("laptop", NodeState.LOST)
     fabric.write("data", "second")
-    fabric.advance(6 * 24 * HOUR)
+    fabric.advance(6 * 24 * HOUR, step_ms=HOUR // 3)
     assert (there in fabric.snapshots(), len(fabric.snapshots()) > 6) == (True, True)
     fabric.set_state("laptop", NodeState.READY)
     if returns_in_time:
