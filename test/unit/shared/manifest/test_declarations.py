@@ -74,6 +74,11 @@ def test_a_declared_refusal_alone_makes_validation_fail(refuse_working_dir, runt
     assert validation.validate_spec(workload(image="a:1")) == ()
 
 
+def test_a_process_cannot_have_a_host_name():
+    named = replace(workload(process=("true",)), hostname="a")
+    assert [violation.path for violation in validation.validate_spec(named)] == ["spec.hostname"]
+
+
 def test_a_declared_refusal_alone_keeps_a_workload_from_proot(refuse_working_dir):
     assert not unsandboxed.unsupported(workload(image="a:1"))
     refuse_working_dir("proot")

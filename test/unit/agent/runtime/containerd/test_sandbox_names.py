@@ -10,7 +10,7 @@ from cloudless.agent.runtime.containerd.sandbox import sandbox_names
 from cloudless.agent.runtime.containerd.sandbox.sandbox_files import Directories
 from cloudless.agent.runtime_api import Sandbox
 from cloudless.core.rules.host_name import host_name_violations
-from cloudless.core.spec import Container, DnsConfig, HostAlias, WorkloadSpec
+from cloudless.core.spec import DnsConfig, HostAlias, WorkloadSpec
 
 OWN = "nameserver 10.160.0.1\nsearch shop.svc.cloudless svc.cloudless\noptions ndots:2 edns0\n"
 
@@ -22,7 +22,6 @@ OWN = "nameserver 10.160.0.1\nsearch shop.svc.cloudless svc.cloudless\noptions n
         (WorkloadSpec(hostname="a\nb"), "spec.hostname"),
         (WorkloadSpec(hostname="a." * 32 + "a"), "spec.hostname"),
         (WorkloadSpec(subdomain="a.b"), "spec.subdomain"),
-        (WorkloadSpec(hostname="a", containers=(Container("main", process=("true",)),)), "spec.hostname"),
         (WorkloadSpec(host_aliases=(HostAlias("fe80::1%a\nb", ("a",)),)), "spec.hostAliases[0].ip"),
         (WorkloadSpec(host_aliases=(HostAlias("self", ("a b",)),)), "spec.hostAliases[0].hostnames[0]"),
         (WorkloadSpec(host_aliases=(HostAlias("self", ("a",) * 1025),)), "spec.hostAliases"),
